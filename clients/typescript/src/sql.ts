@@ -72,6 +72,16 @@ const DIALECTS = new Map([
   ["postgresql", POSTGRESQL],
 ]);
 
+/** SQLite limits an expression's depth to 1,000, and each operand of a chain adds a level. */
+const CHAIN_MAX = 100;
+
+function join(operands: readonly string[], operator: string): string {
+  if (operands.length <= CHAIN_MAX) return `(${operands.join(operator)})`;
+  const middle = Math.floor(operands.length / 2);
+  const halves = [operands.slice(0, middle), operands.slice(middle)];
+  return `(${halves.map((half) => join(half, operator)).join(operator)})`;
+}
+
 /**
  * Returns a condition that is true for exactly the rows that the plan matches.
  *
@@ -121,9 +131,9 @@ export function toSql(plan: { readonly filter: Filter }, options: SqlOptions): S
       case "constant":
         return filter.value ? "(1 = 1)" : "(1 = 0)";
       case "allOf":
-        return `(${filter.operands.map(convert).join(" AND ")})`;
+        return join(filter.operands.map(convert), " AND ");
       case "anyOf":
-        return `(${filter.operands.map(convert).join(" OR ")})`;
+        return join(filter.operands.map(convert), " OR ");
       case "not":
         return `(NOT ${convert(filter.operand)})`;
       case "comparison":

@@ -139,3 +139,13 @@ test("quotes columns and numbers parameters", () => {
     params: ["'"],
   });
 });
+
+test("the largest plan is within SQLite's depth limit", () => {
+  const operands = Array.from({ length: 2000 }, (_, n) => compare("equals", String(n)));
+  const filter = { type: "anyOf", operands };
+  const { sql, params } = toSql({ filter }, { dialect: "sqlite", name: "name" });
+  const db = new sqlite.Database();
+  const rows = "SELECT '1999' AS name UNION SELECT '2000'";
+  assert.deepEqual(db.all(`SELECT name FROM (${rows}) WHERE ${sql}`, params), [{ name: "1999" }]);
+  db.close();
+});

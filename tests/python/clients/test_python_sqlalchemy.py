@@ -120,6 +120,14 @@ def test_constant(db, constant):
     assert bool(db.scalar(sa.select(Row.id).where(to_filter(Plan(constant))))) == constant
 
 
+def test_largest_plan_is_within_the_depth_limit(db):
+    db.execute(sa.insert(Row), [{"id": 1, "name": "1999"}, {"id": 2, "name": "2000"}])
+    names = tuple(Comparison(None, Operator.EQUALS, str(n)) for n in range(2000))
+    for node, expected in ((AnyOf(names), [1]), (AllOf(tuple(map(Not, names))), [2])):
+        condition = to_filter(Plan(node), name=Row.name)
+        assert db.scalars(sa.select(Row.id).where(condition)).all() == expected
+
+
 def test_nul_does_not_evade_negated_pattern(db):
     db.execute(sa.insert(Row), [{"id": 1, "name": "a\0secret"}, {"id": 2, "name": "a"}])
     plan = Plan(Not(Comparison(None, Operator.LIKE, "*secret")))

@@ -225,6 +225,19 @@ def test_unreachable_provider_is_an_error_of_one_request(env, app, issuer):
     stream.close()
 
 
+def test_forged_token_does_not_affect_the_rest_of_its_batch(env, app, issuer):
+    role = web_role(env, issuer, EVERYTHING)
+    valid = build(role, web_identity_token=issuer.token())
+    assert app.call_ok("DecisionService/Authorize", request=valid)["decision"]["effect"] == ALLOW
+    issuer.add("unpublished", "ES256")
+    forged = build(role, web_identity_token=issuer.token("unpublished"))
+    issuer.close()
+    for requests in ([valid, forged], [forged, valid]) * 2:
+        decisions = app.call_ok("DecisionService/BatchAuthorize", requests=requests)["decisions"]
+        allowed = [decision.get("effect") == ALLOW for decision in decisions]
+        assert allowed == [request is valid for request in requests], decisions
+
+
 def test_revoked_or_quarantined_principal_is_denied_with_a_reason(env, app, issuer):
     role, clerk = web_role(env, issuer, EVERYTHING), create_role(env, EVERYTHING)
     eve, retired = env.user(EVERYTHING), env.user(EVERYTHING)
@@ -277,6 +290,7 @@ def test_supplied_policy_follows_the_account_rules(env, app):
         assert outcome(app, reader.arn, resource_policy=malformed) == "MALFORMED_POLICY_DOCUMENT"
     assert outcome(app, reader.arn, resource_policy=policy(reader) + " " * 20480) == "TOO_LARGE"
     assert outcome(plain, "", resource_policy=policy(plain)) == FORBIDDEN
+    assert outcome(plain, "", resource_owner=OTHER, **foreign) == FORBIDDEN
 
 
 def test_supplied_policy_never_replaces_records(env, app):

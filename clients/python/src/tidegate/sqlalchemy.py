@@ -4,7 +4,7 @@ The filter compares code points, whatever the columns' collations, and a NULL is
 """
 
 import string
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 import sqlalchemy as sa
@@ -17,6 +17,9 @@ from ._plan import AllOf, AnyOf, Filter, Not, Operator, Plan, by_lowercase_key, 
 __all__ = ["to_filter"]
 
 Column: TypeAlias = sa.SQLColumnExpression[Any]
+
+# SQLite limits an expression's depth to 1,000, and each operand of a chain adds a level.
+_CHAIN_MAX = 100
 
 
 def to_filter(
@@ -43,9 +46,9 @@ def to_filter(
             case bool():
                 return sa.true() if node else sa.false()
             case AllOf(operands):
-                return sa.and_(sa.true(), *map(convert, operands))
+                return _join(sa.and_, [sa.true(), *map(convert, operands)])
             case AnyOf(operands):
-                return sa.or_(sa.false(), *map(convert, operands))
+                return _join(sa.or_, [sa.false(), *map(convert, operands)])
             case Not(operand):
                 return sa.not_(convert(operand))
         if node.tag not in texts:
@@ -59,6 +62,15 @@ def to_filter(
         return sa.and_(text.is_not(None), *_compare(text, node.operator, node.value))
 
     return sa.and_(convert(plan.filter), *guards.values())
+
+
+def _join(
+    operator: Callable[..., sa.ColumnElement[bool]], operands: list[sa.ColumnElement[bool]]
+) -> sa.ColumnElement[bool]:
+    if len(operands) <= _CHAIN_MAX:
+        return operator(*operands)
+    starts = range(0, len(operands), _CHAIN_MAX)
+    return _join(operator, [_Group(operator(*operands[i : i + _CHAIN_MAX])) for i in starts])
 
 
 def _unsupported(message: str) -> TidegateError:
@@ -124,6 +136,13 @@ _MYSQL_VALUE = "CAST(CONVERT({1} USING utf8mb4) AS BINARY)"
 # MySQL's LOWER also converts letters outside ASCII.
 _MYSQL_LOWER = "REPLACE(" * 26 + f"CAST({_MYSQL_TEXT} AS BINARY)"
 _MYSQL_LOWER += "".join(f", '{c}', '{c.lower()}')" for c in string.ascii_uppercase)
+
+
+class _Group(_Test):
+    """Parentheses that SQLAlchemy does not remove."""
+
+    inherit_cache = True
+    templates = {"sqlite": "{0}", "postgresql": "{0}", "mysql": "{0}"}
 
 
 class _Equals(_Test):

@@ -1,7 +1,7 @@
 //! Fetches the keys that verify the web identity tokens of a batch, so that its evaluation needs no
 //! I/O.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_authn::IdentityToken;
 use tidegate_cluster::Cluster;
@@ -59,22 +59,30 @@ async fn fetch_into(
 ) {
     let (account, development) = (caller.account.as_u64(), Cluster::is_development(view));
     let limit = WorkLimit::new(PERMISSION_STEPS);
-    let mut contacted = BTreeSet::new();
+    // Cached keys come first, because waiting for a provider can use up the time.
+    let mut uncached = Vec::new();
     for request in requests.iter().filter(|request| request.has_web_identity()) {
         tokio::task::coop::consume_budget().await;
         let Ok(token) = IdentityToken::parse(&request.web_identity_token) else { continue };
         let issuer = token.issuer().to_owned();
         let Some(name) = provider_name(&issuer, development) else {
             // No key is trusted without TLS.
-            fetched.keys.insert(issuer, Ok(Arc::default()));
+            fetched.keys.insert(request.web_identity_token.clone(), Ok(Arc::default()));
             continue;
         };
-        let Some((name, provider)) = find_oidc_provider(&caller.state, name) else { continue };
-        if contacted.contains(&issuer) {
-            continue;
-        }
         if let Some(keys) = api.jwks.cached(account, &issuer, token.jws()) {
-            fetched.keys.insert(issuer, Ok(keys));
+            fetched.keys.insert(request.web_identity_token.clone(), Ok(keys));
+        } else {
+            uncached.push((request, name.to_owned(), token));
+        }
+    }
+    let mut contacted = BTreeMap::new();
+    for (request, name, token) in uncached {
+        tokio::task::coop::consume_budget().await;
+        let Some((name, provider)) = find_oidc_provider(&caller.state, &name) else { continue };
+        let issuer = token.issuer().to_owned();
+        if let Some(keys) = contacted.get(&issuer).cloned() {
+            fetched.keys.insert(request.web_identity_token.clone(), keys);
             continue;
         }
         if check_can_query(view, caller, &request.principal, permission, limit.budget()).is_err() {
@@ -90,7 +98,7 @@ async fn fetch_into(
             let message = format!("cannot fetch the keys of the identity provider {name}: {error}");
             ServiceError::new(Reason::NotReady, message)
         });
-        contacted.insert(issuer.clone());
-        fetched.keys.insert(issuer, keys);
+        contacted.insert(issuer, keys.clone());
+        fetched.keys.insert(request.web_identity_token.clone(), keys);
     }
 }

@@ -92,7 +92,7 @@ impl AuthorizationRequest {
     ) -> Result<tidegate_service::AuthorizationRequest<'a>, ServiceError> {
         let mut validated = self.validate(key, global_keys, budget)?;
         if let Some(web_identity) = &mut validated.web_identity {
-            web_identity.keys = Some(provider_keys);
+            web_identity.keys = provider_keys.get(&self.web_identity_token);
         }
         Ok(validated)
     }

@@ -53,8 +53,9 @@ pub(super) fn subject(
     let (resolved, veto) = if is_caller_token(principal) {
         from_caller_token(view, caller, request.token_caller.as_ref(), permission, now, budget)?
     } else if is_caller && !is_external {
-        // A policy that allows everything would reveal the caller's explicit denies.
-        if !request.resource_policy.is_empty() {
+        // A policy that allows everything would reveal the caller's explicit denies, and the error
+        // for an owner would reveal which resources other accounts have registered.
+        if !request.resource_policy.is_empty() || !request.resource_owner.is_empty() {
             check_principal(caller, permission, &caller.resolved, budget)?;
         }
         (Arc::clone(&caller.resolved), None)

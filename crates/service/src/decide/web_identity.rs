@@ -19,7 +19,8 @@ use crate::{
 /// The cost of verifying a signature with one of the slower algorithms, in steps of a [`Budget`].
 const SIGNATURE_STEPS: usize = 600_000;
 
-/// The signing keys of identity providers, or the reason that they are unavailable, by issuer URL.
+/// The signing keys for each token, or the reason that they are unavailable. Tokens of one issuer
+/// have separate entries, so that a forged one cannot make the others fail.
 pub type ProviderKeys = BTreeMap<String, Result<Arc<JwkSet>, ServiceError>>;
 
 /// An unverified OIDC token.
@@ -30,7 +31,7 @@ pub struct WebIdentity<'a> {
     /// The caller that requested the token, if it claims to come from this cluster.
     pub requester: Option<Box<CallerRef>>,
     /// The keys that were fetched for this request.
-    pub keys: Option<&'a ProviderKeys>,
+    pub keys: Option<&'a Result<Arc<JwkSet>, ServiceError>>,
 }
 
 /// The ways in which a token does not lead to a session.
@@ -94,7 +95,7 @@ fn verify(
     budget.spend(SIGNATURE_STEPS);
     budget.check().map_err(ServiceError::from)?;
     let checked = IdentityToken::clone(&web.token).check(name, &provider.client_ids, now)?;
-    let keys = web.keys.and_then(|keys| keys.get(issuer)).ok_or_else(|| {
+    let keys = web.keys.ok_or_else(|| {
         let message = format!("the keys of the identity provider {name} are not available yet");
         ServiceError::new(Reason::NotReady, message)
     })?;
