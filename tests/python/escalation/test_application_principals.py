@@ -1,6 +1,7 @@
 """Decisions for external subjects, OIDC tokens and caller tokens, and with supplied policies."""
 
 import json
+import threading
 import time
 
 import pytest
@@ -225,17 +226,23 @@ def test_unreachable_provider_is_an_error_of_one_request(env, app, issuer):
     stream.close()
 
 
-def test_forged_token_does_not_affect_the_rest_of_its_batch(env, app, issuer):
+def test_slow_provider_does_not_fail_the_rest_of_its_batch(env, app, issuer):
     role = web_role(env, issuer, EVERYTHING)
     valid = build(role, web_identity_token=issuer.token())
     assert app.call_ok("DecisionService/Authorize", request=valid)["decision"]["effect"] == ALLOW
-    issuer.add("unpublished", "ES256")
-    forged = build(role, web_identity_token=issuer.token("unpublished"))
-    issuer.close()
-    for requests in ([valid, forged], [forged, valid]) * 2:
-        decisions = app.call_ok("DecisionService/BatchAuthorize", requests=requests)["decisions"]
-        allowed = [decision.get("effect") == ALLOW for decision in decisions]
-        assert allowed == [request is valid for request in requests], decisions
+    slow, release = OidcIssuer(), threading.Event()
+    slow.add("one", "ES256")
+    slow.discovery = release.wait
+    env.as_root("CreateOpenIDConnectProvider", Url=slow.url, ClientIDList=["tide"])
+    requests = [build(role, web_identity_token=slow.token()), valid]
+    call = OpenCall(app, "DecisionService/BatchAuthorize", {"requests": requests})
+    try:
+        waiting, cached = call.send().body["decisions"]
+    finally:
+        release.set()
+        slow.close()
+    assert waiting["error"]["retryable"]
+    assert cached.get("effect") == ALLOW, cached
 
 
 def test_revoked_or_quarantined_principal_is_denied_with_a_reason(env, app, issuer):
