@@ -286,26 +286,42 @@ impl Mapper<'_> {
                 Err(needs_service(id, "is not an ARN"))
             };
         };
-        if !kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        if !kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+            || is_number(kind)
+        {
             return Err(invalid(format!(
-                "the resource type {} may contain only letters, digits, `-`, `_` and `.`",
+                "the resource type {} may contain only letters, digits, `-`, `_` and `.`, and \
+                 cannot be a number",
                 quote(kind)
             )));
         }
-        // A wildcard also matches colons, so `arn:aws:docs::*:folder/*` would match the `file`
-        // named `x:folder/y`.
-        if id.contains(|c: char| c == ':' || c.is_control())
+        if has_ambiguous_colon(id)
+            || id.contains(char::is_control)
             || id.split('/').any(|segment| matches!(segment, "." | ".."))
         {
             return Err(invalid(format!(
-                "the resource ID {} contains a colon, a control character or a `.` or `..` \
-                 segment: percent-encode it",
+                "the resource ID {} contains a control character, a `.` or `..` segment, or a \
+                 colon that is not followed by `//` or a number: percent-encode it",
                 quote(id)
             )));
         }
         let Account { id: account, partition } = self.account;
         Ok(format!("arn:{partition}:{service}::{account}:{kind}/{id}"))
     }
+}
+
+/// Returns true if the text after a colon could be read as a resource type. A wildcard also matches
+/// colons, so `arn:aws:docs::*:folder/*` would match the `file` named `x:folder/y`. No type is
+/// empty or a number, so the scheme and port of a URL are safe.
+fn has_ambiguous_colon(id: &str) -> bool {
+    id.split(':').skip(1).any(|rest| {
+        let segment = rest.split_once('/').map_or(rest, |(segment, _)| segment);
+        !rest.starts_with("//") && !is_number(segment)
+    })
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn needs_service(value: &str, problem: &str) -> ServiceError {

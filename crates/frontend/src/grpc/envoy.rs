@@ -71,6 +71,8 @@ fn to_client_request(request: CheckRequest) -> ClientRequest {
     let attributes = request.attributes.unwrap_or_default();
     let http = attributes.request.and_then(|request| request.http).unwrap_or_default();
     let socket = attributes.source.and_then(|peer| peer.address?.socket_address);
+    // The scheme alone proves nothing: a client sets it with `:scheme` or `x-forwarded-proto`.
+    let has_tls = attributes.destination.is_some_and(|envoy| !envoy.principal.is_empty());
     let mut headers = BTreeMap::<String, String>::new();
     for header in http.headers.iter().chain(http.header_map.iter().flat_map(|map| &map.headers)) {
         let name = String::from_utf8_lossy(&header.key).to_ascii_lowercase();
@@ -86,7 +88,7 @@ fn to_client_request(request: CheckRequest) -> ClientRequest {
         target: String::from_utf8_lossy(&http.path).into_owned(),
         headers,
         address: socket.and_then(|socket| socket.address.parse().ok()),
-        is_secure: http.scheme == b"https",
+        is_secure: has_tls && http.scheme == b"https",
     }
 }
 

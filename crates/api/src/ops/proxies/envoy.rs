@@ -33,7 +33,7 @@ pub struct ClientRequest {
     pub headers: BTreeMap<String, String>,
     /// The client's address; `None` if it did not connect over IP.
     pub address: Option<IpAddr>,
-    /// True if the scheme is `https`.
+    /// True if the connection to Envoy uses TLS and the scheme is `https`.
     pub is_secure: bool,
 }
 

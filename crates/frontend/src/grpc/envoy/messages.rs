@@ -17,6 +17,8 @@ pub(super) struct CheckRequest {
 pub(super) struct AttributeContext {
     #[prost(message, optional, tag = "1")]
     pub(super) source: Option<Peer>,
+    #[prost(message, optional, tag = "2")]
+    pub(super) destination: Option<Peer>,
     #[prost(message, optional, tag = "4")]
     pub(super) request: Option<Request>,
     #[prost(btree_map = "string, string", tag = "10")]
@@ -27,6 +29,9 @@ pub(super) struct AttributeContext {
 pub(super) struct Peer {
     #[prost(message, optional, tag = "1")]
     pub(super) address: Option<Address>,
+    /// A name from the peer's certificate; empty without TLS.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) principal: Vec<u8>,
 }
 
 #[derive(Message)]
