@@ -174,6 +174,19 @@ def test_arns_at_the_root(pep):
     assert "/authzen/SERVICE" in pep.post(evaluation(), base="").json()
 
 
+def test_an_id_with_colons_cannot_name_another_type(iam, pep):
+    create_user(iam, "dora", grant("records:read", "arn:aws:records:*:*:folder/*"))
+
+    def request(kind: str, name: str) -> dict:
+        return evaluation("dora", resource={"type": kind, "id": name})
+
+    for name in "https://shop:8443/folder/1", "order:17", "/todos/{id}":
+        assert pep.decide(request("folder", name)) and not pep.decide(request("file", name))
+    for name in "x:folder/1", f"x:{ACCOUNT}:folder/1", "https://x:folder/1", "x:1a/1", "x:":
+        assert error_of(pep.post(request("file", name))) == (400, "VALIDATION_ERROR"), name
+    assert error_of(pep.post(request("17", "1"))) == (400, "VALIDATION_ERROR")
+
+
 @pytest.mark.parametrize("name", ["nobody", "Alice"])
 def test_an_unknown_subject_is_not_a_plain_deny(pep, name):
     result = pep.post(evaluation(name)).json()

@@ -5,6 +5,7 @@ import http.client
 import http.server
 import json
 import socket
+import ssl
 import threading
 import types
 
@@ -12,6 +13,7 @@ import grpc
 import pytest
 import yaml
 
+from support.authority import Authority
 from support.cluster import ACCOUNT
 from support.kubernetes import background
 from support.proxies import REPLICA, create_role, create_user, deactivate, decision_record, policy
@@ -64,8 +66,15 @@ class Upstream(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def configuration(cluster, ports: dict[str, int], upstream: int) -> dict:
-    """Returns the guide's configuration, with more routes and a listener for each header format."""
+def tls_socket(authority: Authority) -> dict:
+    chain, key = ({"inline_string": pem} for pem in authority.issue("127.0.0.1"))
+    kind = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext"
+    context = {"tls_certificates": [{"certificate_chain": chain, "private_key": key}]}
+    return {"name": "tls", "typed_config": {"@type": kind, "common_tls_context": context}}
+
+
+def configuration(cluster, ports: dict[str, int], upstream: int, authority: Authority) -> dict:
+    """Returns the guide's configuration, with more routes and listeners."""
     blocks = runnable_blocks(REPOSITORY / "docs/guides/envoy.md")
     text = next(block.text for block in blocks if block.options.get("file") == "envoy.yaml")
     text = text.replace("NODE_PORT", cluster.endpoint(REPLICA)["address"].rpartition(":")[2])
@@ -75,6 +84,8 @@ def configuration(cluster, ports: dict[str, int], upstream: int) -> dict:
     for name, port in ports.items():
         listener = copy.deepcopy(template)
         listener["address"]["socket_address"]["port_value"] = port
+        if name == "tls":
+            listener["filter_chains"][0]["transport_socket"] = tls_socket(authority)
         manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
         authorizer = manager["http_filters"][0]["typed_config"]
         authorizer["encode_raw_headers"] = name == "raw"
@@ -106,10 +117,16 @@ def get(cluster, iam):
     """A function that sends a request through Envoy, without normalizing its path."""
     require("envoy")
     iam.enable_outbound_web_identity_federation()
-    ports, file = {"map": free_port(), "raw": free_port()}, cluster.folder / "envoy.json"
+    ports = {name: free_port() for name in ("map", "raw", "tls")}
+    file, authority = cluster.folder / "envoy.json", Authority("envoy")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.load_verify_locations(cadata=authority.pem)
 
     def get(path: str, token: str | None, *headers: tuple[str, str], listener="map"):
-        connection = http.client.HTTPConnection("127.0.0.1", ports[listener])
+        if listener == "tls":
+            connection = http.client.HTTPSConnection("127.0.0.1", ports[listener], context=tls)
+        else:
+            connection = http.client.HTTPConnection("127.0.0.1", ports[listener])
         connection.putrequest("GET", path)
         for header in ([("authorization", f"Bearer {token}")] if token else []) + list(headers):
             connection.putheader(*header)
@@ -121,7 +138,7 @@ def get(cluster, iam):
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Upstream) as upstream:
         threading.Thread(target=upstream.serve_forever, daemon=True).start()
-        file.write_text(json.dumps(configuration(cluster, ports, upstream.server_port)))
+        file.write_text(json.dumps(configuration(cluster, ports, upstream.server_port, authority)))
         log, flags = cluster.folder / "envoy.log", ["--disable-hot-restart", "--concurrency", "1"]
         with background(log, "envoy", "--config-path", file, *flags) as envoy:
             wait_until(lambda: envoy.poll() or all(map(is_listening, ports.values())), "Envoy")
@@ -207,7 +224,15 @@ def test_session_policies_and_conditions_apply(cluster, iam, get, ada):
 
     assert status({"IpAddress": {"aws:SourceIp": "127.0.0.1"}}) == 200
     assert status({"IpAddress": {"aws:SourceIp": "192.0.2.1"}}) == 403
-    assert status({"Bool": {"aws:SecureTransport": "true"}}) == 403
+
+
+def test_only_tls_is_a_secure_transport(cluster, iam, get):
+    secure = READ | {"Condition": {"Bool": {"aws:SecureTransport": "true"}}}
+    bearer = token(cluster, create_user(iam, secure, STS))
+    assert get("/fixed", bearer, listener="tls").status == 200
+    assert get("/fixed", bearer).status == 403
+    assert get("/fixed", bearer, ("x-forwarded-proto", "https")).status == 403
+    assert get("https://localhost/fixed", bearer).status == 403
 
 
 def test_revocations_apply_to_existing_tokens(cluster, iam, get):
