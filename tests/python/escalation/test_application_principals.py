@@ -1,6 +1,7 @@
 """Decisions for external subjects, OIDC tokens and caller tokens, and with supplied policies."""
 
 import json
+import threading
 import time
 
 import pytest
@@ -225,6 +226,25 @@ def test_unreachable_provider_is_an_error_of_one_request(env, app, issuer):
     stream.close()
 
 
+def test_slow_provider_does_not_fail_the_rest_of_its_batch(env, app, issuer):
+    role = web_role(env, issuer, EVERYTHING)
+    valid = build(role, web_identity_token=issuer.token())
+    assert app.call_ok("DecisionService/Authorize", request=valid)["decision"]["effect"] == ALLOW
+    slow, release = OidcIssuer(), threading.Event()
+    slow.add("one", "ES256")
+    slow.discovery = release.wait
+    env.as_root("CreateOpenIDConnectProvider", Url=slow.url, ClientIDList=["tide"])
+    requests = [build(role, web_identity_token=slow.token()), valid]
+    call = OpenCall(app, "DecisionService/BatchAuthorize", {"requests": requests})
+    try:
+        waiting, cached = call.send().body["decisions"]
+    finally:
+        release.set()
+        slow.close()
+    assert waiting["error"]["retryable"]
+    assert cached.get("effect") == ALLOW, cached
+
+
 def test_revoked_or_quarantined_principal_is_denied_with_a_reason(env, app, issuer):
     role, clerk = web_role(env, issuer, EVERYTHING), create_role(env, EVERYTHING)
     eve, retired = env.user(EVERYTHING), env.user(EVERYTHING)
@@ -277,6 +297,7 @@ def test_supplied_policy_follows_the_account_rules(env, app):
         assert outcome(app, reader.arn, resource_policy=malformed) == "MALFORMED_POLICY_DOCUMENT"
     assert outcome(app, reader.arn, resource_policy=policy(reader) + " " * 20480) == "TOO_LARGE"
     assert outcome(plain, "", resource_policy=policy(plain)) == FORBIDDEN
+    assert outcome(plain, "", resource_owner=OTHER, **foreign) == FORBIDDEN
 
 
 def test_supplied_policy_never_replaces_records(env, app):
