@@ -1,7 +1,7 @@
 /** The arguments and results of the client's methods. */
 
-/** A resource's tags. A tag that is `null` or `undefined` is absent, like SQL's `NULL`. */
-export type Tags = Readonly<Record<string, string | null | undefined>>;
+/** Strings or integers. A tag that is `null` or `undefined` is absent, like SQL's `NULL`. */
+export type Tags = Readonly<Record<string, string | number | bigint | null | undefined>>;
 
 /** A value of a condition key. */
 export type ContextValue = string | number | bigint | boolean | Date;

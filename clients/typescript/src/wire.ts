@@ -51,12 +51,19 @@ export function nonEmpty(name: string, value: unknown): string {
   return text(name, value);
 }
 
+/** Rejects booleans and fractions, because databases differ in the text that they give them. */
+function tagValue(name: string, value: unknown): string {
+  if (typeof value === "string") return text(name, value);
+  if (typeof value === "bigint" || Number.isSafeInteger(value)) return String(value);
+  throw invalid(`${name} must be a string or an integer`);
+}
+
 /** Returns the tags that are present. */
 export function tagEntries(name: string, tags: types.Tags | undefined): [string, string][] {
   if (tags === undefined) return [];
   return Object.entries(plain(name, tags))
     .filter(([, value]) => value !== null && value !== undefined)
-    .map(([key, value]) => [nonEmpty(`a key of ${name}`, key), text(`${name}.${key}`, value)]);
+    .map(([key, value]) => [nonEmpty(`a key of ${name}`, key), tagValue(`${name}.${key}`, value)]);
 }
 
 function contextValue(key: string, value: unknown): string {

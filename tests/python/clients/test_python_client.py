@@ -5,6 +5,7 @@ import datetime
 import os
 import subprocess
 import sys
+import uuid
 from typing import Annotated
 
 import pytest
@@ -13,6 +14,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from tidegate import AsyncClient, AtLeast, Client, Request, Subject, TidegateError, _core, _proto
 from tidegate._plan import to_plan
+from tidegate._request import to_request
 from tidegate.fastapi import AsyncPermissions
 
 from support.clients import DOCUMENT, IAM, READ, token_of
@@ -77,6 +79,9 @@ def test_coexists_with_generated_code(client, protos):
         {"principal": None},
         {"subject": None},
         {"subject": Subject("")},
+        {"subject": Subject(False)},
+        {"subject": Subject(None, {"org": "7"})},
+        {"subject": Subject("", {"org": None})},
         {"web_identity_token": ""},
         {"context": {"docs:Amount": None}},
         {"context": {"docs:Amount": float("nan")}},
@@ -89,6 +94,14 @@ def test_coexists_with_generated_code(client, protos):
 )
 def test_ambiguous_argument_is_an_error(client, fields):
     assert reason_of(client.check, **READ | fields) == "VALIDATION_ERROR"
+
+
+def test_subject_is_converted_to_text():
+    team = uuid.UUID(int=1)
+    attributes = {"org": 7, "admin": False, "team": team, "plan": None}
+    subject = to_request("docs:Read", "*", subject=Subject(0, attributes)).subject
+    assert subject.id == "0"
+    assert dict(subject.attributes) == {"org": "7", "admin": "false", "team": str(team)}
 
 
 def test_only_an_allow_is_true(client):

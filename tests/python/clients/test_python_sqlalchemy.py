@@ -128,6 +128,15 @@ def test_largest_plan_is_within_the_depth_limit(db):
         assert db.scalars(sa.select(Row.id).where(condition)).all() == expected
 
 
+@pytest.mark.parametrize("db", URLS, indirect=True)
+@pytest.mark.parametrize("value", [True, False, None])
+@pytest.mark.parametrize("text", ["true", "false", "1"])
+def test_boolean_column_agrees_with_checks(db, value, text):
+    plan = Plan(Not(Comparison("void", Operator.EQUALS, text)))
+    condition = to_filter(plan, tags={"void": sa.literal(value, sa.Boolean)})
+    assert bool(db.scalar(sa.select(1).where(condition))) == plan.matches("a", {"void": value})
+
+
 def test_nul_does_not_evade_negated_pattern(db):
     db.execute(sa.insert(Row), [{"id": 1, "name": "a\0secret"}, {"id": 2, "name": "a"}])
     plan = Plan(Not(Comparison(None, Operator.LIKE, "*secret")))

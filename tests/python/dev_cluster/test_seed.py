@@ -66,7 +66,7 @@ def test_reset_ends_decision_streams(fresh):
         client.check("docs:Read", "*", consistency="strong")
         fresh.reset()
         with pytest.raises(TidegateError, match="INVALID_"):
-            client.check("docs:Read", "*", timeout=5)
+            client.check("docs:Read", "*")
 
 
 def test_another_partition_has_its_own_arns(fresh):

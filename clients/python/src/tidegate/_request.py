@@ -6,24 +6,26 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Literal, TypeAlias, TypedDict, Unpack
+from uuid import UUID
 
 from . import _proto
 from ._errors import invalid
 from ._proto import Message
 
-Scalar: TypeAlias = str | bool | int | float | Decimal | datetime
-Tags: TypeAlias = Mapping[str, str | int | None]
+Scalar: TypeAlias = str | bool | int | float | Decimal | datetime | UUID
+Tags: TypeAlias = Mapping[str, str | bool | int | UUID | None]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Subject:
     """A user of your application who is not an IAM user, such as a customer.
 
-    Policies refer to `id` as `tidegate:Subject`, and to attributes as `aws:PrincipalTag/KEY`.
+    Policies refer to `id` as `tidegate:Subject`, and to attributes as `aws:PrincipalTag/KEY`. An
+    attribute that is `None` is absent.
     """
 
-    id: str
-    attributes: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    id: str | int | UUID
+    attributes: Tags = dataclasses.field(default_factory=dict)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -86,7 +88,7 @@ def _identity(name: str, value: object) -> str:
     return value
 
 
-def _text(value: Scalar) -> str:
+def _text(key: str, value: Scalar) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, bool):
@@ -97,12 +99,24 @@ def _text(value: Scalar) -> str:
         return format(number, "f")
     if isinstance(value, datetime) and value.tzinfo:
         return value.isoformat()
-    raise invalid(f"{value!r} is not a string, boolean, finite number or datetime with a time zone")
+    if isinstance(value, UUID):
+        return str(value)
+    kinds = "a string, boolean, finite number, UUID or datetime with a time zone"
+    raise invalid(f"`{key}` must be {kinds}, not {value!r}")
 
 
 def tag_values(tags: Tags) -> dict[str, str]:
     """Returns the tags that are present, as text."""
-    return {key: _text(value) for key, value in tags.items() if value is not None}
+    return {key: _text(key, value) for key, value in tags.items() if value is not None}
+
+
+def _subject(subject: Subject) -> tuple[str, dict[str, str]]:
+    if isinstance(subject, Subject) and isinstance(subject.id, str | int | UUID):
+        text, attributes = _text("subject.id", subject.id), tag_values(subject.attributes or {})
+        # `False` is an integer, but stands for a missing user.
+        if not isinstance(subject.id, bool) and (text or attributes):
+            return text, attributes
+    raise invalid("`subject` must be a Subject with an ID; omit it if there is none")
 
 
 def to_request(
@@ -124,10 +138,8 @@ def to_request(
         if web_identity_token is not _OMITTED:
             request.web_identity_token = _identity("web_identity_token", web_identity_token)
         if subject is not _OMITTED:
-            if not isinstance(subject, Subject) or not (subject.id or subject.attributes):
-                raise invalid("`subject` must be a Subject with an ID; omit it if there is none")
-            request.subject.id = subject.id
-            request.subject.attributes.update(subject.attributes)
+            request.subject.id, attributes = _subject(subject)
+            request.subject.attributes.update(attributes)
         if tags:
             for key, text in tag_values(tags).items():
                 request.context.add(key="aws:ResourceTag/" + key, values=[text])
@@ -135,7 +147,7 @@ def to_request(
             for key, value in context.items():
                 is_list = isinstance(value, list | tuple | set | frozenset)
                 values: Any = value if is_list else [value]
-                request.context.add(key=key, values=[_text(item) for item in values])
+                request.context.add(key=key, values=[_text(key, item) for item in values])
         if isinstance(resource_policy, Mapping):
             resource_policy = json.dumps(dict(resource_policy))
         if resource_policy is not None:

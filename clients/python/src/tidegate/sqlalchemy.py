@@ -29,8 +29,8 @@ def to_filter(
 
     Args:
         name: The column with the part of the resource's ARN after the plan's prefix.
-        tags: The column for each tag, or `None` for a tag that no row has. Columns must be strings
-            or integers. Any SQL expression will do, such as a cast or a scalar subquery.
+        tags: The column for each tag, or `None` for a tag that no row has. Columns must be
+            strings, integers or booleans. Any SQL expression will do, such as a scalar subquery.
 
     Raises:
         TidegateError: The plan tests a tag or name without a column (`UNSUPPORTED_POLICY`), or a
@@ -82,6 +82,10 @@ def _as_text(column: Column) -> sa.ColumnElement[str]:
     kind = expression.type
     if isinstance(kind, sa.Integer):
         return sa.cast(expression, sa.String)
+    if isinstance(kind, sa.Boolean):
+        # A cast would yield `1` in SQLite and MySQL, where a check sends `true`.
+        true, false = (sa.literal_column(text, sa.String) for text in ("'true'", "'false'"))
+        return sa.case((expression == sa.false(), false), (expression.is_not(None), true))
     # The database's text for these differs from the value that the application sees.
     if isinstance(kind, sa.String) and not isinstance(kind, sa.Enum | sa.CHAR | sa.NCHAR):
         return expression
