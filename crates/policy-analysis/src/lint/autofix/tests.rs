@@ -1,7 +1,7 @@
 //! Tests for applying fixes.
 
 use super::*;
-use crate::lint::tests::triggering_policies;
+use crate::lint::{lint_text, tests::triggering_policies};
 use tidegate_policy::PolicyDocument;
 
 fn check(text: &str, expected: &str, changed: &[(LintCode, bool)]) {

@@ -3,7 +3,7 @@
 use tidegate_policy::aws_managed;
 
 use super::*;
-use crate::lint::tests::triggering_policies;
+use crate::lint::{lint_text, tests::triggering_policies};
 
 const IDENTITY: Target = Target::Kind(PolicyKind::Identity);
 
@@ -23,7 +23,8 @@ fn issue_codes(statement: &str, target: Target) -> Vec<&'static str> {
 fn managed_policies_are_well_within_the_work_limit() {
     for policy in aws_managed::all() {
         let document = PolicyDocument::parse(&policy.document, PolicyKind::Identity).unwrap();
-        let work: usize = document.statements().iter().map(comparisons).sum();
+        let work: usize =
+            document.statements().iter().map(|s| comparisons(Catalog::built_in(), s)).sum();
         assert!(work < COMPARISONS_MAX / 10, "{}: {work}", policy.name);
     }
 }
