@@ -28,8 +28,10 @@ const DRILL: u64 = 9;
 
 const BUCKET: &str = "arn:aws:s3:::photos";
 
-/// Registers a bucket with a policy, and returns its registration.
-async fn register_bucket(client: &Client) -> Resource {
+/// Defines a service and registers a bucket with a policy. Returns both as they are stored.
+async fn create_resources(client: &Client) -> (String, Resource) {
+    let document = r#"{"prefix":"docs","actions":{"Read":{"accessLevel":"Read"}}}"#.to_owned();
+    client.send(&PutServiceDefinitionRequest { document, ..Default::default() }).await.unwrap();
     let (arn, account_id) = (BUCKET.to_owned(), "000000000001".to_owned());
     let adopt = AdoptResourceRequest { arn, account_id, ..Default::default() };
     let Resource { arn, account_id, claim_id, .. } =
@@ -39,22 +41,21 @@ async fn register_bucket(client: &Client) -> Resource {
     );
     let put = PutResourcePolicyRequest { arn, account_id, claim_id, policy, ..Default::default() };
     client.send(&put).await.unwrap();
-    registered_bucket(client).await
+    stored_resources(client).await
 }
 
-async fn registered_bucket(client: &Client) -> Resource {
+async fn stored_resources(client: &Client) -> (String, Resource) {
+    let request = GetServiceDefinitionRequest { prefix: "docs".into(), consistency: None };
+    let document = client.send(&request).await.unwrap().definition.unwrap().document;
     let request = GetResourceRequest { arn: BUCKET.to_owned(), consistency: None };
-    client.send(&request).await.unwrap().resource.unwrap()
+    (document, client.send(&request).await.unwrap().resource.unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     let mut cluster = Cluster::running().await;
-    let bucket = register_bucket(&cluster.client(1).await).await;
-    let document = r#"{"prefix":"docs","actions":{"Read":{"accessLevel":"Read"}}}"#;
-    let define = PutServiceDefinitionRequest { document: document.into(), ..Default::default() };
-    cluster.client(1).await.send(&define).await.unwrap();
+    let resources = create_resources(&cluster.client(1).await).await;
     let (created, stop) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(AtomicBool::new(false)));
     let (writer, stopped, recorded) =
         (cluster.client(1).await, Arc::clone(&stop), Arc::clone(&created));
@@ -113,9 +114,7 @@ async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     })
     .await;
     let drill = cluster.client_at(&address).await;
-    assert_eq!(registered_bucket(&drill).await, bucket);
-    let get = GetServiceDefinitionRequest { prefix: "docs".into(), consistency: None };
-    assert_eq!(drill.send(&get).await.unwrap().definition.unwrap().document, document);
+    assert_eq!(stored_resources(&drill).await, resources);
     eventually("the restored node accepts writes", async || create(&drill, "false").await.is_ok())
         .await;
     // In its config, n2 and n3 are the original cluster's nodes.
