@@ -82,7 +82,8 @@ def test_plan_matches_checks(driver, case):
     assert plan == {"kind": case["kind"], "matches": [d["allowed"] for d in decisions]}
 
 
-def test_decision_has_metadata(driver):
+def test_decision_has_metadata(cluster, driver):
+    cluster.wait_for_staleness_bounds()
     first, second = (driver.ok("check", **READ, **PATIENT) for _ in range(2))
     assert first["node"].startswith("n") and first["token"] and first["staleness_ms"] >= 0
     assert first["decision_id"] != second["decision_id"]

@@ -14,6 +14,8 @@ from collections.abc import Iterator
 import boto3
 from botocore.config import Config
 
+from support.wait import wait_until
+
 ACCOUNT = "000000000001"
 HOME_REGION = "eu-central-1"
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -122,6 +124,16 @@ class Cluster(Profile):
     def reset(self) -> None:
         """Deletes all state of a cluster that was started with `--in-memory`."""
         self.tidegate("dev", "reset")
+
+    def wait_for_staleness_bounds(self) -> None:
+        """Waits until every node reports a staleness bound, which a new node does not have."""
+
+        def has_bound(node: str) -> bool:
+            args = ["authorize", "s3:GetObject", "--at", node, "--consistency", "bounded:1h"]
+            return self.tidegate(*args, code=None).returncode == 0
+
+        for node in NODES:
+            wait_until(lambda: has_bound(node), f"{node} has a staleness bound")
 
     def log_tail(self, lines: int = 60) -> str:
         text = self.log.read_text(errors="replace") if self.log.exists() else ""

@@ -27,6 +27,7 @@ def proxy_cluster(program: str) -> Iterator[Cluster]:
             voter.write_text(f'sealing_key = "{key}"\n{voter.read_text()}')
         settings = '\n[[audit.decisions]]\nresource = "*"\n'
         cluster.start(settings, args=["--in-memory", "--propagation", "none"])
+        cluster.wait_for_staleness_bounds()
         yield cluster
 
 
