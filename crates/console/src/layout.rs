@@ -11,7 +11,7 @@ use crate::{
     request::link,
 };
 
-const MENU: [(&str, &str); 9] = [
+const MENU: [(&str, &str); 10] = [
     ("/", "Home"),
     ("/propagation", "Propagation"),
     ("/users", "Users"),
@@ -21,6 +21,14 @@ const MENU: [(&str, &str); 9] = [
     ("/resources", "Resources"),
     ("/simulator", "Simulator"),
     ("/audit", "Audit"),
+    ("/compliance", "Compliance"),
+];
+
+/// The path, label and description of each entry in the submenu of the compliance pages.
+pub(crate) const COMPLIANCE_MENU: [(&str, &str, &str); 3] = [
+    ("/compliance/reviews", "Access reviews", "Decide who keeps their access, and sign off."),
+    ("/compliance/controls", "Controls", "Inactivity, MFA, access key age and exceptions."),
+    ("/compliance/report", "Report", "The status of each PCI DSS requirement, with evidence."),
 ];
 
 /// A page's title and body, without the layout.
@@ -68,6 +76,8 @@ struct Layout<'a> {
     page: Page,
     /// Path, label and whether it is the current page.
     menu: Vec<(&'a str, &'a str, bool)>,
+    /// Like `menu`. Empty outside the compliance pages.
+    submenu: Vec<(&'a str, &'a str, bool)>,
     indicators: Html,
     toast: Option<Toast>,
 }
@@ -125,10 +135,14 @@ pub(crate) fn render_page(
     let status = page.as_ref().map_or_else(ConsoleError::status, |_| 200);
     let is_operator = ctx.viewer.is_operator && ctx.is_allowed("tidegate:DescribeCluster", "*");
     let menu = MENU.into_iter().chain(is_operator.then_some(("/cluster", "Cluster")));
+    let submenu = COMPLIANCE_MENU.into_iter().filter(|_| current == "/compliance");
     let frame = Layout {
         ctx,
         page: page.unwrap_or_else(error_page),
         menu: menu.map(|(path, label)| (path, label, path == current)).collect(),
+        submenu: submenu
+            .map(|(path, label, _)| (path, label, ctx.request.path.starts_with(path)))
+            .collect(),
         indicators: ctx
             .replication
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),

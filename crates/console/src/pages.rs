@@ -17,6 +17,8 @@ pub(crate) mod resources;
 pub(crate) mod services;
 pub(crate) mod simulator;
 
+pub(crate) mod compliance;
+
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod development;

@@ -10,8 +10,8 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        audit, cluster, development, editor, entity, home, list, policy, propagation, resources,
-        services, simulator, suggestions,
+        audit, cluster, compliance, development, editor, entity, home, list, policy, propagation,
+        resources, services, simulator, suggestions,
     },
     submit,
 };
@@ -39,6 +39,7 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
+    ("/compliance", "/compliance", |_| Box::pin(async { Ok(compliance::page()) })),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),
     ("/suggestions", "", |v| Box::pin(suggestions::page(v))),

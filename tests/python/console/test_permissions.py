@@ -54,7 +54,7 @@ def console_operations() -> list[str]:
 
 
 def console_paths() -> list[str]:
-    paths = re.findall(r'^ +\("(/\w*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
+    paths = re.findall(r'^ +\("(/[\w/]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
     assert "/users" in paths, "routes.rs was not parsed correctly"
     return paths
 
