@@ -5,6 +5,7 @@ pub(crate) mod admin;
 pub(crate) mod audit;
 pub mod authzen;
 pub(crate) mod cloudtrail;
+pub(crate) mod compliance;
 pub(crate) mod decision;
 pub mod federation;
 pub(crate) mod gateway;

@@ -22,6 +22,7 @@
 mod apply;
 mod caller;
 pub mod command;
+pub mod compliance;
 mod directory;
 pub mod federation;
 #[cfg(test)]

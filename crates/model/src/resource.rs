@@ -67,6 +67,10 @@ pub enum ResourceKind {
     AuditSink = 70,
     /// The actions, resource types and condition keys of one of the account's own services.
     ServiceDefinition = 71,
+    /// See [`crate::compliance::ControlSettings`].
+    ControlSettings = 92,
+    /// See [`crate::compliance::Exception`].
+    ControlException = 93,
     /// See [`sign_in::SignInState`].
     SignInState = 80,
     /// See [`sign_in::SignInSession`].
@@ -108,6 +112,8 @@ impl ResourceKind {
         Self::MfaDevice,
         Self::AuditSink,
         Self::ServiceDefinition,
+        Self::ControlSettings,
+        Self::ControlException,
         Self::SignInState,
         Self::SignInSession,
         Self::SignInRules,
@@ -169,6 +175,10 @@ impl ResourceKind {
                 info("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
             }
             Self::SignInState | Self::SignInRules => info("Sign-in", "", ("", usize::MAX)),
+            Self::ControlSettings => info("Controls", "", ("ControlSettingsPerAccount", 1)),
+            Self::ControlException => {
+                info("Exception", "", ("ExceptionsPerAccount", crate::compliance::EXCEPTIONS_MAX))
+            }
             Self::SignInSession => info("Session", "", ("SignInSessionsPerAccount", 10_000)),
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
             Self::UsedAssertion => info("Assertion", "", ("AssertionsPerAccount", 10_000)),
@@ -204,6 +214,8 @@ impl ResourceKind {
             | Self::PasswordPolicy
             | Self::RoleDeletion
             | Self::AccessReport
+            | Self::ControlSettings
+            | Self::ControlException
             | Self::AccountProperties
             | Self::TokenPreferences
             | Self::AuditSink
@@ -262,7 +274,9 @@ messages! {
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// Kind-specific data.
         body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, \
-             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, 120");
+             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, \
+             92, 93, \
+             120");
         /// For resources that grant credentials, the creators of the current secret. See
         /// [`crate::record::AccessKey::creators`].
         creators: Vec<String> = (string, repeated, tag = "190");
@@ -390,6 +404,10 @@ pub enum ResourceBody {
     AuditSink(AuditSink),
     #[prost(message, tag = "71")]
     ServiceDefinition(StoredDefinition),
+    #[prost(message, tag = "92")]
+    ControlSettings(Box<crate::compliance::ControlSettings>),
+    #[prost(message, tag = "93")]
+    ControlException(Box<crate::compliance::Exception>),
     #[prost(message, tag = "80")]
     SignInState(Box<sign_in::SignInState>),
     #[prost(message, tag = "81")]
@@ -436,6 +454,8 @@ impl ResourceBody {
             Self::Instance(_) => ResourceKind::Instance,
             Self::AuditSink(_) => ResourceKind::AuditSink,
             Self::ServiceDefinition(_) => ResourceKind::ServiceDefinition,
+            Self::ControlSettings(_) => ResourceKind::ControlSettings,
+            Self::ControlException(_) => ResourceKind::ControlException,
             Self::SignInState(_) => ResourceKind::SignInState,
             Self::SignInSession(_) => ResourceKind::SignInSession,
             Self::SignInRules(_) => ResourceKind::SignInRules,

@@ -5,6 +5,7 @@ mod backup;
 mod call;
 mod check;
 mod client;
+mod compliance;
 mod credentials;
 mod demo;
 mod dev;
@@ -150,6 +151,9 @@ enum Command {
     /// Search, follow and verify the audit log
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Enforce controls, review access and collect evidence for PCI DSS
+    #[command(subcommand)]
+    Compliance(compliance::ComplianceCommand),
     /// Declare the actions, resource types and condition keys of your own services
     #[command(subcommand)]
     Service(service::ServiceCommand),
@@ -287,6 +291,7 @@ async fn dispatch(
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,
         Command::Audit(command) => audit::run(command, globals).await,
+        Command::Compliance(command) => compliance::run(command, globals).await,
         Command::Service(command) => service::run(command, globals).await,
         Command::Login(args) => login::run(args, globals).await,
         Command::RecoverRoot(args) => login::recover_root(args, globals).await,

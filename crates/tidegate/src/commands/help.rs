@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Policies and authorization", &["policy", "service", "authorize", "can-i", "explain", "plan"]),
     ("Propagation", &["status", "wait", "propagation"]),
-    ("Audit and incident response", &["audit", "sink", "quarantine", "recover-root"]),
+    ("Audit and incident response", &["audit", "sink", "compliance", "quarantine", "recover-root"]),
     (
         "Operations",
         &["node", "gateway", "cluster", "health", "doctor", "backup", "restore", "metadata"],

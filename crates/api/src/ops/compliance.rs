@@ -1,0 +1,1 @@
+//! Compliance controls, user status, access reviews and the evidence report.

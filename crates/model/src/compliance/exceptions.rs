@@ -1,0 +1,104 @@
+//! Exceptions, which exempt one user from one control for a limited time.
+
+use std::sync::Arc;
+
+use prost::Message;
+
+use super::controls::Control;
+use crate::{
+    AccountState, ResourceKind,
+    resource::{Resource, ResourceBody, messages},
+};
+
+/// Maximum number of exceptions per account. Ended ones are evicted to make room.
+pub const EXCEPTIONS_MAX: usize = 500;
+/// Maximum duration of an exception.
+pub const EXCEPTION_DAYS_MAX: u64 = 366;
+/// Time for which an ended exception stays visible: an annual assessment's period, with a margin.
+pub const EXCEPTION_RETENTION_DAYS: u64 = 400;
+
+const KIND: ResourceKind = ResourceKind::ControlException;
+
+messages! {
+    /// The body of a [`ResourceKind::ControlException`]. Times are in milliseconds since the Unix
+    /// epoch.
+    Exception {
+        /// Unique ID (`ex-...`).
+        id: String = (string, tag = "1");
+        /// The number of a [`Control`].
+        control: u32 = (uint32, tag = "2");
+        /// Unique ID of the exempt user, or [`crate::node_local::ROOT_ENTITY`].
+        entity: String = (string, tag = "3");
+        /// ARN of the exempt user at the time of approval.
+        subject: String = (string, tag = "4");
+        reason: String = (string, tag = "5");
+        /// ARN of the caller who created the exception.
+        approver: String = (string, tag = "6");
+        created: u64 = (uint64, tag = "7");
+        expires: u64 = (uint64, tag = "8");
+        /// Set if the exception was deleted before it expired.
+        revoked: Option<ExceptionRevocation> = (message, optional, tag = "9");
+    }
+    /// The early end of an [`Exception`].
+    ExceptionRevocation {
+        /// Time of the revocation, in milliseconds since the Unix epoch.
+        time: u64 = (uint64, tag = "1");
+        /// ARN of the caller.
+        by: String = (string, tag = "2");
+    }
+}
+
+impl Exception {
+    /// Returns the control, or `None` if this build does not know the encoded number.
+    pub fn control(&self) -> Option<Control> {
+        Control::from_number(self.control)
+    }
+
+    /// Returns `true` if the exception has neither expired nor been revoked.
+    pub fn is_active(&self, now_ms: u64) -> bool {
+        self.revoked.is_none() && now_ms < self.expires
+    }
+
+    /// Returns the time at which the exception ends or has ended.
+    pub fn end(&self) -> u64 {
+        self.revoked.as_ref().map_or(self.expires, |revoked| revoked.time)
+    }
+
+    fn of(resource: &Resource) -> Option<&Self> {
+        match &resource.body {
+            Some(ResourceBody::ControlException(exception)) => Some(exception),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the prefix of the resource names of an entity's exceptions to a control.
+fn name_prefix(control: u32, entity_id: &str) -> String {
+    format!("{control}/{}/", entity_id.to_ascii_lowercase())
+}
+
+impl AccountState {
+    /// Returns all exceptions, including ended ones, ordered by control and entity.
+    pub fn exceptions(&self) -> impl Iterator<Item = &Exception> {
+        self.resources(KIND).filter_map(|stored| Exception::of(&stored.value))
+    }
+
+    /// Returns the exceptions of one entity to `control`, including ended ones.
+    pub fn exceptions_of(
+        &self,
+        control: Control,
+        entity_id: &str,
+    ) -> impl Iterator<Item = &Exception> + use<'_> {
+        let prefix = name_prefix(control as u32, entity_id);
+        self.resources
+            .range((KIND, Arc::from(prefix.as_str()))..)
+            .take_while(move |((kind, name), _)| *kind == KIND && name.starts_with(&prefix))
+            .filter_map(|(_, stored)| Exception::of(&stored.value))
+    }
+
+    /// Returns `true` if an active exception exempts an entity from `control`. `entity_id` is a
+    /// user's unique ID or [`crate::node_local::ROOT_ENTITY`].
+    pub fn has_exception(&self, control: Control, entity_id: &str, now_ms: u64) -> bool {
+        self.exceptions_of(control, entity_id).any(|exception| exception.is_active(now_ms))
+    }
+}
