@@ -49,6 +49,8 @@ areas! {
     resource = "tidegate.resource.v1";
     /// Definitions of an account's own services.
     definition = "tidegate.definition.v1";
+    /// Compliance controls, access reviews and evidence.
+    compliance = "tidegate.compliance.v1";
     /// The audit log.
     audit = "tidegate.audit.v1";
     /// Node-to-node RPCs.
