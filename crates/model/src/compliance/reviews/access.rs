@@ -1,0 +1,227 @@
+//! Summarizes and fingerprints the current access of users and roles.
+
+use core::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+use sha2::{Digest as _, Sha256};
+
+use super::records::{Access, IdentityKind};
+use crate::{
+    AccountState, EntityKind, ResourceKind,
+    record::{Role, Tag, User},
+    resource::{ResourceBody, split_owned_name},
+};
+
+/// The name of the inline policy that a revocation adds to a role.
+pub(crate) const CUT_OFF_POLICY_NAME: &str = "RevokedByAccessReview";
+/// That policy. It also denies sessions from nodes that have not seen the revocation yet.
+pub(crate) const CUT_OFF_POLICY: &str =
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
+/// The trust policy of a revoked role.
+pub(crate) const CUT_OFF_TRUST_POLICY: &str = concat!(
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":{"AWS":"*"},"#,
+    r#""Action":"sts:AssumeRole"}]}"#,
+);
+
+/// Limits of the summary. The fingerprint covers everything.
+const POLICIES_LISTED_MAX: usize = 50;
+const TRUST_POLICY_CHARS_MAX: usize = 8_192;
+/// The length of a fingerprint in bytes, before it is hex-encoded.
+const FINGERPRINT_BYTES: usize = 16;
+
+/// A user or role as it is now.
+#[derive(Clone, Debug)]
+pub(crate) struct Identity {
+    pub(crate) id: String,
+    pub(crate) arn: String,
+    pub(crate) kind: IdentityKind,
+    pub(crate) access: Access,
+    pub(crate) fingerprint: String,
+}
+
+/// The policies of one user, group or role.
+#[derive(Clone)]
+struct Policies {
+    names: Vec<String>,
+    hash: [u8; 32],
+    can_grant: bool,
+}
+
+pub(super) fn to_hex(bytes: impl IntoIterator<Item = u8>) -> String {
+    bytes.into_iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// Hashes a labeled value so that it cannot run into the next one.
+fn add(hasher: &mut Sha256, label: &str, value: impl AsRef<[u8]>) {
+    for part in [label.as_bytes(), value.as_ref()] {
+        hasher.update((part.len() as u64).to_be_bytes());
+        hasher.update(part);
+    }
+}
+
+/// Inspects the identities of one account. Its indexes and caches keep a pass over all identities
+/// linear in the size of the account.
+pub(crate) struct Inspector<'a> {
+    pub(super) account: &'a AccountState,
+    /// The IDs of active access keys, by lowercase user name.
+    keys: BTreeMap<&'a str, Vec<String>>,
+    /// The names of SSH keys, certificates and service credentials, by lowercase user name.
+    other_credentials: BTreeMap<String, Vec<&'a str>>,
+    /// The lowercase names of the users that have an MFA device.
+    with_device: BTreeSet<&'a str>,
+    managed: BTreeMap<&'a str, [u8; 32]>,
+    groups: BTreeMap<&'a str, Policies>,
+}
+
+impl<'a> Inspector<'a> {
+    pub(crate) fn new(account: &'a AccountState) -> Self {
+        let mut keys = BTreeMap::<_, Vec<_>>::new();
+        for key in account.all_access_keys().filter(|key| key.active) {
+            keys.entry(key.user.as_str()).or_default().push(key.id.clone());
+        }
+        let mut other_credentials = BTreeMap::<_, Vec<_>>::new();
+        let owned = ResourceKind::ALL.iter().filter(|kind| kind.is_user_owned());
+        for stored in owned.flat_map(|kind| account.resources(*kind)) {
+            let name = stored.value.name.as_str();
+            let owner = split_owned_name(name).0.to_ascii_lowercase();
+            other_credentials.entry(owner).or_default().push(name);
+        }
+        let with_device =
+            account.mfa_devices().filter_map(|(_, device)| device.user.as_deref()).collect();
+        let (managed, groups) = (BTreeMap::new(), BTreeMap::new());
+        Self { account, keys, other_credentials, with_device, managed, groups }
+    }
+
+    /// Returns the user or role with the unique ID `id`.
+    pub(crate) fn identity(&mut self, id: &str) -> Option<Identity> {
+        let account = self.account;
+        if let Some(user) = account.user_by_id(id) {
+            return Some(self.user(user));
+        }
+        Some(self.role(&account.role(account.role_ids.get(id)?)?.value))
+    }
+
+    /// Hashes a managed policy's default version. Accounts cannot change AWS managed policies, so
+    /// their ARN is enough.
+    fn managed_hash(&mut self, arn: &'a str) -> [u8; 32] {
+        let account = self.account;
+        *self.managed.entry(arn).or_insert_with(|| {
+            let mut hasher = Sha256::new();
+            add(&mut hasher, "arn", arn);
+            let policy = account.policy(arn);
+            if let Some(version) = policy.and_then(|p| p.versions.get(&p.meta.default_version)) {
+                add(&mut hasher, "document", &version.document);
+            }
+            hasher.finalize().into()
+        })
+    }
+
+    fn policies(&mut self, kind: EntityKind, name: &str) -> Policies {
+        let (account, mut hasher, mut names) = (self.account, Sha256::new(), Vec::new());
+        for arn in account.attached(kind, name) {
+            add(&mut hasher, "managed", self.managed_hash(arn));
+            names.push(arn.to_string());
+        }
+        for inline in account.inline(kind, name) {
+            add(&mut hasher, "inline", &inline.name);
+            add(&mut hasher, "document", &inline.document);
+            names.push(format!("inline:{}", inline.name));
+        }
+        Policies { names, hash: hasher.finalize().into(), can_grant: account.can_grant(kind, name) }
+    }
+
+    fn group_policies(&mut self, name: &'a str) -> Policies {
+        if let Some(cached) = self.groups.get(name) {
+            return cached.clone();
+        }
+        let policies = self.policies(EntityKind::Group, name);
+        self.groups.insert(name, policies.clone());
+        policies
+    }
+
+    /// Begins the summary and the hash with the parts that users and roles have in common.
+    fn begin(
+        &mut self,
+        own: Policies,
+        arn: &str,
+        boundary: &'a str,
+        tags: &[Tag],
+    ) -> (Access, Sha256) {
+        let mut hasher = Sha256::new();
+        // Policies can refer to the name, the path and the tags.
+        add(&mut hasher, "arn", arn);
+        for tag in tags {
+            add(&mut hasher, "tag", &tag.key);
+            add(&mut hasher, "value", &tag.value);
+        }
+        add(&mut hasher, "policies", own.hash);
+        if !boundary.is_empty() {
+            add(&mut hasher, "boundary", self.managed_hash(boundary));
+        }
+        let access = Access {
+            policies: own.names,
+            boundary: boundary.to_owned(),
+            is_administrator: own.can_grant,
+            ..Access::default()
+        };
+        (access, hasher)
+    }
+
+    pub(super) fn user(&mut self, user: &'a User) -> Identity {
+        let (account, name) = (self.account, user.name.to_ascii_lowercase());
+        let arn = account.arn(EntityKind::User, &user.path, &user.name);
+        let own = self.policies(EntityKind::User, &name);
+        let (mut access, mut hasher) = self.begin(own, &arn, &user.boundary, &user.tags);
+        for key in account.groups_of(&name) {
+            let group = account.group(key).map_or(&**key, |group| group.value.name.as_str());
+            let inherited = self.group_policies(key);
+            add(&mut hasher, "group", group);
+            add(&mut hasher, "policies", inherited.hash);
+            access.groups.push(group.to_owned());
+            access.policies.extend(inherited.names.iter().map(|p| format!("{p} (group {group})")));
+        }
+        access.access_keys = self.keys.get(name.as_str()).cloned().unwrap_or_default();
+        add(&mut hasher, "keys", access.access_keys.join(" "));
+        for credential in self.other_credentials.get(&name).into_iter().flatten() {
+            add(&mut hasher, "credential", credential);
+        }
+        let status = account.user_status(&user.id);
+        let login = account.resource(ResourceKind::LoginProfile, &name);
+        access.has_password =
+            login.is_some_and(|r| matches!(r.value.body, Some(ResourceBody::LoginProfile(_))));
+        access.has_mfa = self.with_device.contains(name.as_str())
+            || account.sign_in_state(&name).is_some_and(|state| !state.passkeys.is_empty());
+        access.is_disabled = status.disabled.is_some();
+        let flags = [access.has_password, access.has_mfa, access.is_disabled, status.is_service];
+        add(&mut hasher, "flags", flags.map(u8::from));
+        add(&mut hasher, "end date", status.end_date.to_be_bytes());
+        let kind = if status.is_service { IdentityKind::ServiceUser } else { IdentityKind::User };
+        finish(&user.id, arn, kind, access, hasher)
+    }
+
+    pub(super) fn role(&mut self, role: &'a Role) -> Identity {
+        let account = self.account;
+        let arn = account.arn(EntityKind::Role, &role.path, &role.name);
+        let own = self.policies(EntityKind::Role, &role.name);
+        let (mut access, mut hasher) = self.begin(own, &arn, &role.boundary, &role.tags);
+        add(&mut hasher, "trust", &role.trust_policy);
+        for principal in &role.trusted {
+            add(&mut hasher, "trusted", &principal.id);
+        }
+        add(&mut hasher, "duration", role.session_seconds_max.to_be_bytes());
+        access.trust_policy = role.trust_policy.chars().take(TRUST_POLICY_CHARS_MAX).collect();
+        access.is_disabled =
+            account.inline(EntityKind::Role, &role.name).any(|p| p.document == CUT_OFF_POLICY);
+        finish(&role.id, arn, IdentityKind::Role, access, hasher)
+    }
+}
+
+fn finish(id: &str, arn: String, kind: IdentityKind, mut access: Access, hash: Sha256) -> Identity {
+    access.policy_count = u32::try_from(access.policies.len()).unwrap_or(u32::MAX);
+    access.policies.truncate(POLICIES_LISTED_MAX);
+    let fingerprint = to_hex(hash.finalize().into_iter().take(FINGERPRINT_BYTES));
+    Identity { id: id.to_owned(), arn, kind, access, fingerprint }
+}

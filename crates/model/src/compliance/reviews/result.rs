@@ -1,0 +1,100 @@
+//! The result of a review as JSON Lines: a header, and then one line per item.
+//!
+//! Sign-off stores the SHA-256 of these exact bytes, so the format is part of the state machine's
+//! behavior. Members are listed alphabetically, which makes the output independent of whether
+//! `serde_json` preserves their order.
+
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tidegate_policy::{AccountId, UnixMillis};
+
+use super::{
+    access::to_hex,
+    entries::Entry,
+    records::{Change, Counts, Decision, IdentityKind, Review, Usage},
+};
+
+fn time(millis: u64) -> String {
+    UnixMillis(millis).to_string()
+}
+
+fn header(account: AccountId, review: &Review, counts: Counts) -> Value {
+    json!({
+        "account": account.as_str(),
+        "changed": counts.changed,
+        "due": time(review.due),
+        "format": "tidegate-access-review-1",
+        "items": counts.total(),
+        "keep": counts.keep,
+        "name": review.name,
+        "review": review.id.to_string(),
+        "revoke": counts.revoke,
+        "scope": review.scope().as_str(),
+        "started": time(review.started),
+        "startedBy": if review.started_by.is_empty() { "schedule" } else { &review.started_by },
+    })
+}
+
+fn item(review: &Review, entry: &Entry, decision: &Decision) -> Value {
+    let access = &decision.access;
+    let last_used = match decision.usage {
+        Usage { last_used: 0, is_complete: true } => "never".to_owned(),
+        Usage { last_used: 0, is_complete: false } => "unknown".to_owned(),
+        Usage { last_used, .. } => time(last_used),
+    };
+    json!({
+        "access": {
+            "accessKeys": access.access_keys,
+            "administrator": access.is_administrator,
+            "boundary": access.boundary,
+            "disabled": access.is_disabled,
+            "groups": access.groups,
+            "mfa": access.has_mfa,
+            "password": access.has_password,
+            "policies": access.policies,
+            "policyCount": access.policy_count,
+            "trustPolicy": access.trust_policy,
+        },
+        "arn": entry.item.arn,
+        "change": match decision.change() {
+            Change::Unchanged => "none",
+            Change::Modified => "modified",
+            Change::Created => "created",
+            Change::Deleted => "deleted",
+        },
+        "decided": time(decision.time),
+        "decidedBy": decision.by,
+        "decision": if decision.revoke { "revoke" } else { "keep" },
+        "fingerprint": decision.fingerprint,
+        "id": entry.item.id,
+        "kind": match entry.item.kind() {
+            IdentityKind::User => "user",
+            IdentityKind::ServiceUser => "service-user",
+            IdentityKind::Role => "role",
+        },
+        "lastUsed": last_used,
+        "lastUsedComplete": decision.usage.is_complete,
+        "reason": decision.reason,
+        "reviewer": entry.reviewer(review).map(|reviewer| &reviewer.arn),
+    })
+}
+
+/// Returns the lines of the result, each with its newline. No entry may be pending.
+pub fn result_lines<'a>(
+    account: AccountId,
+    review: &'a Review,
+    entries: &'a [Entry],
+) -> impl Iterator<Item = String> + 'a {
+    let items = entries.iter().filter_map(|e| Some(item(review, e, e.current_decision()?)));
+    let header = header(account, review, entries.iter().collect());
+    core::iter::once(header).chain(items).map(|line| format!("{line}\n"))
+}
+
+/// Returns the hex-encoded SHA-256 of [`result_lines`].
+pub fn result_digest(account: AccountId, review: &Review, entries: &[Entry]) -> String {
+    let mut hasher = Sha256::new();
+    for line in result_lines(account, review, entries) {
+        hasher.update(line);
+    }
+    to_hex(hasher.finalize())
+}
