@@ -164,7 +164,8 @@ impl From<ServiceError> for AwsError {
             Reason::InvalidClientTokenId | Reason::AccountNotFound => {
                 "The security token included in the request is invalid.".to_owned()
             }
-            Reason::ExpiredToken => {
+            // AWS has no maximum key age, so it has no message for an expired key.
+            Reason::ExpiredToken if e.kind != Some(RejectionKind::AccessKeyExpired) => {
                 "The security token included in the request is expired".to_owned()
             }
             Reason::MissingAuthenticationToken => {

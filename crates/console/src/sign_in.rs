@@ -7,6 +7,7 @@ pub use askama::Template;
 pub use crate::html::render;
 
 /// The identity entered on the sign-in form.
+#[derive(Clone, Copy)]
 pub struct SignInName<'a> {
     /// True for the root user, who is identified by `email` instead of `account` and `user`.
     pub is_root: bool,
@@ -94,6 +95,33 @@ pub struct AddAuthenticatorApp<'a> {
     pub sealed: &'a str,
     /// The QR code, as a Base64-encoded PNG.
     pub png: &'a str,
+    /// Set if the user must add the app to complete a sign-in.
+    pub enrollment: Option<Enrollment<'a>>,
+}
+
+/// A sign-in that is waiting for the user to add an MFA device.
+#[derive(Clone, Copy)]
+pub struct Enrollment<'a> {
+    /// The identity entered in the first step.
+    pub name: SignInName<'a>,
+    /// Binds the next step to this one.
+    pub ticket: &'a str,
+}
+
+/// Asks the authenticated root user for the reason for signing in.
+#[derive(Template)]
+#[template(path = "sign_in/reason.html")]
+pub struct ReasonStep<'a> {
+    /// The identity entered in the first step.
+    pub name: SignInName<'a>,
+    /// Binds the next step to this one.
+    pub ticket: &'a str,
+    /// The reason entered so far.
+    pub reason: &'a str,
+    /// Maximum length of the reason.
+    pub chars_max: usize,
+    /// Error from the previous attempt, or empty.
+    pub error: &'a str,
 }
 
 /// A confirmation page.

@@ -5,6 +5,7 @@
 //! event before it submits anything, so that the two commit together. See `docs/guides/sign-in.md`.
 
 mod audit;
+mod authenticator_app;
 mod candidate;
 mod credentials;
 mod federation;

@@ -351,6 +351,9 @@ fn rejection(error: &DecisionError, credential: &Credential) -> Error {
                  documentation for details."
             },
         ),
+        ErrorReason::ExpiredToken if credential.session_token.is_none() => {
+            (ErrorKind::ExpiredToken, &*error.message)
+        }
         ErrorReason::ExpiredToken => (
             ErrorKind::ExpiredToken,
             if is_s3 {

@@ -217,6 +217,7 @@ fn check_caller(
     }
     check_command(account, caller, &resolved, command)?;
     sign_in::check_recent_sign_in(account, caller, command, time)?;
+    sign_in::check_keeps_required_mfa(account, caller, &resolved, command, time)?;
     if matches!(command, Command::UseMfaCode(_)) || sign_in::ends_own_sessions(command) {
         return Ok(());
     }

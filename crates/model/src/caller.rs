@@ -127,7 +127,8 @@ impl AccountState {
     /// # Errors
     ///
     /// Returns `InvalidClientTokenId` if the access key is missing or inactive, the user or role
-    /// does not exist, or the session has expired or ended.
+    /// does not exist, or the session has expired or ended. Returns `AccessKeyExpired` if the key
+    /// is too old.
     pub fn resolve(&self, caller: &CallerRef, now: u64) -> Result<Arc<ResolvedCaller>, Rejection> {
         match caller.kind {
             caller_kind::ROOT | caller_kind::USER => {
@@ -135,6 +136,7 @@ impl AccountState {
                     .access_key(&caller.access_key)
                     .filter(|k| k.active)
                     .ok_or_else(|| invalid_token(&caller.access_key))?;
+                self.check_key_age(key, now)?;
                 if key.user.is_empty() {
                     return Ok(self.root());
                 }

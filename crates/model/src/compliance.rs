@@ -1,6 +1,7 @@
 //! Compliance controls, their exceptions, user status and access reviews.
 
 mod controls;
+mod enforcement;
 mod exceptions;
 
 pub use controls::{

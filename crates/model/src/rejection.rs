@@ -40,6 +40,8 @@ pub enum RejectionKind {
     Quarantined = 30,
     /// The caller's session was issued before its role's revocation time.
     SessionRevoked = 31,
+    /// The caller's access key is older than the account's maximum key age.
+    AccessKeyExpired = 35,
     /// The certificate already exists in the account.
     DuplicateCertificate = 50,
     /// The user already has this SSH public key.

@@ -23,6 +23,8 @@ pub const SIGN_IN_SESSION_MILLIS_MAX: u64 = 12 * 3_600_000;
 pub const FRESH_MILLIS: u64 = 5 * 60_000;
 /// One day in milliseconds, which is the waiting period for root user recovery.
 pub const DAY_MILLIS: u64 = 86_400_000;
+/// Maximum length of the root user's reason for signing in.
+pub const SIGN_IN_REASON_CHARS_MAX: usize = 256;
 /// Prefix of the lineage entry that names a sign-in session.
 const LINEAGE_PREFIX: &str = "signin:";
 
@@ -155,10 +157,17 @@ impl AccountState {
         self.mfa_devices_of(user).count() + self.passkeys(user).len()
     }
 
-    /// Returns the named session if it is active at `now`.
+    /// Returns `true` if a session is active and satisfies the account's controls.
+    pub fn is_valid_sign_in(&self, session: &SignInSession, now: u64) -> bool {
+        session.is_active(now) && !self.lacks_required_mfa(session, now)
+    }
+
+    /// Returns the named session if it is valid at `now`.
     pub fn sign_in_session(&self, name: &str, now: u64) -> Option<&SignInSession> {
         match self.body(ResourceKind::SignInSession, name)? {
-            ResourceBody::SignInSession(session) if session.is_active(now) => Some(session),
+            ResourceBody::SignInSession(session) if self.is_valid_sign_in(session, now) => {
+                Some(session)
+            }
             _ => None,
         }
     }

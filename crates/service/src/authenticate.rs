@@ -190,6 +190,8 @@ pub fn authenticate(
         None => {
             let stored =
                 state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
+            // A read replica would otherwise report a voter's rejection as a signature mismatch.
+            state.check_key_age(stored, now.0)?;
             let key = cache.get(presented, stored.created, || {
                 let plaintext =
                     cluster_key.open_secret(id, &stored.sealed_secret).map_err(|e| {
@@ -253,8 +255,8 @@ impl Caller {
     pub fn revalidate(&mut self, view: &View, now: UnixMillis) -> Result<(), ServiceError> {
         let state = view.account(self.account)?;
         self.group = view.group_of(self.account)?;
-        // Long-term credentials do not expire.
-        let is_unexpired = self.reference.expires == 0 || now.0 < self.reference.expires;
+        let is_unexpired = (self.reference.expires == 0 || now.0 < self.reference.expires)
+            && !state.have_credentials_lapsed(&self.reference, now.0);
         // Policies can depend on the time since MFA authentication.
         let has_aged = self.update_time(now) && self.reference.mfa_at.is_some();
         if !(is_unexpired && !has_aged && Arc::ptr_eq(state, &self.state)) {

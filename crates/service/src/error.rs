@@ -260,6 +260,7 @@ impl From<Rejection> for ServiceError {
             RejectionKind::UnmodifiableEntity => Reason::UnmodifiableEntity,
             RejectionKind::Quarantined => Reason::Quarantined,
             RejectionKind::SessionRevoked => Reason::SessionRevoked,
+            RejectionKind::AccessKeyExpired => Reason::ExpiredToken,
             RejectionKind::InvalidAuthenticationCode => Reason::InvalidAuthenticationCode,
             RejectionKind::EntityTemporarilyUnmodifiable => Reason::EntityTemporarilyUnmodifiable,
             RejectionKind::PasswordPolicyViolation => Reason::PasswordPolicyViolation,

@@ -76,7 +76,7 @@ pub(crate) async fn list_sessions(
     };
     let now = cx.now().0;
     let is_listed = |session: &&SignInSession| {
-        session.is_active(now)
+        account.is_valid_sign_in(session, now)
             && caller_session.map_or(session.entity == entity, |caller_session| {
                 caller_session.has_same_owner(session)
             })

@@ -96,6 +96,20 @@ pub(super) fn record_password_updated(req: &StepContext<'_>) {
     req.cx.audit().also_record_as(&browser::PASSWORD_UPDATED);
 }
 
+/// Adds that a sign-in enrolls an MFA device, like [`record_password_updated`].
+pub(super) fn record_enrollment(req: &StepContext<'_>, user: &str, serial: &str) {
+    record_parameters(req, &[("userName", user), ("serialNumber", serial)]);
+    req.cx.audit().note("enrolledMfaDevice", serial);
+    req.cx.audit().also_record_as(&browser::ENABLE_MFA_DEVICE);
+}
+
+/// Attributes a step to the user whom its ticket identifies, in case the input is rejected.
+pub(super) fn record_ticket_holder(req: &StepContext<'_>, state: &AccountState, user: &str) {
+    req.cx.audit().unauthenticated(false, |event| {
+        (event.account, event.identity) = (state.id().as_u64(), identity(state, user));
+    });
+}
+
 /// Describes a failed sign-in, replacing any earlier description.
 pub(super) fn record_failure(req: &StepContext<'_>, failure: SignInFailure) {
     let message = if failure.identity.is_some() {
@@ -120,7 +134,7 @@ pub(super) fn record_failure(req: &StepContext<'_>, failure: SignInFailure) {
     record_login(req, "Failure", "/", failure.has_mfa);
 }
 
-/// Describes a correct password that must be followed by an MFA device.
+/// Describes a correct password that must be followed by an MFA device, or by its enrollment.
 pub(super) fn record_mfa_required(req: &StepContext<'_>, state: &AccountState, user: &str) {
     // No lockout bounds correct passwords, so a flood of them shares the budget of unknown names.
     let is_bounded = state
@@ -131,6 +145,7 @@ pub(super) fn record_mfa_required(req: &StepContext<'_>, state: &AccountState, u
     });
     record_as(req, &browser::CHECK_MFA, "Success");
     let kind = match (state.factor_count(user), state.passkeys(user).len()) {
+        (0, _) => "Enrollment required",
         (1, 0) => "Virtual MFA",
         (1, _) => "U2F MFA",
         _ => "Multiple MFA Devices",

@@ -3,18 +3,21 @@
 use std::sync::Arc;
 
 use tidegate_authn::Seed;
-use tidegate_console::sign_in::{NewPassword, Notice, SignInName};
+use tidegate_console::sign_in::{Enrollment, NewPassword, Notice, ReasonStep, SignInName};
 use tidegate_model::{
     AccountState,
     mfa::UseMfaCode,
     resource::PasswordState,
-    sign_in::{Factor, PendingSignIn, SignInAttempt, SignInSession, SignInStep},
+    sign_in::{
+        Factor, PendingSignIn, SIGN_IN_REASON_CHARS_MAX, SignInAttempt, SignInSession, SignInStep,
+    },
 };
 use tidegate_policy::UnixMillis;
 use tidegate_service::{ServiceError, sign_in};
 
 use super::{
     audit,
+    authenticator_app::NewApp,
     credentials::recovery_hash,
     reply::{HandlerError, HandlerResult, Reply, internal, page},
     request::{Cookie, Request, hash},
@@ -31,6 +34,26 @@ pub(super) struct Candidate {
     pub(super) entity: String,
     /// The value of the browser's device cookie, or a new one.
     device: String,
+}
+
+/// The steps that a user has completed after the password.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The second factor, or empty for none.
+    pub(super) factor: String,
+    /// The root user's reason for signing in, or empty for none.
+    pub(super) reason: String,
+}
+
+impl Progress {
+    pub(super) fn with_factor(factor: String) -> Self {
+        Self { factor, reason: String::new() }
+    }
+
+    fn into_pending(self) -> PendingSignIn {
+        let Self { factor, reason } = self;
+        PendingSignIn { is_authenticated: true, factor, reason, ..PendingSignIn::default() }
+    }
 }
 
 /// Returns the stored form of a ticket, which links the pages of one sign-in.
@@ -115,22 +138,34 @@ impl Candidate {
         req.submit(self.state.id(), SignInStep::SignInAttempt(attempt)).await
     }
 
-    /// Submits an attempt with all required credentials, and responds with a session or a prompt
-    /// for a new password. Returns `None` if it is declined; the caller must then record a failure.
+    /// Submits an attempt with all of the user's credentials, and responds with a session or the
+    /// next step: MFA enrollment, the reason or a new password, in this order. Returns `None` if it
+    /// is declined; the caller must then record a failure.
     pub(super) async fn complete(
         &self,
         req: &StepContext<'_>,
         attempt: SignInAttempt,
-        factor: String,
+        progress: Progress,
     ) -> Result<Option<Reply>, HandlerError> {
         let (account, state) = (self.state.id(), self.state.password_state(&self.user, req.now()));
         let changes_password = !attempt.new_password.is_empty();
-        if state == PasswordState::Expired
-            || state == PasswordState::MustChange && !changes_password
-        {
-            return self.require_new_password(req, attempt, factor, state).await;
+        if state == PasswordState::Expired {
+            return self.require_new_password(req, attempt, progress, state).await;
         }
-        let session = match self.new_session(req, factor) {
+        if progress.factor.is_empty() && self.state.requires_mfa(&self.entity, req.now()) {
+            return self.require_enrollment(req, attempt).await;
+        }
+        if progress.reason.is_empty() && self.state.requires_sign_in_reason(&self.entity, req.now())
+        {
+            audit::record_user_verified(req, &self.state, &self.user);
+            req.cx.audit().note("MFAIdentifier", &progress.factor);
+            let ticket = self.issue_ticket(req, attempt, progress.into_pending()).await?;
+            return ticket.map(|ticket| self.reason_form(&ticket, "", "")).transpose();
+        }
+        if state == PasswordState::MustChange && !changes_password {
+            return self.require_new_password(req, attempt, progress, state).await;
+        }
+        let session = match self.new_session(req, progress) {
             Ok(session) => session,
             Err(error) => {
                 // The error implies valid credentials, which a concurrent lockout must conceal.
@@ -154,7 +189,7 @@ impl Candidate {
     fn new_session(
         &self,
         req: &StepContext<'_>,
-        factor: String,
+        Progress { factor, reason }: Progress,
     ) -> Result<NewSession, ServiceError> {
         let credentials = sign_in::credentials(
             &req.cluster.views.load(),
@@ -165,47 +200,107 @@ impl Candidate {
             &mut |bytes| req.cx.fill_random(bytes),
             &req.cluster.cluster_key,
         )?;
-        let owner =
-            SignInSession { entity: self.entity.clone(), factor, ..SignInSession::default() };
+        let owner = SignInSession {
+            entity: self.entity.clone(),
+            factor,
+            reason,
+            ..SignInSession::default()
+        };
         NewSession::prepare(req, credentials, owner)
+    }
+
+    /// Submits an attempt that leads to another step. Returns that step's ticket, or `None` if the
+    /// attempt is declined.
+    async fn issue_ticket(
+        &self,
+        req: &StepContext<'_>,
+        attempt: SignInAttempt,
+        pending: PendingSignIn,
+    ) -> Result<Option<String>, ServiceError> {
+        let ticket = req.random_secret();
+        let pending = Some(PendingSignIn { ticket: ticket_hash(req, &ticket), ..pending });
+        let is_accepted = self.submit(req, SignInAttempt { pending, ..attempt }).await?;
+        Ok(is_accepted.then_some(ticket))
+    }
+
+    /// Returns true if the user cannot sign in before adding an MFA device.
+    pub(super) fn must_enroll(&self, req: &Request<'_>) -> bool {
+        self.state.requires_mfa(&self.entity, req.now()) && self.state.factor_count(&self.user) == 0
+    }
+
+    async fn require_enrollment(
+        &self,
+        req: &StepContext<'_>,
+        attempt: SignInAttempt,
+    ) -> Result<Option<Reply>, HandlerError> {
+        // The user was given a device after this sign-in began, and must start over to use it.
+        if !self.must_enroll(req) {
+            return Ok(None);
+        }
+        audit::record_mfa_required(req, &self.state, &self.user);
+        let Some(ticket) = self.issue_ticket(req, attempt, PendingSignIn::default()).await? else {
+            return Ok(None);
+        };
+        self.enrollment_form(req, &self.new_app(req, &ticket)?, &ticket, "").map(Some)
     }
 
     async fn require_new_password(
         &self,
         req: &StepContext<'_>,
         attempt: SignInAttempt,
-        factor: String,
+        progress: Progress,
         state: PasswordState,
     ) -> Result<Option<Reply>, HandlerError> {
-        let (ticket, is_expired) = (req.random_secret(), state == PasswordState::Expired);
+        let is_expired = state == PasswordState::Expired;
         audit::record_user_verified(req, &self.state, &self.user);
         req.cx.audit().note("passwordState", if is_expired { "Expired" } else { "MustChange" });
-        req.cx.audit().note("MFAIdentifier", &factor);
-        let pending = PendingSignIn {
-            ticket: ticket_hash(req, &ticket),
-            is_authenticated: true,
-            factor,
-            ..PendingSignIn::default()
-        };
-        if !self.submit(req, SignInAttempt { pending: Some(pending), ..attempt }).await? {
-            return Ok(None);
+        req.cx.audit().note("MFAIdentifier", &progress.factor);
+        if is_expired {
+            let expired = Notice {
+                heading: "Your password has expired",
+                text: "Ask an administrator of your account to set a new one.",
+                secrets: &[],
+            };
+            return self.submit(req, attempt).await?.then(|| page(&expired)).transpose();
         }
-        let expired = Notice {
-            heading: "Your password has expired",
-            text: "Ask an administrator of your account to set a new one.",
-            secrets: &[],
-        };
-        if is_expired { page(&expired) } else { self.new_password_form(&ticket, "") }.map(Some)
+        let pending = PendingSignIn { needs_new_password: true, ..progress.into_pending() };
+        let ticket = self.issue_ticket(req, attempt, pending).await?;
+        ticket.map(|ticket| self.new_password_form(&ticket, "")).transpose()
     }
 
-    pub(super) fn new_password_form(&self, ticket: &str, error_message: &str) -> HandlerResult {
+    /// Renders a form with the hidden fields that identify this user.
+    fn with_name(&self, render: impl FnOnce(SignInName<'_>) -> HandlerResult) -> HandlerResult {
         let (account, is_root) = (self.state.id(), self.user.is_empty());
         let email = self.state.account().filter(|_| is_root).map_or("", |account| &account.email);
-        page(&NewPassword {
-            name: SignInName { is_root, account: account.as_str(), user: &self.user, email },
-            ticket,
-            error: error_message,
-        })
+        render(SignInName { is_root, account: account.as_str(), user: &self.user, email })
+    }
+
+    pub(super) fn new_password_form(&self, ticket: &str, error: &str) -> HandlerResult {
+        self.with_name(|name| page(&NewPassword { name, ticket, error }))
+    }
+
+    pub(super) fn reason_form(&self, ticket: &str, reason: &str, error: &str) -> HandlerResult {
+        let chars_max = SIGN_IN_REASON_CHARS_MAX;
+        self.with_name(|name| page(&ReasonStep { name, ticket, reason, chars_max, error }))
+    }
+
+    /// Returns the authenticator app that the sign-in with this ticket enrolls.
+    pub(super) fn new_app(
+        &self,
+        req: &StepContext<'_>,
+        ticket: &str,
+    ) -> Result<NewApp, ServiceError> {
+        NewApp::from_form(req, &self.state, &self.user, &hex::encode(ticket_hash(req, ticket)))
+    }
+
+    pub(super) fn enrollment_form(
+        &self,
+        req: &StepContext<'_>,
+        app: &NewApp,
+        ticket: &str,
+        error: &str,
+    ) -> HandlerResult {
+        self.with_name(|name| app.form(req, Some(Enrollment { name, ticket }), error))
     }
 
     /// Returns the factor that the form's code matches, and its name.

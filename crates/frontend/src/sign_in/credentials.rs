@@ -1,24 +1,21 @@
 //! The pages on which users change their own password and MFA devices.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_api::{passwords, registry::browser};
-use tidegate_authn::{Secret, Seed, qr_code_png};
-use tidegate_aws_protocol::percent_encode;
-use tidegate_console::sign_in::{
-    AddAuthenticatorApp, AddPasskey, ChangePasswordPage, Confirm, Notice,
-};
+use tidegate_console::sign_in::{AddPasskey, ChangePasswordPage, Confirm, Notice};
 use tidegate_model::{
-    AccountState, Command, ResourceKind,
-    mfa::{ChangePassword, DeactivateMfaDevice, MfaDevice},
+    AccountState, Command,
+    mfa::{ChangePassword, DeactivateMfaDevice},
     sign_in::{ChangeSignIn, NewDevice, Passkey, RecoveryCodes, SignInChange},
 };
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{
-    audit, passkeys,
+    audit,
+    authenticator_app::NewApp,
+    passkeys,
     reply::{
-        HandlerError, HandlerResult, Reply, SignInReason, denied, fail_with, internal, invalid,
-        page, page_allowing, redirect, with_query,
+        HandlerError, HandlerResult, Reply, SignInReason, denied, fail_with, invalid, page,
+        redirect,
     },
     request::hash,
     session::{self, SignedIn},
@@ -115,54 +112,16 @@ pub(super) async fn add_passkey(req: &StepContext<'_>) -> HandlerResult {
 
 pub(super) async fn add_authenticator_app(req: &StepContext<'_>) -> HandlerResult {
     let current = CurrentUser::authenticate(req).await?;
-    let (state, kind) = (current.state(), ResourceKind::MfaDevice);
-    let owner = if current.user.is_empty() { "root" } else { &current.user };
-    // Common policies allow only the device that is named after the user. Further devices get a
-    // one-character suffix, so that a policy can allow them and still bound their number.
-    let others = ('2'..='9').chain('a'..='z').map(|suffix| format!("{owner}-{suffix}"));
-    let mut names = [owner.to_owned()].into_iter().chain(others);
-    let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
-        denied("You have too many old MFA devices. Ask an administrator to delete some.")
-    })?;
-    let purpose = format!("new seed of {}", current.caller.reference.access_key);
-    let submitted = req
-        .open(&purpose, req.field("seed"))
-        .and_then(|text| Seed::from_base32(&Secret::new(text)));
-    let seed = submitted
-        .map_or_else(|| Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect()), Ok)
-        .map_err(internal)?;
-    let command = |sealed_seed, step| {
-        current.command(SignInChange::AddDevice(NewDevice {
-            name: name.clone(),
-            sealed_seed,
-            step,
-        }))
-    };
+    let session_id = &current.caller.reference.access_key;
+    let app = NewApp::from_form(req, current.state(), &current.user, session_id)?;
+    let command = |device| current.command(SignInChange::AddDevice(device));
     let complete = async {
-        let arn = kind.arn(state, "/", &name);
-        current.note_serial(req, &arn);
-        let step = seed.find_step(
-            &req.field("code").replace(' ', ""),
-            MfaDevice::default().valid_steps(req.now()),
-        );
-        let step = step.ok_or_else(|| {
-            invalid("Incorrect code. Check your device's clock and enter the next code")
-        })?;
-        Ok(command(req.cx.seal_secret(&arn, seed.expose())?, step))
+        current.note_serial(req, &app.arn);
+        app.verify(req).map(command)
     };
-    let form = |error_message: &str| {
-        let secret = seed.base32();
-        let label = format!("otpauth://totp/{}@{}", percent_encode(owner), state.id());
-        let url = with_query(&label, &[("secret", secret.expose()), ("issuer", "Tidegate")]);
-        let form = AddAuthenticatorApp {
-            error: error_message,
-            secret: secret.expose(),
-            sealed: &req.seal(&purpose, &secret.expose())?,
-            png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
-        };
-        page_allowing(&form, "img-src", "data:")
-    };
-    let form = current.change(req, command(Vec::new(), 0), complete, form).await?;
+    let blank = command(NewDevice { name: app.name.clone(), ..NewDevice::default() });
+    let form = |error_message: &str| app.form(req, None, error_message);
+    let form = current.change(req, blank, complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
@@ -219,7 +178,16 @@ pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
         }
     };
     current.note_serial(req, serial);
-    let text = if state.factor_count(&current.user) == 1 {
+    let is_last = state.factor_count(&current.user) == 1;
+    let entity = state.user_id(&current.user).unwrap_or_default();
+    if is_last && !req.is_post() && state.requires_mfa(entity, req.now()) {
+        return page(&Notice {
+            heading: "You cannot remove your last MFA device",
+            text: "This account requires MFA. Add another device first.",
+            secrets: &[],
+        });
+    }
+    let text = if is_last {
         "This is your last MFA device. You will be able to sign in with only your password."
     } else {
         "You will no longer be able to sign in with this device. Your other sessions will end, \

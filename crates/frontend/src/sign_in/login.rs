@@ -9,14 +9,14 @@ use tidegate_api::passwords;
 use tidegate_console::sign_in::{MfaStep, PasswordStep, SignInName};
 use tidegate_model::{
     resource::PasswordState,
-    sign_in::{Factor, PendingSignIn, SignInAttempt},
+    sign_in::{Factor, PendingSignIn, SIGN_IN_REASON_CHARS_MAX, SignInAttempt},
 };
 use tidegate_service::{Reason, ServiceError};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     audit::{self, SignInFailure},
-    candidate::{Candidate, ticket_hash},
+    candidate::{Candidate, Progress, ticket_hash},
     passkeys,
     reply::{HandlerResult, busy, denied, fail_with, internal, invalid, page},
     request::{Cookie, Request},
@@ -115,7 +115,7 @@ fn record_failure(
         account,
         identity: candidate.map(|candidate| audit::identity(&candidate.state, &candidate.user)),
         name_hash: hex::encode(req.keyed_hash(&[user, email])).chars().take(8).collect(),
-        has_mfa: req.parts.uri.path() != "/signin",
+        has_mfa: !matches!(req.parts.uri.path(), "/signin" | "/signin/reason"),
         is_counted,
     };
     audit::record_failure(req, failure);
@@ -169,7 +169,7 @@ pub(super) async fn password(req: &StepContext<'_>) -> HandlerResult {
                 ..PendingSignIn::default()
             });
             needs_mfa = candidate.submit(req, SignInAttempt { pending, ..attempt }).await?;
-        } else if let Some(reply) = candidate.complete(req, attempt, String::new()).await? {
+        } else if let Some(reply) = candidate.complete(req, attempt, Progress::default()).await? {
             return Ok(reply);
         }
     }
@@ -193,7 +193,9 @@ pub(super) async fn code(req: &StepContext<'_>) -> HandlerResult {
         let attempt = candidate.next_attempt(req);
         if let Some((factor, submitted_name)) = candidate.match_code(req)? {
             let attempt = SignInAttempt { factor: Some(factor), ..attempt };
-            if let Some(reply) = candidate.complete(req, attempt, submitted_name).await? {
+            if let Some(reply) =
+                candidate.complete(req, attempt, Progress::with_factor(submitted_name)).await?
+            {
                 return Ok(reply);
             }
         } else {
@@ -235,7 +237,9 @@ pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
                 ..candidate.next_attempt(req)
             };
             let factor = candidate.state.passkey_arn(&candidate.user, passkey);
-            if let Some(reply) = candidate.complete(req, attempt, factor).await? {
+            if let Some(reply) =
+                candidate.complete(req, attempt, Progress::with_factor(factor)).await?
+            {
                 return Ok(reply);
             }
         }
@@ -243,6 +247,67 @@ pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
     record_failed();
     sleep_until(respond_at).await;
     start_over(req, denied(INVALID_CREDENTIALS))
+}
+
+/// Adds an authenticator app for a user who has entered the password and must use MFA, but has no
+/// device. The page shows the seed, so a wrong code does not count towards the lockout.
+pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
+    let (account, found) = look_up(req).await?;
+    let expired = || {
+        record_failure(req, account, found.as_ref(), false);
+        start_over(req, denied(PAGE_EXPIRED))
+    };
+    let eligible = found.as_ref().filter(|candidate| {
+        candidate.pending(req).is_some() && candidate.may_attempt(req) && candidate.must_enroll(req)
+    });
+    let Some(candidate) = eligible else { return expired() };
+    audit::record_ticket_holder(req, &candidate.state, &candidate.user);
+    let ticket = req.field("ticket");
+    let app = candidate.new_app(req, ticket)?;
+    let device = match app.verify(req) {
+        Err(error) if error.reason == Reason::ValidationError => {
+            let form = candidate.enrollment_form(req, &app, ticket, &error.message);
+            return fail_with(error, form);
+        }
+        device => device?,
+    };
+    audit::record_enrollment(req, &candidate.user, &app.arn);
+    let attempt =
+        SignInAttempt { factor: Some(Factor::Enrollment(device)), ..candidate.next_attempt(req) };
+    let progress = Progress::with_factor(app.arn);
+    candidate.complete(req, attempt, progress).await?.map_or_else(expired, Ok)
+}
+
+/// Accepts the reason of a root user who has presented all credentials.
+pub(super) async fn reason(req: &StepContext<'_>) -> HandlerResult {
+    let (account, found) = look_up(req).await?;
+    let expired = || {
+        record_failure(req, account, found.as_ref(), false);
+        start_over(req, denied(PAGE_EXPIRED))
+    };
+    let root = found.as_ref().filter(|candidate| candidate.user.is_empty());
+    let pending = root.and_then(|root| root.pending(req)).filter(|p| p.is_authenticated);
+    let Some((root, pending)) = root.zip(pending) else { return expired() };
+    audit::record_ticket_holder(req, &root.state, &root.user);
+    let reason = req.field("reason").trim();
+    if let Err(error) = check_reason(reason) {
+        let form = root.reason_form(req.field("ticket"), reason, &error.message);
+        return fail_with(error, form);
+    }
+    let progress = Progress { factor: pending.factor.clone(), reason: reason.to_owned() };
+    root.complete(req, root.next_attempt(req), progress).await?.map_or_else(expired, Ok)
+}
+
+fn check_reason(reason: &str) -> Result<(), ServiceError> {
+    if !reason.chars().any(char::is_alphanumeric) {
+        return Err(invalid("Enter a reason"));
+    }
+    if reason.chars().count() > SIGN_IN_REASON_CHARS_MAX || reason.contains(char::is_control) {
+        return Err(invalid(format!(
+            "The reason must be one line of at most {SIGN_IN_REASON_CHARS_MAX} characters"
+        )));
+    }
+    Ok(())
 }
 
 /// Sets the new password of a user who must change it, and signs the user in.
@@ -255,17 +320,14 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
     let verified = found
         .as_ref()
         .filter(|candidate| {
-            candidate.state.password_state(&candidate.user, req.now()) == PasswordState::MustChange
+            candidate.state.password_state(&candidate.user, req.now()) != PasswordState::Expired
         })
         .and_then(|candidate| {
-            Some((candidate, candidate.pending(req).filter(|pending| pending.is_authenticated)?))
+            Some((candidate, candidate.pending(req).filter(|pending| pending.needs_new_password)?))
         });
     let Some((candidate, pending)) = verified else { return expired() };
     // The ticket authenticates the user, so a rejected password is recorded under that name.
-    req.cx.audit().unauthenticated(false, |event| {
-        event.identity = audit::identity(&candidate.state, &candidate.user);
-        event.account = event.identity.account;
-    });
+    audit::record_ticket_holder(req, &candidate.state, &candidate.user);
     let retry_form = |error: ServiceError| {
         let form = candidate.new_password_form(req.field("ticket"), &error.message);
         fail_with(error, form)
@@ -282,5 +344,6 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
         hashed => hashed?,
     };
     let attempt = SignInAttempt { new_password, ..candidate.next_attempt(req) };
-    candidate.complete(req, attempt, pending.factor.clone()).await?.map_or_else(expired, Ok)
+    let progress = Progress { factor: pending.factor.clone(), reason: pending.reason.clone() };
+    candidate.complete(req, attempt, progress).await?.map_or_else(expired, Ok)
 }

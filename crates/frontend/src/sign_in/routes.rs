@@ -44,6 +44,8 @@ routes! {
     POST "/signin" => CONSOLE_LOGIN, login::password;
     POST "/signin/code" => CONSOLE_LOGIN, login::code;
     POST "/signin/passkey" => CONSOLE_LOGIN, login::passkey;
+    POST "/signin/enroll" => CONSOLE_LOGIN, login::enroll;
+    POST "/signin/reason" => CONSOLE_LOGIN, login::reason;
     POST "/signin/password" => CONSOLE_LOGIN, login::new_password;
     GET "/signin/sso" => GET_SIGN_IN_PAGE, federation::start;
     POST "/saml/" => CONSOLE_LOGIN, federation::saml;

@@ -154,6 +154,9 @@ impl NewSession {
         let next: String = next.unwrap_or_else(|| "/".to_owned());
         let path = next.split('?').next().unwrap_or_default();
         audit::record_success(req, &mut caller, path, &session.factor)?;
+        if !session.reason.is_empty() {
+            req.cx.audit().note("signInReason", &session.reason);
+        }
         Ok(Self { session, account: caller.account, handle, next })
     }
 

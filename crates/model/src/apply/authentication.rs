@@ -125,8 +125,9 @@ impl ApplyContext<'_> {
         let password = &account.password(user).ok_or_else(sign_in_failed)?.hash;
         let mut state = account.sign_in_state(user).cloned().unwrap_or_default();
         let is_known = state.is_known_device(&c.device);
-        let pending_proven =
-            state.pending_sign_in(&c.ticket, now).map(|pending| pending.is_authenticated);
+        let previous = state.pending_sign_in(&c.ticket, now);
+        let pending_proven = previous.map(|pending| pending.is_authenticated);
+        let has_factor = c.factor.is_some() || previous.is_some_and(|p| !p.factor.is_empty());
         let by_passkey = matches!(&c.factor, Some(Factor::Passkey(used)) if used.is_user_verified);
         let is_proven = by_passkey || pending_proven == Some(true);
         // A lockout hides the result, so concurrent attempts gain no extra guesses.
@@ -141,7 +142,9 @@ impl ApplyContext<'_> {
         if c.factor.is_some() {
             state.lockout.reset(by_passkey || !account.is_pci(), now);
         }
-        let is_complete = is_proven || c.factor.is_some() || account.factor_count(user) == 0;
+        let is_complete = has_factor
+            || (is_proven || account.factor_count(user) == 0)
+                && !account.requires_mfa(&c.entity, now);
         if let Some(pending) = &c.pending {
             require(is_complete || !pending.is_authenticated)?;
             // An attacker who has only the password must not be able to evict the tickets of known
@@ -156,6 +159,9 @@ impl ApplyContext<'_> {
         }
         if let Some(session) = &c.session {
             require(is_complete)?;
+            require(
+                !session.reason.is_empty() || !account.requires_sign_in_reason(&c.entity, now),
+            )?;
             if !c.new_password.is_empty() {
                 self.set_new_password(user, &mut state, c)?;
             }
@@ -171,8 +177,8 @@ impl ApplyContext<'_> {
         Ok(Reply::Done(true))
     }
 
-    /// Consumes an MFA code, recovery code or passkey challenge. Returns `false` if the code is not
-    /// valid or was already used.
+    /// Consumes an MFA code, recovery code or passkey challenge, or enrolls a device. Returns
+    /// `false` if the code is not valid or was already used.
     fn use_factor(
         &mut self,
         user: &str,
@@ -187,6 +193,17 @@ impl ApplyContext<'_> {
             }
             Some(Factor::RecoveryCode(hash)) => {
                 state.recovery_codes.extract_if(.., |code| code == hash).count() > 0
+            }
+            Some(Factor::Enrollment(device)) => {
+                let account = self.account;
+                let entity = account.user_id(user).ok_or_else(sign_in_failed)?;
+                // The password alone must never add a device next to an existing one.
+                require(account.factor_count(user) == 0)?;
+                require(account.requires_mfa(entity, self.time))?;
+                self.creators = vec![entity.to_owned()];
+                self.inherit_creators(user);
+                self.add_device(user, device)?;
+                true
             }
             Some(Factor::Passkey(used)) => {
                 let passkey = state

@@ -6,7 +6,8 @@ use super::{
     resources::{already_exists, kind_mismatch},
 };
 use crate::{
-    AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResourceKind,
+    AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResolvedCaller,
+    ResourceKind,
     command::caller_kind,
     mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
     node_local::{Quarantine, QuarantineSubject, ROOT_ENTITY},
@@ -84,6 +85,40 @@ pub(super) fn check_recent_sign_in(
     if changes_factor && !session.is_fresh(now) {
         let message = "This change requires a sign-in within the last five minutes. Sign in again.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
+    }
+    Ok(())
+}
+
+/// Prevents users who must use MFA from removing their own last device, after which anyone with the
+/// password could enroll another. An administrator can still remove a lost device, and so can the
+/// root user's access key.
+pub(super) fn check_keeps_required_mfa(
+    account: &AccountState,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+    command: &Command,
+    now: u64,
+) -> Result<(), Rejection> {
+    let user = match command {
+        Command::DeactivateMfaDevice(c) => &c.user,
+        Command::ChangeSignIn(c) if matches!(c.change, Some(SignInChange::RemovePasskey(_))) => {
+            &c.user
+        }
+        _ => return Ok(()),
+    };
+    let Some(entity) = account.user_id(user) else { return Ok(()) };
+    let is_own = *resolved.principal.entity_id == *entity
+        || sign_in_session_name(&caller.lineage)
+            .and_then(|name| account.sign_in_session(&name, now))
+            .is_some_and(|session| session.entity == entity);
+    if is_own
+        && account.requires_mfa(entity, now)
+        && account.password(user).is_some()
+        && account.factor_count(user) == 1
+    {
+        return Err(Rejection::invalid(
+            "This account requires MFA. Add another MFA device before you remove your last one.",
+        ));
     }
     Ok(())
 }
@@ -220,7 +255,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Done(true))
     }
 
-    fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
+    pub(super) fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
         let kind = ResourceKind::MfaDevice;
         super::resources::check_device_name(&new.name)?;
         if self.account.resource(kind, &new.name).is_some() {

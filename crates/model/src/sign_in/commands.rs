@@ -30,7 +30,7 @@ crate::resource::messages! {
         /// The session to create if the attempt succeeds.
         session: Option<SignInSession> = (message, optional, tag = "8");
         /// The second authentication factor, if any.
-        factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18");
+        factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18, 19");
     }
     /// A verified passkey assertion.
     PasskeyAssertion {
@@ -146,6 +146,9 @@ pub enum Factor {
     /// A passkey.
     #[prost(message, tag = "18")]
     Passkey(PasskeyAssertion),
+    /// The first code from a new device, for a user who must use MFA but has no device yet.
+    #[prost(message, tag = "19")]
+    Enrollment(NewDevice),
 }
 
 /// The payload of a [`ChangeSignIn`] command.

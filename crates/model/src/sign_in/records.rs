@@ -37,12 +37,16 @@ crate::resource::messages! {
         ticket: Vec<u8> = (bytes = "vec", tag = "1");
         /// Time of the last completed step.
         time: u64 = (uint64, tag = "2");
-        /// `true` if only a password change remains.
+        /// `true` if the user is authenticated, and only a reason or a password change remains.
         is_authenticated: bool = (bool, tag = "3");
         /// The second authentication factor that was used, or empty for none.
         factor: String = (string, tag = "4");
         /// `true` if the sign-in started on a known device.
         is_known_device: bool = (bool, tag = "5");
+        /// `true` if the next step is a password change.
+        needs_new_password: bool = (bool, tag = "6");
+        /// The root user's reason for signing in, once it has been given.
+        reason: String = (string, tag = "7");
     }
     /// A `WebAuthn` credential.
     Passkey {
@@ -100,6 +104,8 @@ crate::resource::messages! {
         parent: String = (string, tag = "12");
         /// The browser's entry in [`SignInState::devices`]. Empty for roles.
         device: Vec<u8> = (bytes = "vec", tag = "13");
+        /// The root user's reason for signing in, or empty if none was required.
+        reason: String = (string, tag = "14");
     }
     /// The OAuth authorization code or refresh token of a CLI session.
     CliGrant {

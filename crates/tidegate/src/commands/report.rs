@@ -51,9 +51,11 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
         ErrorReason::RequestTimeTooSkewed => {
             "check the clocks of this machine and of the node, or try another node with --at"
         }
-        ErrorReason::ExpiredToken | ErrorReason::SessionRevoked => {
-            "get a new session with `tidegate role assume`"
+        ErrorReason::ExpiredToken => {
+            "get a new session with `tidegate role assume`; if an access key has expired, sign in \
+             with `tidegate login` and create a new one"
         }
+        ErrorReason::SessionRevoked => "get a new session with `tidegate role assume`",
         ErrorReason::AccessDenied => "run `tidegate explain ACTION RESOURCE` to see why",
         ErrorReason::Quarantined => {
             "see `tidegate quarantine list`; the account's root user or an operator can lift it"
