@@ -1,0 +1,113 @@
+//! Calls to the access review service, and conversions that all review pages share.
+
+use prost::Message;
+use tidegate_policy::UnixMillis;
+use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
+
+use crate::{context::PageContext, humanize, node::ConsoleError};
+
+pub(super) const LIST_PATH: &str = "/compliance/reviews";
+pub(super) const CAMPAIGN_PATH: &str = "/compliance/reviews/campaign";
+pub(super) const CONFIRM_PATH: &str = "/compliance/reviews/confirm";
+pub(super) const DOWNLOAD_PATH: &str = "/compliance/reviews/download";
+
+/// The most items that the API lists or changes in one request.
+pub(super) const BATCH_ITEMS_MAX: u32 = 200;
+
+pub(super) async fn call<A: Message + Default>(
+    ctx: &PageContext<'_>,
+    method: &str,
+    request: &impl Message,
+) -> Result<A, ConsoleError> {
+    ctx.grpc(&format!("/tidegate.compliance.v1.AccessReviewService/{method}"), request).await
+}
+
+/// Lists items of the review that the URL names.
+pub(super) async fn list_items(
+    ctx: &PageContext<'_>,
+    filter: &pb::ReviewFilter,
+    page_size: u32,
+    page_token: &str,
+) -> Result<pb::ListAccessReviewItemsResponse, ConsoleError> {
+    let request = pb::ListAccessReviewItemsRequest {
+        review_id: ctx.query("id").to_owned(),
+        filter: Some(filter.clone()),
+        page_size,
+        page_token: page_token.to_owned(),
+        consistency: None,
+    };
+    call(ctx, "ListAccessReviewItems", &request).await
+}
+
+pub(super) fn token(metadata: Option<ResponseMetadata>) -> String {
+    metadata.unwrap_or_default().token
+}
+
+/// Converts `ada`, `role/auditor` or `root` to an ARN. An ARN is returned as it is.
+pub(super) async fn reviewer_arn(ctx: &PageContext<'_>, input: &str) -> String {
+    if input.starts_with("arn:") {
+        return input.to_owned();
+    }
+    if input == "root" {
+        return ctx.arn("root");
+    }
+    let (title, resource) = match input.split_once('/') {
+        Some(("role", _)) => ("Role", input.to_owned()),
+        Some(_) => ("User", input.to_owned()),
+        None => ("User", format!("user/{input}")),
+    };
+    // Only the entity knows its path. If it cannot be read, the review API reports a wrong ARN.
+    let (arn, parameter) = (ctx.arn(&resource), format!("{title}Name"));
+    let name = [(parameter.as_str(), humanize::short_name(input))];
+    let found = ctx.iam_if_permitted(&format!("Get{title}"), &arn, &name).await;
+    found.map_or(arn, |result| result.child(title).get("Arn").to_owned())
+}
+
+pub(super) fn time(timestamp: Option<prost_types::Timestamp>) -> UnixMillis {
+    humanize::from_proto_timestamp(timestamp.unwrap_or_default())
+}
+
+/// Formats the day of a timestamp, such as `2026-03-14`.
+pub(super) fn day(timestamp: Option<prost_types::Timestamp>) -> String {
+    humanize::date(time(timestamp)).chars().take_while(|c| *c != ' ').collect()
+}
+
+pub(super) fn describe_scope(scope: pb::ReviewScope) -> &'static str {
+    match scope {
+        pb::ReviewScope::All | pb::ReviewScope::Unspecified => "All users and roles",
+        pb::ReviewScope::Users => "Users, except service users",
+        pb::ReviewScope::Services => "Service users and roles",
+    }
+}
+
+pub(super) fn describe_reviewers(arns: &[String]) -> String {
+    let names: Vec<_> = arns.iter().map(|arn| humanize::short_name(arn)).collect();
+    if names.is_empty() {
+        "No assigned reviewers.".to_owned()
+    } else {
+        format!("Assigned to {}.", humanize::join_names(&names))
+    }
+}
+
+pub(super) fn title(review: &pb::AccessReview) -> String {
+    if review.name.is_empty() {
+        format!("Review {}", review.review_id)
+    } else {
+        review.name.clone()
+    }
+}
+
+pub(super) fn is_overdue(ctx: &PageContext<'_>, review: &pb::AccessReview) -> bool {
+    review.state() == pb::ReviewState::Open && time(review.due_time).0 < ctx.viewer.now.0
+}
+
+/// Summarizes the scope and state of a review.
+pub(super) fn describe(review: &pb::AccessReview) -> String {
+    let (closed, by) = (day(review.close_time), humanize::short_name(&review.closed_by));
+    let state = match review.state() {
+        pb::ReviewState::SignedOff => format!("signed off {closed} by {by}"),
+        pb::ReviewState::Canceled => format!("canceled {closed} by {by}"),
+        _ => format!("due {}", day(review.due_time)),
+    };
+    format!("{}. Started {}, {state}.", describe_scope(review.scope()), day(review.start_time))
+}
