@@ -127,6 +127,10 @@ function startForms() {
     if (dialog.open) dialog.close();
     else dialog.showModal();
   });
+  document.addEventListener('change', ({ target }) => {
+    if (!target.matches('[data-select-all]')) return;
+    for (const box of all('td [type=checkbox]', target.form)) box.checked = target.checked;
+  });
   one('dialog[data-failed]')?.showModal();
   for (const input of all('[data-suggest]')) {
     const query = () => new URLSearchParams({ kind: input.dataset.suggest, q: input.value });

@@ -13,11 +13,12 @@ pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     match noun {
         _ if number == 1 => format!("1 {noun}"),
         "policy" => format!("{digits} policies"),
+        "identity" => format!("{digits} identities"),
         _ => format!("{digits} {noun}s"),
     }
 }
 
-fn with_separators(number: u64) -> String {
+pub(crate) fn with_separators(number: u64) -> String {
     if number < 1_000 {
         number.to_string()
     } else {

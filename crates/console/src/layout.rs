@@ -35,11 +35,19 @@ pub(crate) const COMPLIANCE_MENU: [(&str, &str, &str); 3] = [
 pub(crate) struct Page {
     title: String,
     body: Html,
+    /// If set, it is sent instead of the page.
+    download: Option<Reply>,
 }
 
 impl Page {
     pub(crate) fn new(title: &str, body: &impl Template) -> Self {
-        Self { title: title.to_owned(), body: Html::render(body) }
+        Self { title: title.to_owned(), body: Html::render(body), download: None }
+    }
+
+    /// Creates a file for the browser to save. See [`Reply::Download`].
+    pub(crate) fn download(name: String, content_type: &'static str, body: String) -> Self {
+        let download = Some(Reply::Download { name, content_type, body });
+        Self { title: String::new(), body: Html::default(), download }
     }
 }
 
@@ -132,6 +140,9 @@ pub(crate) fn render_page(
     current: &str,
     page: Result<Page, ConsoleError>,
 ) -> Reply {
+    if let Ok(Page { download: Some(download), .. }) = page {
+        return download;
+    }
     let status = page.as_ref().map_or_else(ConsoleError::status, |_| 200);
     let is_operator = ctx.viewer.is_operator && ctx.is_allowed("tidegate:DescribeCluster", "*");
     let menu = MENU.into_iter().chain(is_operator.then_some(("/cluster", "Cluster")));

@@ -18,6 +18,7 @@ pub(crate) mod services;
 pub(crate) mod simulator;
 
 pub(crate) mod compliance;
+pub(crate) mod reviews;
 
 pub(crate) mod audit;
 pub(crate) mod cluster;

@@ -24,6 +24,15 @@ pub enum Reply {
         /// The HTML document.
         html: String,
     },
+    /// A file for the browser to save.
+    Download {
+        /// The file name. It consists of ASCII letters, digits, hyphens and periods.
+        name: String,
+        /// The media type.
+        content_type: &'static str,
+        /// The file's contents.
+        body: String,
+    },
     /// A 303 redirect to a console path.
     SeeOther(String),
 }

@@ -11,7 +11,7 @@ use crate::{
     outcome::Outcome,
     pages::{
         audit, cluster, compliance, development, editor, entity, home, list, policy, propagation,
-        resources, services, simulator, suggestions,
+        resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -39,6 +39,10 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
+    ("/compliance/reviews", "/compliance", |v| Box::pin(reviews::list::page(v))),
+    ("/compliance/reviews/campaign", "/compliance", |v| Box::pin(reviews::campaign::page(v))),
+    ("/compliance/reviews/confirm", "/compliance", |v| Box::pin(reviews::confirm::page(v))),
+    ("/compliance/reviews/download", "/compliance", |v| Box::pin(reviews::campaign::download(v))),
     ("/compliance", "/compliance", |_| Box::pin(async { Ok(compliance::page()) })),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),

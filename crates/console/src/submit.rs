@@ -9,7 +9,7 @@ use crate::{
     managed_policies::{STARTER_POLICIES, policy_arn},
     node::ConsoleError,
     outcome::Outcome,
-    pages::{credentials, development, editor, quarantine, user_security},
+    pages::{credentials, development, editor, quarantine, reviews, user_security},
     request::link,
     xml::Xml,
 };
@@ -45,6 +45,13 @@ const OPERATIONS: &[&str] = &[
 
 pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     match ctx.posted("Action") {
+        "StartAccessReview" => reviews::list::start(ctx).await,
+        "PutAccessReviewSchedule" => reviews::list::schedule(ctx).await,
+        "DecideAccessReviewItems" | "AssignAccessReviewItems" => {
+            reviews::confirm::submit(ctx).await
+        }
+        "SignOffAccessReview" => reviews::campaign::sign_off(ctx).await,
+        "CancelAccessReview" => reviews::campaign::cancel(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
         "RevokeSessionsBefore" => quarantine::revoke_sessions(ctx).await,

@@ -189,6 +189,13 @@ impl Server {
                     StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
                 typed_response(status, "text/html; charset=utf-8", html)
             }
+            Reply::Download { name, content_type, body } => {
+                let mut response = typed_response(StatusCode::OK, content_type, body);
+                let value = HeaderValue::try_from(format!("attachment; filename=\"{name}\""));
+                let value = value.unwrap_or(HeaderValue::from_static("attachment"));
+                response.headers_mut().insert(header::CONTENT_DISPOSITION, value);
+                response
+            }
             Reply::SeeOther(path) => see_other(path),
         }
     }

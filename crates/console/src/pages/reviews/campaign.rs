@@ -179,7 +179,7 @@ async fn results<'a>(
     }
     let has_rows = !listed.items.is_empty();
     Ok(Results {
-        heading: count(matching.total, "matching identity"),
+        heading: count(matching.total, "identity"),
         table: if has_rows { table::render(ctx, &listed.items, actions) } else { Html::default() },
         actions,
         bulk: bulk.collect(),
@@ -231,7 +231,7 @@ pub(crate) async fn sign_off(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleEr
     let response: pb::SignOffAccessReviewResponse =
         api::call(ctx, "SignOffAccessReview", &request).await?;
     let token = api::token(response.metadata);
-    let fields = [("id", request.review_id.as_str()), ("saved", &token)];
+    let fields = [("id", request.review_id.as_str()), ("saved", token.as_str())];
     Ok(Outcome::Redirect(link(api::CAMPAIGN_PATH, &fields)))
 }
 
