@@ -232,6 +232,22 @@ operations! {
         read ListResources ListResourcesRequest ListResourcesResponse;
     }
 
+    compliance "tidegate.compliance.v1.AccessReviewService" {
+        change StartAccessReview StartAccessReviewRequest StartAccessReviewResponse;
+        read ListAccessReviews ListAccessReviewsRequest ListAccessReviewsResponse;
+        read GetAccessReview GetAccessReviewRequest GetAccessReviewResponse;
+        read ListAccessReviewItems ListAccessReviewItemsRequest ListAccessReviewItemsResponse;
+        change AssignAccessReviewItems
+            AssignAccessReviewItemsRequest AssignAccessReviewItemsResponse;
+        change DecideAccessReviewItems
+            DecideAccessReviewItemsRequest DecideAccessReviewItemsResponse;
+        change SignOffAccessReview SignOffAccessReviewRequest SignOffAccessReviewResponse;
+        change CancelAccessReview CancelAccessReviewRequest CancelAccessReviewResponse;
+        read ExportAccessReview ExportAccessReviewRequest ExportAccessReviewResponse;
+        change PutAccessReviewSchedule
+            PutAccessReviewScheduleRequest PutAccessReviewScheduleResponse;
+    }
+
     definition "tidegate.definition.v1.DefinitionService" {
         change PutServiceDefinition PutServiceDefinitionRequest PutServiceDefinitionResponse;
         read GetServiceDefinition GetServiceDefinitionRequest GetServiceDefinitionResponse;

@@ -27,6 +27,7 @@ pub mod membership;
 mod quarantine_import;
 pub mod recovery;
 mod registry;
+mod review_schedule;
 pub mod rollback_detection;
 pub mod runner;
 mod status_metrics;

@@ -21,6 +21,7 @@ use crate::{
     },
     quarantine_import::QuarantineImport,
     recovery::RecoveryLock,
+    review_schedule::ReviewSchedule,
     rollback_detection::{RollbackDetection, StoreCounters},
     runner::{self, Controller},
     status_metrics::StatusMetrics,
@@ -100,6 +101,7 @@ impl Controllers {
             task(cluster, AccountMigration::default()),
             task(cluster, Rejoin),
             task(cluster, KeyRegistration),
+            task(cluster, ReviewSchedule::default()),
             task(cluster, QuarantineImport::default()),
             task(cluster, StatusMetrics::default()),
         ]

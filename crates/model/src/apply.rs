@@ -13,6 +13,7 @@ mod migration;
 mod node_local;
 mod policies;
 mod resources;
+mod reviews;
 mod service_definitions;
 mod service_linked;
 mod session;
@@ -432,6 +433,7 @@ impl ApplyContext<'_> {
             Command::UpdateGroup(c) => self.update_group(c),
             Command::CreateServiceLinkedRole(c) => self.create_service_linked_role(c),
             Command::DeleteServiceLinkedRole(c) => self.delete_service_linked_role(c),
+            Command::ChangeReview(c) => self.change_review(c),
             Command::ChangeOutbound(c) => self.change_outbound(c),
             Command::EnableMfaDevice(c) => self.enable_mfa_device(c),
             Command::ResyncMfaDevice(c) => self.resync_mfa_device(c),

@@ -1,6 +1,7 @@
 //! Resolves a caller reference from the Raft log into a principal and its policies.
 
 mod administrator;
+mod creators;
 mod credential_owner;
 mod role_search;
 mod session;
@@ -19,6 +20,8 @@ use crate::{
     rejection::{Rejection, RejectionKind},
     resource::ResourceBody,
 };
+
+pub(crate) use creators::CREATORS_MAX;
 
 /// A caller's identity and all policies that apply to it.
 #[derive(Debug)]

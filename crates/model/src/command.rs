@@ -351,7 +351,7 @@ commands! {
         audit: Bytes = (bytes = "bytes", tag = "7");
         command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, \
              24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, \
-             81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
+             81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 330, \
              140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251");
     }
     /// The result of applying a command.
@@ -486,6 +486,8 @@ pub enum Command {
     SignIn(Box<sign_in::SignIn>),
     #[prost(message, tag = "211")]
     ChangeSignIn(sign_in::ChangeSignIn),
+    #[prost(message, tag = "330")]
+    ChangeReview(crate::compliance::reviews::ChangeReview),
     #[prost(message, tag = "220")]
     ResetTime(ResetTime),
     #[prost(message, tag = "230")]

@@ -3,6 +3,7 @@
 mod controls;
 mod enforcement;
 mod exceptions;
+pub mod reviews;
 
 pub use controls::{
     CONTROL_HISTORY_MAX, Control, ControlChange, ControlMinimum, ControlSettings, Controls,

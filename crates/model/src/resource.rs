@@ -12,7 +12,7 @@ mod sink;
 
 use prost::{Message, Oneof};
 
-use crate::{AccountState, Quota, mfa::MfaDevice, record::Tag, sign_in};
+use crate::{AccountState, Quota, compliance::reviews, mfa::MfaDevice, record::Tag, sign_in};
 
 pub use crate::command::{ChangeResource, ChangeTags};
 pub use credentials::{
@@ -81,6 +81,12 @@ pub enum ResourceKind {
     SignInProvider = 83,
     /// See [`sign_in::UsedAssertion`].
     UsedAssertion = 84,
+    /// See [`reviews::Review`].
+    AccessReview = 98,
+    /// See [`reviews::Item`].
+    ReviewItem = 99,
+    /// See [`reviews::Schedule`].
+    ReviewSchedule = 100,
 }
 
 /// A kind's name in error messages, its resource type in ARNs, and its quota name and default.
@@ -119,6 +125,9 @@ impl ResourceKind {
         Self::SignInRules,
         Self::SignInProvider,
         Self::UsedAssertion,
+        Self::AccessReview,
+        Self::ReviewItem,
+        Self::ReviewSchedule,
     ];
 
     /// Returns the kind encoded as `number`, or `None` if it is unknown.
@@ -186,6 +195,9 @@ impl ResourceKind {
             Self::ServiceDefinition => {
                 info("Service Definition", "", ("ServiceDefinitionsPerAccount", 50))
             }
+            Self::AccessReview | Self::ReviewItem | Self::ReviewSchedule => {
+                info("Access Review", "", ("", usize::MAX))
+            }
             Self::Instance => info("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
                 info("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
@@ -224,6 +236,9 @@ impl ResourceKind {
             | Self::SignInRules
             | Self::SignInProvider
             | Self::UsedAssertion
+            | Self::AccessReview
+            | Self::ReviewItem
+            | Self::ReviewSchedule
             | Self::CredentialReport => "*".to_owned(),
             Self::SigningCertificate | Self::SshPublicKey | Self::ServiceCredential => {
                 credentials::owner_arn(account, name)
@@ -276,7 +291,7 @@ messages! {
         body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, \
              40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, \
              92, 93, \
-             120");
+             98, 99, 100, 120");
         /// For resources that grant credentials, the creators of the current secret. See
         /// [`crate::record::AccessKey::creators`].
         creators: Vec<String> = (string, repeated, tag = "190");
@@ -418,6 +433,12 @@ pub enum ResourceBody {
     SignInProvider(Box<sign_in::SignInProvider>),
     #[prost(message, tag = "84")]
     UsedAssertion(sign_in::UsedAssertion),
+    #[prost(message, tag = "98")]
+    AccessReview(Box<reviews::Review>),
+    #[prost(message, tag = "99")]
+    ReviewItem(Box<reviews::Item>),
+    #[prost(message, tag = "100")]
+    ReviewSchedule(reviews::Schedule),
 }
 
 impl ResourceBody {
@@ -461,6 +482,9 @@ impl ResourceBody {
             Self::SignInRules(_) => ResourceKind::SignInRules,
             Self::SignInProvider(_) => ResourceKind::SignInProvider,
             Self::UsedAssertion(_) => ResourceKind::UsedAssertion,
+            Self::AccessReview(_) => ResourceKind::AccessReview,
+            Self::ReviewItem(_) => ResourceKind::ReviewItem,
+            Self::ReviewSchedule(_) => ResourceKind::ReviewSchedule,
             Self::MfaDevice(_) => ResourceKind::MfaDevice,
         }
     }

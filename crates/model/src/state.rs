@@ -300,7 +300,7 @@ impl AccountState {
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm per kind of key")]
-    fn apply_record(
+    pub(crate) fn apply_record(
         &mut self,
         key: &Key,
         value: Option<&Bytes>,

@@ -24,6 +24,7 @@ impl Command {
                 c.sealed_secret.clear();
             }
             Self::ChangeResource(c) => clear_resource(c),
+            Self::ChangeReview(c) => c.clear_generated(),
             Self::CreateServiceLinkedRole(c) => c.id.clear(),
             Self::DeleteServiceLinkedRole(c) => c.task.clear(),
             // The serving node generates the keys and chooses the issuer URL.

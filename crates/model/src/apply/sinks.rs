@@ -13,12 +13,9 @@ use crate::{
         AuditSink, DELETED_SINKS_MAX, Resource, ResourceBody, ResourceChange, ResourceKind,
         SinkDeletion, deleted_sink_name,
     },
-    sign_in::sign_in_session_name,
 };
 
 const KIND: ResourceKind = ResourceKind::AuditSink;
-/// Maximum number of creators of a sink. The most direct ones are kept.
-const CREATORS_MAX: usize = 256;
 
 impl ApplyContext<'_> {
     pub(super) fn change_sink(&mut self, name: &str, change: &ResourceChange) -> ApplyResult {
@@ -121,21 +118,6 @@ impl ApplyContext<'_> {
     /// Returns the caller's lineage and, transitively, the creators of the access keys and
     /// passwords in it. They are resolved now, because those credentials can be deleted later.
     fn sink_creators(&self) -> Vec<String> {
-        let (account, mut creators, mut next) = (self.account, self.creators.clone(), 0);
-        while let Some(entry) = creators.get(next) {
-            let key = account.access_key(entry).map(|key| &key.creators);
-            let user = sign_in_session_name(&creators).and(account.user_name(entry));
-            let password = user.and_then(|user| match user {
-                "" => account.sign_in_state(user).map(|root| &root.password_creators),
-                _ => account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators),
-            });
-            for creator in key.into_iter().chain(password).flatten() {
-                if creators.len() < CREATORS_MAX && !creators.contains(creator) {
-                    creators.push(creator.clone());
-                }
-            }
-            next += 1;
-        }
-        creators
+        self.account.with_creators(self.creators.clone())
     }
 }

@@ -91,7 +91,7 @@ impl AccountState {
 
     /// Skips empty sets explicitly: searching them is not free, and this runs twice per policy
     /// change.
-    pub(super) fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
+    pub(crate) fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
         let has_groups = kind == EntityKind::User && !self.memberships.is_empty();
         self.inline_policy_can_grant(kind, name)
             || !self.attachments.is_empty()

@@ -156,6 +156,7 @@ pub(super) fn required_permissions(
         Command::DeleteServiceLinkedRole(c) => {
             vec![iam("DeleteServiceLinkedRole", TargetResource::role(account, &c.name))]
         }
+        Command::ChangeReview(c) => super::reviews::required_permissions(account, c),
         Command::ChangeOutbound(c) => {
             vec![iam(federation::required_action(c), TargetResource::wildcard())]
         }

@@ -101,7 +101,7 @@ impl<'a> Inspector<'a> {
         if let Some(user) = account.user_by_id(id) {
             return Some(self.user(user));
         }
-        Some(self.role(&account.role(account.role_ids.get(id)?)?.value))
+        Some(self.role(account.reviewed_role(id)?))
     }
 
     /// Hashes a managed policy's default version. Accounts cannot change AWS managed policies, so

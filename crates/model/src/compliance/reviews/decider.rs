@@ -47,8 +47,8 @@ impl<'a> Decider<'a> {
     }
 
     fn is_trusted_by(&self, role_id: &str) -> bool {
-        let role = self.account.role_ids.get(role_id).and_then(|name| self.account.role(name));
-        role.iter().flat_map(|role| &role.value.trusted).any(|trusted| {
+        let role = self.account.reviewed_role(role_id);
+        role.iter().flat_map(|role| &role.trusted).any(|trusted| {
             // A session is named as `ROLE_ID:NAME`.
             let id = trusted.id.split(':').next().unwrap_or_default();
             self.origins.iter().any(|origin| origin == id)

@@ -7,10 +7,10 @@ use prost::{Enumeration, Message};
 
 use crate::{
     AccountState, ResourceKind,
+    record::Role,
     resource::{ResourceBody, messages},
+    sign_in::DAY_MILLIS,
 };
-
-const DAY_MILLIS: u64 = 86_400_000;
 
 /// The identities that a review covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
@@ -229,6 +229,11 @@ impl AccountState {
     /// Looks up a review by its decimal ID.
     pub fn review(&self, id: &str) -> Option<&Review> {
         as_review(self.resource(ResourceKind::AccessReview, id)?.value.body.as_ref())
+    }
+
+    /// Looks up a role by its unique ID.
+    pub(crate) fn reviewed_role(&self, id: &str) -> Option<&Role> {
+        Some(&self.role(self.role_ids.get(id)?)?.value)
     }
 
     pub(crate) fn review_item(&self, review: &Review, id: &str) -> Option<&Item> {

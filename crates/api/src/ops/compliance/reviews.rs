@@ -1,0 +1,186 @@
+//! Access reviews.
+
+mod convert;
+mod items;
+
+use tidegate_model::{
+    Reply,
+    compliance::reviews::{
+        AssignItems, CloseReview, Counts, DecideItems, DecidedItem, PutSchedule,
+        ReviewChange, ReviewState, StartReview, result_digest, result_lines,
+    },
+    resource::{Resource, ResourceBody},
+};
+use tidegate_proto::compliance::v1 as pb;
+
+use items::find;
+pub(crate) use items::list as list_items;
+
+use crate::{
+    context::{CommitResult, Context, ResourceRef},
+    error::ApiError,
+    ops::wire,
+};
+
+/// The size after which a page of an export ends.
+const EXPORT_PAGE_BYTES: usize = 1 << 20;
+
+fn committed_review(result: &CommitResult) -> Option<pb::AccessReview> {
+    match &result.reply.reply {
+        Some(Reply::Resource(Resource {
+            body: Some(ResourceBody::AccessReview(review)), ..
+        })) => Some(convert::review(review)),
+        _ => None,
+    }
+}
+
+pub(crate) async fn start(
+    cx: &Context,
+    request: pb::StartAccessReviewRequest,
+) -> Result<pb::StartAccessReviewResponse, ApiError> {
+    let start = StartReview {
+        name: request.name,
+        scope: convert::parse_scope(request.scope)?.into(),
+        reviewers: request.reviewer_arns,
+        due_days: request.due_days,
+    };
+    let result = cx.commit(ReviewChange::Start(start).command("")).await?;
+    Ok(pb::StartAccessReviewResponse {
+        review: committed_review(&result),
+        metadata: wire::write_metadata(cx, &result)?,
+    })
+}
+
+pub(crate) async fn list(
+    cx: &Context,
+    _request: pb::ListAccessReviewsRequest,
+) -> Result<pb::ListAccessReviewsResponse, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let schedules = account
+        .review_schedules()
+        .map(|s| convert::schedule(s, account.next_review_time(s, cx.now().0)));
+    Ok(pb::ListAccessReviewsResponse {
+        reviews: account.reviews().rev().map(convert::review).collect(),
+        schedules: schedules.collect(),
+        consistency_metadata: wire::read_metadata(cx)?,
+    })
+}
+
+pub(crate) async fn get(
+    cx: &Context,
+    request: pb::GetAccessReviewRequest,
+) -> Result<pb::GetAccessReviewResponse, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let review = find(&account, &request.review_id)?;
+    let mut converted = convert::review(review);
+    if review.state() == ReviewState::Open {
+        let entries = account.review_entries(review);
+        let counts: Counts = entries.iter().collect();
+        converted.counts = Some(convert::counts(counts));
+        if counts.pending == 0 {
+            converted.result_digest = result_digest(account.id(), review, &entries);
+        }
+    }
+    Ok(pb::GetAccessReviewResponse {
+        review: Some(converted),
+        consistency_metadata: wire::read_metadata(cx)?,
+    })
+}
+
+pub(crate) async fn assign(
+    cx: &Context,
+    request: pb::AssignAccessReviewItemsRequest,
+) -> Result<pb::AssignAccessReviewItemsResponse, ApiError> {
+    items::check_batch(request.identity_ids.len())?;
+    let assign = AssignItems { ids: request.identity_ids, reviewer: request.reviewer_arn };
+    let result = cx.commit(ReviewChange::Assign(assign).command(&request.review_id)).await?;
+    Ok(pb::AssignAccessReviewItemsResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+pub(crate) async fn decide(
+    cx: &Context,
+    request: pb::DecideAccessReviewItemsRequest,
+) -> Result<pb::DecideAccessReviewItemsResponse, ApiError> {
+    items::check_batch(request.items.len())?;
+    let revoke = match request.decision() {
+        pb::ReviewDecision::Keep => false,
+        pb::ReviewDecision::Revoke => true,
+        _ => return Err(ApiError::invalid("the decision must be keep or revoke")),
+    };
+    let command = |decide| ReviewChange::Decide(decide).command(&request.review_id);
+    cx.authorize_command(&command(DecideItems::default()))?;
+    let view = cx.view().await?;
+    let activity = items::Activity::new(cx, &view, view.account(cx.caller()?.account)?)?;
+    let decided = |item: &pb::ReviewItemRef| {
+        let usage = activity.usage(&item.identity_id);
+        DecidedItem { id: item.identity_id.clone(), fingerprint: item.fingerprint.clone(), usage }
+    };
+    let items = request.items.iter().map(decided).collect();
+    let reason = request.reason.clone();
+    let result = cx.commit(command(DecideItems { items, revoke, reason })).await?;
+    Ok(pb::DecideAccessReviewItemsResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+pub(crate) async fn sign_off(
+    cx: &Context,
+    request: pb::SignOffAccessReviewRequest,
+) -> Result<pb::SignOffAccessReviewResponse, ApiError> {
+    let close = CloseReview { digest: request.result_digest, comment: request.comment };
+    let result = cx.commit(ReviewChange::SignOff(close).command(&request.review_id)).await?;
+    Ok(pb::SignOffAccessReviewResponse {
+        review: committed_review(&result),
+        metadata: wire::write_metadata(cx, &result)?,
+    })
+}
+
+pub(crate) async fn cancel(
+    cx: &Context,
+    request: pb::CancelAccessReviewRequest,
+) -> Result<pb::CancelAccessReviewResponse, ApiError> {
+    let close = CloseReview { digest: String::new(), comment: request.comment };
+    let result = cx.commit(ReviewChange::Cancel(close).command(&request.review_id)).await?;
+    Ok(pb::CancelAccessReviewResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+pub(crate) async fn export(
+    cx: &Context,
+    request: pb::ExportAccessReviewRequest,
+) -> Result<pb::ExportAccessReviewResponse, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let review = find(&account, &request.review_id)?;
+    if review.signed_off().is_none() {
+        let message = format!("access review {} has no result: it is not signed off", review.id);
+        return Err(ApiError::invalid(message));
+    }
+    // The result never changes, so the token can be a plain line number.
+    let mut next: usize = match request.page_token.as_str() {
+        "" => 0,
+        token => token.parse().map_err(|_| ApiError::invalid("the page token is not valid"))?,
+    };
+    let (entries, mut data) = (account.review_entries(review), String::new());
+    let mut next_page_token = String::new();
+    for line in result_lines(account.id(), review, &entries).skip(next) {
+        if data.len() >= EXPORT_PAGE_BYTES {
+            next_page_token = next.to_string();
+            break;
+        }
+        data.push_str(&line);
+        next += 1;
+    }
+    let consistency_metadata = wire::read_metadata(cx)?;
+    Ok(pb::ExportAccessReviewResponse { data, next_page_token, consistency_metadata })
+}
+
+pub(crate) async fn put_schedule(
+    cx: &Context,
+    request: pb::PutAccessReviewScheduleRequest,
+) -> Result<pb::PutAccessReviewScheduleResponse, ApiError> {
+    let put = PutSchedule {
+        scope: convert::parse_scope(request.scope)?.into(),
+        interval_days: request.interval_days,
+        due_days: request.due_days,
+        reviewers: request.reviewer_arns,
+    };
+    let result = cx.commit(ReviewChange::PutSchedule(put).command("")).await?;
+    Ok(pb::PutAccessReviewScheduleResponse { metadata: wire::write_metadata(cx, &result)? })
+}

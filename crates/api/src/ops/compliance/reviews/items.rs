@@ -1,0 +1,139 @@
+//! Lists and filters the items of an access review.
+
+use std::collections::BTreeMap;
+
+use tidegate_model::{
+    AccountState,
+    compliance::reviews::{BATCH_MAX, Change, Decider, Entry, Review, ReviewState, Usage},
+    sign_in::DAY_MILLIS,
+};
+use tidegate_proto::compliance::v1 as pb;
+
+use super::convert;
+use crate::{
+    consistency::ReadView,
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::wire,
+};
+
+pub(super) fn find<'a>(account: &'a AccountState, id: &str) -> Result<&'a Review, ApiError> {
+    account.review(id).ok_or_else(|| wire::no_such("access review", &format!("{id:.32}")))
+}
+
+pub(super) fn check_batch(size: usize) -> Result<(), ApiError> {
+    if size > BATCH_MAX {
+        return Err(ApiError::invalid(format!("{size} items exceed the limit of {BATCH_MAX}")));
+    }
+    Ok(())
+}
+
+//ACTIVITY
+
+/// An entry's context: everything that is needed to filter and convert it.
+struct Listing<'a> {
+    review: &'a Review,
+    activity: Activity,
+    decider: Decider<'a>,
+    now: u64,
+}
+
+impl Listing<'_> {
+    fn is_open(&self) -> bool {
+        self.review.state() == ReviewState::Open
+    }
+
+    fn usage(&self, entry: &Entry) -> Usage {
+        match &entry.item.decision {
+            Some(decision) if !self.is_open() => decision.usage,
+            _ => self.activity.usage(&entry.item.id),
+        }
+    }
+
+    fn blocked_reason(&self, entry: &Entry) -> Option<String> {
+        if self.is_open() {
+            self.decider.objection(self.review, entry)
+        } else {
+            Some("the review is closed".to_owned())
+        }
+    }
+
+    /// `filter.search` must be lowercase.
+    fn matches(&self, filter: &pb::ReviewFilter, entry: &Entry) -> bool {
+        let (item, access) = (&entry.item, &entry.access);
+        let mut texts = [&item.arn].into_iter().chain(&access.groups).chain(&access.policies);
+        // In a closed review, the period ends with the decision, as the usage does.
+        let decided = item.decision.as_ref().filter(|_| !self.is_open()).map(|d| d.time);
+        let period = u64::from(filter.unused_days) * DAY_MILLIS;
+        let unused_since = decided.unwrap_or(self.now).saturating_sub(period);
+        let reviewer = || entry.reviewer(self.review).map(|reviewer| &reviewer.arn);
+        [0, convert::verdict(entry.verdict()).into()].contains(&filter.decision)
+            && [0, convert::kind(item.kind()).into()].contains(&filter.kind)
+            && (filter.identity_ids.is_empty() || filter.identity_ids.contains(&item.id))
+            && (!filter.changed || entry.change != Change::Unchanged)
+            && (!filter.administrator || access.is_administrator)
+            && (!filter.without_mfa || access.has_password && !access.has_mfa)
+            && (filter.reviewer_arn.is_empty() || reviewer() == Some(&filter.reviewer_arn))
+            && (period == 0 || self.usage(entry).last_used <= unused_since)
+            && (!filter.decidable || self.blocked_reason(entry).is_none())
+            && (filter.search.is_empty()
+                || texts.any(|text| text.to_ascii_lowercase().contains(&filter.search)))
+    }
+
+    fn to_item(&self, entry: Entry) -> pb::ReviewItem {
+        let usage = self.usage(&entry);
+        let services = self.activity.services.get(&entry.item.id).filter(|_| self.is_open());
+        let decision = entry.item.decision.as_ref();
+        pb::ReviewItem {
+            kind: convert::kind(entry.item.kind()).into(),
+            usage: Some(pb::ReviewUsage {
+                last_used: convert::time(usage.last_used),
+                complete: usage.is_complete,
+                services: services.cloned().unwrap_or_default(),
+            }),
+            reviewer_arn: entry.reviewer(self.review).map(|r| r.arn.clone()).unwrap_or_default(),
+            decision: convert::verdict(entry.verdict()).into(),
+            change: convert::change(entry.change).into(),
+            reason: decision.map(|d| d.reason.clone()).unwrap_or_default(),
+            decided_by: decision.map(|d| d.by.clone()).unwrap_or_default(),
+            decide_time: decision.and_then(|d| convert::time(d.time)),
+            blocked_reason: self.blocked_reason(&entry).unwrap_or_default(),
+            identity_id: entry.item.id,
+            arn: entry.item.arn,
+            fingerprint: entry.fingerprint,
+            access: Some(convert::access(entry.access)),
+        }
+    }
+}
+
+pub(crate) async fn list(
+    cx: &Context,
+    request: pb::ListAccessReviewItemsRequest,
+) -> Result<pb::ListAccessReviewItemsResponse, ApiError> {
+    let (view, account) = cx.read(ResourceRef::Account).await?;
+    let review = find(&account, &request.review_id)?;
+    let mut filter = request.filter.unwrap_or_default();
+    filter.search.make_ascii_lowercase();
+    check_batch(filter.identity_ids.len().max(request.page_size as usize))?;
+    let caller = cx.caller()?;
+    let listing = Listing {
+        review,
+        activity: Activity::new(cx, &view, &account)?,
+        decider: Decider::new(&account, &caller.reference, &caller.resolved),
+        now: cx.now().0,
+    };
+    let mut entries = account.review_entries(review);
+    let counts = convert::counts(entries.iter().collect());
+    entries.retain(|entry| listing.matches(&filter, entry));
+    let matching = convert::counts(entries.iter().collect());
+    // A space sorts before every character of an ARN.
+    let keyed = entries.into_iter().map(|e| (format!("{} {}", e.item.arn, e.item.id), e));
+    let (page, next_page_token) = cx.page(request.page_size, &request.page_token, keyed)?;
+    Ok(pb::ListAccessReviewItemsResponse {
+        items: page.into_iter().map(|entry| listing.to_item(entry)).collect(),
+        next_page_token,
+        matching: Some(matching),
+        counts: Some(counts),
+        consistency_metadata: wire::read_metadata(cx)?,
+    })
+}

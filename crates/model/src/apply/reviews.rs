@@ -1,0 +1,335 @@
+//! Commands that start, assign, decide, close and schedule access reviews.
+
+mod revocations;
+
+use std::collections::BTreeSet;
+
+use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use crate::{
+    EntityKind, Key, Rejection, RejectionKind, Reply, ResourceKind,
+    compliance::reviews::{
+        AssignItems, BATCH_MAX, ChangeReview, CloseReview, Counts, DecideItems, Decider, Decision,
+        Entry, ITEMS_MAX, Inspector, Item, PutSchedule, REVIEWERS_MAX, REVIEWS_MAX, Review,
+        ReviewChange, ReviewState, Reviewer, Schedule, Scope, StartReview, result_digest,
+    },
+    node_local::ROOT_ENTITY,
+    resource::{Resource, ResourceBody},
+};
+
+const NAME_CHARS_MAX: usize = 128;
+const REASON_CHARS_MAX: usize = 512;
+const DUE_DAYS_DEFAULT: u32 = 30;
+const DUE_DAYS_MAX: u32 = 365;
+const INTERVAL_DAYS_MAX: u32 = 366;
+/// Maximum number of stored items per review, including identities that were created during it.
+const STORED_ITEMS_MAX: usize = 2 * ITEMS_MAX;
+/// Maximum size of the values that one command writes. They reach other nodes in a single message.
+const WRITTEN_BYTES_MAX: usize = 8 << 20;
+
+fn check_text(name: &str, text: &str, max: usize) -> Result<String, Rejection> {
+    if text.chars().count() > max || text.contains(char::is_control) {
+        let message = format!("The {name} must be a single line of at most {max} characters.");
+        return Err(Rejection::invalid(message));
+    }
+    Ok(text.trim().to_owned())
+}
+
+fn check_due_days(days: u32) -> Result<u32, Rejection> {
+    match days {
+        0 => Ok(DUE_DAYS_DEFAULT),
+        1..=DUE_DAYS_MAX => Ok(days),
+        _ => Err(Rejection::invalid(format!("A review must be due within {DUE_DAYS_MAX} days."))),
+    }
+}
+
+fn conflict(message: String) -> Rejection {
+    Rejection::new(RejectionKind::ConcurrentModification, message)
+}
+
+impl<'a> ApplyContext<'a> {
+    pub(super) fn change_review(&mut self, c: &ChangeReview) -> ApplyResult {
+        let reply = match c.change.as_ref().ok_or_else(kind_mismatch)? {
+            ReviewChange::Start(start) => self.start_requested_review(start),
+            ReviewChange::StartScheduled(_) => self.start_scheduled_review(),
+            ReviewChange::Assign(assign) => self.assign_items(self.open_review(c)?, assign),
+            ReviewChange::Decide(decide) => self.decide_items(self.open_review(c)?, decide),
+            ReviewChange::SignOff(close) => self.sign_off_review(self.open_review(c)?, close),
+            ReviewChange::Cancel(close) => self.cancel_review(self.open_review(c)?, close),
+            ReviewChange::PutSchedule(put) => self.put_review_schedule(put),
+        }?;
+        let values = self.changes.writes.iter().filter_map(|(_, value)| value.as_ref());
+        if values.map(bytes::Bytes::len).sum::<usize>() > WRITTEN_BYTES_MAX {
+            return Err(Rejection::limit("AccessReviewBytesPerRequest", WRITTEN_BYTES_MAX));
+        }
+        Ok(reply)
+    }
+
+    fn open_review(&self, c: &ChangeReview) -> Result<&'a Review, Rejection> {
+        let review = self.account.review(&c.review);
+        let review = review.ok_or_else(|| Rejection::no_such("access review", &c.review))?;
+        if review.state() != ReviewState::Open {
+            let message = format!("Access review {} is closed and cannot change.", review.id);
+            return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
+        }
+        Ok(review)
+    }
+
+    /// Returns the caller's ARN, or an empty string for the cluster itself.
+    fn review_actor(&self) -> String {
+        let resolved = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
+        resolved.map(|caller| caller.principal.arn.to_string()).unwrap_or_default()
+    }
+
+    fn find_reviewer(&self, arn: &str) -> Result<Reviewer, Rejection> {
+        let account = self.account;
+        let id = match account.find_entity_by_arn(arn) {
+            Some((EntityKind::User, name)) => account.user(name).map(|u| u.value.id.as_str()),
+            Some((EntityKind::Role, name)) => account.role(name).map(|r| r.value.id.as_str()),
+            _ => (arn == account.root_arn()).then_some(ROOT_ENTITY),
+        };
+        let id = id.ok_or_else(|| {
+            let message = format!("The reviewer {arn:.700} is not a user or role of this account.");
+            Rejection::new(RejectionKind::NoSuchEntity, message)
+        })?;
+        Ok(Reviewer { id: id.to_owned(), arn: arn.to_owned() })
+    }
+
+    fn find_reviewers(&self, arns: &[String]) -> Result<Vec<Reviewer>, Rejection> {
+        if arns.len() > REVIEWERS_MAX {
+            return Err(Rejection::limit("ReviewersPerAccessReview", REVIEWERS_MAX));
+        }
+        BTreeSet::from_iter(arns).into_iter().map(|arn| self.find_reviewer(arn)).collect()
+    }
+
+    fn put_review_record(&mut self, name: String, body: ResourceBody) -> Reply {
+        let kind = body.kind();
+        let created = self.account.resource(kind, &name).map_or(self.time, |r| r.value.created);
+        self.put_resource(kind, Resource { name, created, body: Some(body), ..Resource::default() })
+    }
+
+    fn put_review(&mut self, review: Review) -> Reply {
+        self.put_review_record(review.id.to_string(), ResourceBody::AccessReview(Box::new(review)))
+    }
+
+    fn put_item(&mut self, review: &Review, item: Item) {
+        let name = review.item_name(&item.id);
+        self.put_review_record(name, ResourceBody::ReviewItem(Box::new(item)));
+    }
+
+    fn delete_items(&mut self, review: &Review) {
+        for item in self.account.review_items(review) {
+            let name = review.item_name(&item.id);
+            self.changes.delete(Key::Resource(self.account_id, ResourceKind::ReviewItem, name));
+        }
+    }
+
+    fn start_requested_review(&mut self, c: &StartReview) -> ApplyResult {
+        self.start_review(Review {
+            name: check_text("name", &c.name, NAME_CHARS_MAX)?,
+            scope: c.scope().into(),
+            started_by: self.review_actor(),
+            due: Review::due_time(self.time, check_due_days(c.due_days)?),
+            reviewers: self.find_reviewers(&c.reviewers)?,
+            ..Review::default()
+        })
+    }
+
+    fn start_scheduled_review(&mut self) -> ApplyResult {
+        let account = self.account;
+        let Some(schedule) = account.due_review_schedule(self.time) else {
+            return Ok(Reply::Done(false));
+        };
+        let exists = |reviewer: &&Reviewer| {
+            account.user_name(&reviewer.id).is_some()
+                || account.role_ids.contains_key(reviewer.id.as_str())
+        };
+        self.start_review(Review {
+            name: "Scheduled review".to_owned(),
+            scope: schedule.scope,
+            due: Review::due_time(self.time, schedule.due_days),
+            reviewers: schedule.reviewers.iter().filter(exists).cloned().collect(),
+            ..Review::default()
+        })
+    }
+
+    fn start_review(&mut self, review: Review) -> ApplyResult {
+        let account = self.account;
+        if let Some(open) = account.overlapping_review(review.scope()) {
+            let message = format!(
+                "Access review {} is open and covers the same identities. Sign it off or cancel \
+                 it first.",
+                open.id
+            );
+            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+        }
+        let id = account.reviews().next_back().map_or(0, |latest| latest.id) + 1;
+        let review = Review { id, started: self.time, ..review };
+        let entries = account.review_entries(&review);
+        if entries.len() > ITEMS_MAX {
+            return Err(Rejection::limit("IdentitiesPerAccessReview", ITEMS_MAX));
+        }
+        for entry in entries {
+            self.put_item(&review, Item { baseline: entry.fingerprint, ..entry.item });
+        }
+        self.make_room_for_review();
+        Ok(self.put_review(review))
+    }
+
+    /// At the limit, deletes the oldest canceled review, or else the oldest that a later sign-off
+    /// has superseded. At most five are open or the latest of their scope, so one is always found.
+    fn make_room_for_review(&mut self) {
+        let reviews: Vec<_> = self.account.reviews().collect();
+        let is_superseded = |old: &&&Review| {
+            old.state() == ReviewState::SignedOff
+                && reviews.iter().any(|new| {
+                    new.id > old.id && new.signed_off().is_some() && new.scope().covers(old.scope())
+                })
+        };
+        let canceled = reviews.iter().find(|review| review.state() == ReviewState::Canceled);
+        let oldest = canceled.or_else(|| reviews.iter().find(is_superseded));
+        if let Some(oldest) = oldest.filter(|_| reviews.len() >= REVIEWS_MAX) {
+            self.delete_items(oldest);
+            let (kind, name) = (ResourceKind::AccessReview, oldest.id.to_string());
+            self.changes.delete(Key::Resource(self.account_id, kind, name));
+        }
+    }
+
+    /// Returns the entries of a batch, in the order of `ids`.
+    fn batch_entries(&self, review: &Review, ids: &[&String]) -> Result<Vec<Entry>, Rejection> {
+        if !(1..=BATCH_MAX).contains(&ids.len()) || BTreeSet::from_iter(ids).len() < ids.len() {
+            let message = format!("A request must have 1 to {BATCH_MAX} distinct items.");
+            return Err(Rejection::invalid(message));
+        }
+        let account = self.account;
+        let new = ids.iter().filter(|id| account.review_item(review, id).is_none()).count();
+        if new > 0 && account.review_items(review).count() + new > STORED_ITEMS_MAX {
+            return Err(Rejection::limit("ItemsPerAccessReview", STORED_ITEMS_MAX));
+        }
+        let mut inspector = Inspector::new(account);
+        let entry = |id: &&String| {
+            inspector.entry(review, id).ok_or_else(|| {
+                let message = format!("Access review {} has no item {id:.128}.", review.id);
+                Rejection::new(RejectionKind::NoSuchEntity, message)
+            })
+        };
+        ids.iter().map(entry).collect()
+    }
+
+    fn assign_items(&mut self, review: &Review, c: &AssignItems) -> ApplyResult {
+        let reviewer = self.find_reviewer(&c.reviewer)?;
+        for entry in self.batch_entries(review, &Vec::from_iter(&c.ids))? {
+            if entry.item.id == reviewer.id {
+                let message = format!("{} cannot review its own access.", reviewer.arn);
+                return Err(Rejection::invalid(message));
+            }
+            self.put_item(review, Item { reviewer: Some(reviewer.clone()), ..entry.item });
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn decide_items(&mut self, review: &Review, c: &DecideItems) -> ApplyResult {
+        let reason = check_text("reason", &c.reason, REASON_CHARS_MAX)?;
+        if reason.is_empty() {
+            return Err(Rejection::invalid("A decision requires a reason."));
+        }
+        let caller = self.caller.ok_or_else(kind_mismatch)?;
+        let resolved = self.account.resolve(caller, self.time)?;
+        let decider = Decider::new(self.account, caller, &resolved);
+        let ids: Vec<_> = c.items.iter().map(|item| &item.id).collect();
+        for (entry, seen) in self.batch_entries(review, &ids)?.into_iter().zip(&c.items) {
+            let arn = &entry.item.arn;
+            if let Some(objection) = decider.objection(review, &entry) {
+                let message = format!("You cannot decide on {arn}: {objection}.");
+                return Err(Rejection::new(RejectionKind::AccessDenied, message));
+            }
+            if seen.fingerprint != entry.fingerprint {
+                return Err(conflict(format!(
+                    "The access of {arn} has changed since it was listed. Review it again."
+                )));
+            }
+            if c.revoke {
+                self.check_revocable(&entry.item.id)?;
+            }
+            let decision = Decision {
+                revoke: c.revoke,
+                reason: reason.clone(),
+                by: resolved.principal.arn.to_string(),
+                time: self.time,
+                fingerprint: entry.fingerprint,
+                access: entry.access,
+                usage: seen.usage,
+                change: entry.change.into(),
+            };
+            self.put_item(review, Item { decision: Some(decision), ..entry.item });
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn closed_review(
+        &self,
+        review: &Review,
+        state: ReviewState,
+        c: &CloseReview,
+    ) -> Result<Review, Rejection> {
+        Ok(Review {
+            state: state.into(),
+            closed: self.time,
+            closed_by: self.review_actor(),
+            comment: check_text("comment", &c.comment, REASON_CHARS_MAX)?,
+            ..review.clone()
+        })
+    }
+
+    fn sign_off_review(&mut self, review: &Review, c: &CloseReview) -> ApplyResult {
+        let closed = self.closed_review(review, ReviewState::SignedOff, c)?;
+        let entries = self.account.review_entries(review);
+        let counts: Counts = entries.iter().collect();
+        if let Some(first) = entries.iter().find(|entry| entry.current_decision().is_none()) {
+            return Err(Rejection::invalid(format!(
+                "Access review {} cannot be signed off: {} of {} items need a decision, such as \
+                 {}.",
+                review.id,
+                counts.pending,
+                counts.total(),
+                first.item.arn
+            )));
+        }
+        let digest = result_digest(self.account.id(), review, &entries);
+        if digest != c.digest {
+            return Err(conflict(format!(
+                "The result of access review {} does not have the given digest, so it may have \
+                 changed. Check it again.",
+                review.id
+            )));
+        }
+        self.apply_revocations(review, &entries)?;
+        Ok(self.put_review(Review { digest, counts, ..closed }))
+    }
+
+    fn cancel_review(&mut self, review: &Review, c: &CloseReview) -> ApplyResult {
+        let closed = self.closed_review(review, ReviewState::Canceled, c)?;
+        self.delete_items(review);
+        Ok(self.put_review(closed))
+    }
+
+    fn put_review_schedule(&mut self, c: &PutSchedule) -> ApplyResult {
+        let (kind, scope): (_, Scope) = (ResourceKind::ReviewSchedule, c.scope());
+        let name = scope.as_str().to_owned();
+        if c.interval_days > INTERVAL_DAYS_MAX {
+            let message = format!("The interval must be at most {INTERVAL_DAYS_MAX} days.");
+            return Err(Rejection::invalid(message));
+        }
+        if c.interval_days > 0 {
+            let schedule = Schedule {
+                scope: scope.into(),
+                interval_days: c.interval_days,
+                due_days: check_due_days(c.due_days)?,
+                reviewers: self.find_reviewers(&c.reviewers)?,
+            };
+            self.put_review_record(name, ResourceBody::ReviewSchedule(schedule));
+        } else if self.account.resource(kind, &name).is_some() {
+            self.changes.delete(Key::Resource(self.account_id, kind, name));
+        }
+        Ok(Reply::Done(true))
+    }
+}
