@@ -22,6 +22,7 @@ mod tags;
 pub(crate) mod time_reset;
 mod trusted;
 mod user_credentials;
+mod user_status;
 
 pub(crate) use batch::{check_batch, merge};
 pub use resources::no_such_resource;
@@ -212,6 +213,9 @@ fn check_caller(
     }
     let resolved = account.resolve(caller, time)?;
     node_local::check_not_quarantined_or_revoked(account, caller, &resolved, time)?;
+    account
+        .check_caller_user(caller, &resolved.principal.entity_id, time)
+        .map_err(|d| Rejection::new(RejectionKind::InvalidClientTokenId, d.to_string()))?;
     if let Command::LiftQuarantine(lift) = command {
         node_local::check_lift(lift, caller, &resolved)?;
     }
@@ -339,6 +343,7 @@ impl GroupState {
             changes: Changes::default(),
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
+        context.check_service_password(command)?;
         context.prepare_sign_in(command);
         let reply = context.run(command, access_key)?;
         context.apply_sign_in_effects(command, access_key);
@@ -413,6 +418,7 @@ impl ApplyContext<'_> {
         match command {
             Command::CreateUser(c) => self.create_user(c),
             Command::UpdateUser(c) => self.update_user(c),
+            Command::ChangeUserStatus(c) => self.change_user_status(c),
             Command::Delete(c) => self.delete(c),
             Command::CreateGroup(c) => self.create_group(c),
             Command::Membership(c) => self.membership(c),

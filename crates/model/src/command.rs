@@ -349,7 +349,8 @@ commands! {
         request_context: Bytes = (bytes = "bytes", tag = "6");
         /// Encoded audit event for the request. It does not affect the state.
         audit: Bytes = (bytes = "bytes", tag = "7");
-        command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, \
+        command: Option<Command> = (oneof = "Command", tags = "16, 17, 300, \
+             18, 19, 20, 21, 22, 23, \
              24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, \
              81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
              140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251");
@@ -378,6 +379,8 @@ pub enum Command {
     CreateUser(CreateUser),
     #[prost(message, tag = "17")]
     UpdateUser(UpdateUser),
+    #[prost(message, tag = "300")]
+    ChangeUserStatus(crate::compliance::ChangeUserStatus),
     #[prost(message, tag = "18")]
     Delete(Delete),
     #[prost(message, tag = "19")]

@@ -2,10 +2,15 @@
 
 mod controls;
 mod exceptions;
+mod user_status;
 
 pub use controls::{
     CONTROL_HISTORY_MAX, Control, ControlChange, ControlMinimum, ControlSettings, Controls,
 };
 pub use exceptions::{
     EXCEPTION_DAYS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX, Exception, ExceptionRevocation,
+};
+pub use user_status::{
+    ChangeUserStatus, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled, StatusChange,
+    StatusDenial, StatusUpdate, UserStatus, lineage_user,
 };

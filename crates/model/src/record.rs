@@ -87,6 +87,9 @@ pub struct User {
     /// account ID.
     #[prost(string, tag = "180")]
     pub created_by: String,
+    /// `None` until the status is first changed.
+    #[prost(message, optional, boxed, tag = "90")]
+    pub status: Option<Box<crate::compliance::UserStatus>>,
 }
 
 /// An IAM group.

@@ -41,6 +41,8 @@ pub enum ResourceKind {
     PasswordPolicy = 5,
     /// A user's password.
     LoginProfile = 6,
+    /// See [`crate::compliance::DeletedUser`].
+    DeletedUser = 90,
     /// A TLS server certificate.
     ServerCertificate = 50,
     /// A user's X.509 signing certificate.
@@ -99,6 +101,7 @@ impl ResourceKind {
         Self::AccountAlias,
         Self::PasswordPolicy,
         Self::LoginProfile,
+        Self::DeletedUser,
         Self::ServerCertificate,
         Self::SigningCertificate,
         Self::SshPublicKey,
@@ -145,6 +148,7 @@ impl ResourceKind {
             Self::AccountAlias => info("Account Alias", "", ("AccountAliasesPerAccount", 1)),
             Self::PasswordPolicy => info("Password Policy", "", ("PasswordPoliciesPerAccount", 1)),
             Self::LoginProfile => info("Login Profile", "", Quota::USERS.name_and_default()),
+            Self::DeletedUser => info("User", "", ("DeletedUsersPerAccount", 50_000)),
             Self::ServerCertificate => info(
                 "Server Certificate",
                 "server-certificate",
@@ -212,6 +216,7 @@ impl ResourceKind {
         match self {
             Self::AccountAlias
             | Self::PasswordPolicy
+            | Self::DeletedUser
             | Self::RoleDeletion
             | Self::AccessReport
             | Self::ControlSettings
@@ -274,7 +279,7 @@ messages! {
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// Kind-specific data.
         body: Option<ResourceBody> = (oneof = "ResourceBody", tags = "16, 17, 18, 19, 20, 21, \
-             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, \
+             40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 71, 80, 81, 82, 83, 84, 90, \
              92, 93, \
              120");
         /// For resources that grant credentials, the creators of the current secret. See
@@ -378,6 +383,8 @@ pub enum ResourceBody {
     PasswordPolicy(PasswordPolicy),
     #[prost(message, tag = "21")]
     LoginProfile(LoginProfile),
+    #[prost(message, tag = "90")]
+    DeletedUser(crate::compliance::DeletedUser),
     #[prost(message, tag = "50")]
     ServerCertificate(ServerCertificate),
     #[prost(message, tag = "51")]
@@ -442,6 +449,7 @@ impl ResourceBody {
             Self::AccountAlias(_) => ResourceKind::AccountAlias,
             Self::PasswordPolicy(_) => ResourceKind::PasswordPolicy,
             Self::LoginProfile(_) => ResourceKind::LoginProfile,
+            Self::DeletedUser(_) => ResourceKind::DeletedUser,
             Self::ServerCertificate(_) => ResourceKind::ServerCertificate,
             Self::SigningCertificate(_) => ResourceKind::SigningCertificate,
             Self::SshPublicKey(_) => ResourceKind::SshPublicKey,

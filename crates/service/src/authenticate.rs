@@ -206,6 +206,7 @@ pub fn authenticate(
                 kind,
                 account: account.as_u64(),
                 access_key: id.clone(),
+                lineage: state.access_key_lineage(&stored.user),
                 ..CallerRef::default()
             };
             (reference, key)

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_model::{
     AccountState, CallerRef, ResolvedCaller,
     command::caller_kind,
+    compliance::{StatusDenial, lineage_user},
     node_local::{self, Quarantine, QuarantineSubject, is_session_revoked},
     sign_in::sign_in_session_name,
 };
@@ -89,8 +90,8 @@ pub fn is_creator_quarantined(
     find_quarantine(view, account, &subject, time).is_some()
 }
 
-/// Returns a deny-all policy that represents the principal's quarantine in simulations, if it has
-/// one.
+/// Returns a deny-all policy that represents the principal's quarantine or inactive status in
+/// simulations, if it has one.
 pub fn quarantine_deny_policy(
     view: &View,
     account: &AccountState,
@@ -98,13 +99,14 @@ pub fn quarantine_deny_policy(
     now: UnixMillis,
 ) -> Option<Arc<CompiledPolicy>> {
     let subject = QuarantineSubject::from_principal(account.id().as_u64(), resolved);
-    let quarantine = find_quarantine(view, account, &subject, now)?;
-    let text = concat!(
-        r#"{"Version":"2012-10-17","Statement":{"Sid":"Quarantine","Effect":"Deny","Action":"*","#,
-        r#""Resource":"*"}}"#,
-    );
-    let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
-    let source = PolicySource::Input(format!("quarantine {}", quarantine.id).into());
+    let (sid, source) = match find_quarantine(view, account, &subject, now) {
+        Some(quarantine) => ("Quarantine", format!("quarantine {}", quarantine.id)),
+        None => ("UserStatus", account.check_user_active(subject.entity, now.0).err()?.to_string()),
+    };
+    let statement = format!(r#"{{"Sid":"{sid}","Effect":"Deny","Action":"*","Resource":"*"}}"#);
+    let text = format!(r#"{{"Version":"2012-10-17","Statement":{statement}}}"#);
+    let document = PolicyDocument::parse(&text, PolicyKind::Identity).ok()?;
+    let source = PolicySource::Input(source.into());
     Some(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
@@ -152,7 +154,29 @@ pub fn creators_in_account(
     )
 }
 
-/// Rejects a caller that is quarantined or whose session has been revoked in this view.
+/// Returns the error for credentials that their user's status has ended.
+fn status_error(denial: StatusDenial) -> ServiceError {
+    ServiceError::new(Reason::InvalidClientTokenId, denial.to_string())
+}
+
+/// Checks the status of the user in another account that a session derives from.
+fn check_foreign_user(
+    home: Option<&Arc<AccountState>>,
+    lineage: &[String],
+    now: UnixMillis,
+) -> Result<(), ServiceError> {
+    match home {
+        Some(home) => home.check_lineage_user(lineage, now.0).map_err(status_error),
+        None if lineage_user(lineage).is_none() => Ok(()),
+        None => Err(ServiceError::new(
+            Reason::InvalidClientTokenId,
+            "the account of the user who started the session is closed or unavailable at this node",
+        )),
+    }
+}
+
+/// Rejects a caller that is quarantined, whose session has been revoked, or whose user's status
+/// denies access in this view.
 pub fn check_caller_status(
     view: &View,
     account: &AccountState,
@@ -169,6 +193,9 @@ pub fn check_caller_status(
         let message = "the session is older than the account";
         return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
     }
+    account
+        .check_caller_user(reference, &resolved.principal.entity_id, now.0)
+        .map_err(status_error)?;
     for (account_number, lineage) in foreign_lineage(&reference.lineage) {
         let home =
             AccountId::from_u64(account_number).ok().and_then(|account| view.account(account).ok());
@@ -178,6 +205,7 @@ pub fn check_caller_status(
             let message = "the console session that this session was created from has ended";
             return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
         }
+        check_foreign_user(home, &lineage, now)?;
     }
     let is_role_session = reference.kind == caller_kind::SESSION;
     if is_role_session

@@ -19,13 +19,17 @@ use crate::{
     sts::{SessionSpec, issue},
 };
 
-/// Rejects a quarantined user. `entity` is the user's unique id, or `root`.
-pub fn check_not_quarantined(
+/// Rejects a user who is quarantined or whose status does not allow signing in. `entity` is the
+/// user's unique id, or `root`.
+pub fn check_eligible(
     view: &View,
     state: &AccountState,
     entity: &str,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
+    state
+        .check_can_sign_in(entity, now.0)
+        .map_err(|denial| ServiceError::new(Reason::AccessDenied, denial.to_string()))?;
     let subject = QuarantineSubject {
         account: state.id().as_u64(),
         is_root: entity == ROOT_ENTITY,

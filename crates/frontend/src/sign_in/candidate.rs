@@ -60,8 +60,8 @@ impl Candidate {
             .is_some_and(|sign_in_state| sign_in_state.is_known_device(&self.device_hash()))
     }
 
-    pub(super) fn check_quarantine(&self, req: &Request<'_>) -> Result<(), ServiceError> {
-        sign_in::check_not_quarantined(
+    pub(super) fn check_eligible(&self, req: &Request<'_>) -> Result<(), ServiceError> {
+        sign_in::check_eligible(
             &req.cluster.views.load(),
             &self.state,
             &self.entity,
@@ -69,10 +69,10 @@ impl Candidate {
         )
     }
 
-    /// Returns true unless the user is quarantined or locked out.
+    /// Returns true unless the user is ineligible or locked out.
     pub(super) fn may_attempt(&self, req: &Request<'_>) -> bool {
         let sign_in_state = self.state.sign_in_state(&self.user);
-        self.check_quarantine(req).is_ok()
+        self.check_eligible(req).is_ok()
             && !sign_in_state
                 .is_some_and(|state| state.lockout.is_locked(self.is_known_device(), req.now()))
     }
@@ -90,7 +90,7 @@ impl Candidate {
         self.state
             .sign_in_state(&self.user)?
             .pending_sign_in(&ticket_hash(req, req.field("ticket")), req.now())
-            .filter(|_| self.check_quarantine(req).is_ok())
+            .filter(|_| self.check_eligible(req).is_ok())
     }
 
     pub(super) fn first_attempt(&self) -> SignInAttempt {

@@ -227,7 +227,7 @@ pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
             record_failed();
             return start_over(req, denied(NEEDS_PASSWORD));
         }
-        candidate.check_quarantine(req).inspect_err(|_| record_failed())?;
+        candidate.check_eligible(req).inspect_err(|_| record_failed())?;
         // An attempt that is bound to fail must not be charged to the user's audit budget.
         if usage.is_user_verified || candidate.pending(req).is_some() {
             let attempt = SignInAttempt {

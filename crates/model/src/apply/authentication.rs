@@ -122,6 +122,7 @@ impl ApplyContext<'_> {
     fn attempt(&mut self, c: &SignInAttempt) -> ApplyResult {
         let (account, now) = (self.account, self.time);
         let user = account.user_name(&c.entity).ok_or_else(sign_in_failed)?;
+        require(account.check_can_sign_in(&c.entity, now).is_ok())?;
         let password = &account.password(user).ok_or_else(sign_in_failed)?.hash;
         let mut state = account.sign_in_state(user).cloned().unwrap_or_default();
         let is_known = state.is_known_device(&c.device);

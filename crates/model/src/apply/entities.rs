@@ -39,6 +39,7 @@ impl ApplyContext<'_> {
             boundary: c.boundary.clone(),
             tags: c.tags.clone(),
             created_by: self.author.clone(),
+            status: None,
         };
         self.changes.put(Key::User(self.account_id, lower), &user);
         Ok(Reply::User(user))
@@ -126,6 +127,7 @@ impl ApplyContext<'_> {
         if self.account.groups_of(&lower).next().is_some() {
             return Err(Rejection::conflict("must remove users from group first"));
         }
+        self.record_deleted_user(&user.value)?;
         self.changes.delete(Key::User(self.account_id, lower));
         Ok(Reply::Done(true))
     }

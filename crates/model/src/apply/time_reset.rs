@@ -101,6 +101,18 @@ impl AccountState {
             let key = AccessKey { created: limit, ..(**key).clone() };
             changes.put(Key::AccessKey(id, key.id.clone()), &key);
         }
+        for (name, user) in &self.users {
+            let mut repaired = user.value.clone();
+            if let Some(status) = &mut repaired.status {
+                clamp(&mut status.enabled, limit);
+                if let Some(disabled) = &mut status.disabled {
+                    clamp(&mut disabled.time, limit);
+                }
+            }
+            if repaired != user.value {
+                changes.put(Key::User(id, name.to_string()), &repaired);
+            }
+        }
         for ((kind, name), resource) in &self.resources {
             let key = || Key::Resource(id, *kind, name.to_string());
             match repair_resource(resource.value.clone(), limit, time) {

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use tidegate_policy::{Action, CompiledPolicy, Context, Principal, Request};
+use tidegate_policy::{Action, CompiledPolicy, Context, Effect, Principal, Request};
 
-use crate::{AccountState, EntityKind};
+use crate::{AccountState, EntityKind, record::User};
 
 /// Actions that allow a principal to grant arbitrary permissions.
 const GRANTING_ACTIONS: [&str; 7] = [
@@ -56,6 +56,25 @@ impl AccountState {
                 .entities_for(arn)
                 .take(ATTACHED_ENTITIES_MAX)
                 .any(|(kind, name)| self.can_grant(kind, name))
+    }
+
+    /// Returns `true` if the user can grant permissions, directly or by assuming a role. Unlike
+    /// [`Self::is_administrator`], this honors resources, denies and the permissions boundary.
+    pub(crate) fn administers(&self, user: &User) -> bool {
+        let name = user.name.to_ascii_lowercase();
+        let Some(resolved) = self.resolve_user(&name) else { return false };
+        let principal = &resolved.principal;
+        if !self.can_grant(EntityKind::User, &name) {
+            return self.can_assume_administrator(&principal.arn);
+        }
+        // Administrators are often required to use MFA, which is within their power.
+        let context = Context::default()
+            .with("aws:MultiFactorAuthPresent", true)
+            .with("aws:SecureTransport", true);
+        GRANTING_ACTIONS.into_iter().filter_map(|name| Action::parse(name).ok()).any(|action| {
+            let request = Request::new(principal, &action, &principal.arn, &context);
+            resolved.authorize(&request).effect == Effect::Allow
+        })
     }
 
     /// Returns `true` if `arn` is a managed policy that allows granting permissions.

@@ -6,6 +6,7 @@ use crate::{
     command::{
         Attach, CreateAccessKey, Delete, PutBoundary, PutInline, UpdateAccessKey, UpdateRole,
     },
+    compliance::StatusChange,
     federation,
     mfa::hardware_serial,
     node_local::Quarantine,
@@ -98,6 +99,14 @@ pub(super) fn required_permissions(
             let new = (c.new_name.as_str(), c.new_path.as_str());
             let new = renamed_target(account, EntityKind::User, old.unwrap_or((&c.name, "/")), new);
             rename_permissions("UpdateUser", TargetResource::user(account, &c.name), new)
+        }
+        Command::ChangeUserStatus(c) => {
+            let action = match c.change {
+                Some(StatusChange::Disable(_)) => "tidegate:DisableUser",
+                Some(StatusChange::Enable(_)) => "tidegate:EnableUser",
+                Some(StatusChange::Update(_)) | None => "tidegate:UpdateUserStatus",
+            };
+            vec![RequiredPermission::new(action, TargetResource::user(account, &c.user))]
         }
         Command::UpdateGroup(c) => update_group(account, c),
         Command::Delete(c) => delete(account, c).into_iter().collect(),

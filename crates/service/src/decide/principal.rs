@@ -60,7 +60,9 @@ pub(super) fn subject(
         }
         (Arc::clone(&caller.resolved), None)
     } else {
-        (from_arn(view, caller, principal, permission, budget)?, None)
+        let resolved = from_arn(view, caller, principal, permission, budget)?;
+        let denial = state.check_user_active(&resolved.principal.entity_id, now.0).err();
+        (resolved, denial.map(|denial| Veto::Credentials(denial.to_string())))
     };
     asserted::check_permission(state, caller, &resolved, request, budget)?;
     let entity = QuarantineSubject::from_principal(caller.account.as_u64(), &resolved);

@@ -1,0 +1,267 @@
+//! Commands that disable and enable users, and set their end dates and service flags.
+
+use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use crate::{
+    Command, Key, Rejection, RejectionKind, Reply, ResourceKind,
+    compliance::{
+        ChangeUserStatus, Control, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled,
+        StatusChange, StatusUpdate, UserStatus, lineage_user,
+    },
+    record::User,
+    resource::{Resource, ResourceBody, ResourceChange},
+    sign_in::{DAY_MILLIS, SignInState},
+};
+
+/// Time for which a [`DeletedUser`] is kept. Sessions last at most 36 hours; the rest allows for
+/// nodes that issue sessions while they are partitioned.
+const DELETED_USER_MILLIS: u64 = 30 * DAY_MILLIS;
+/// Maximum number of expired [`DeletedUser`] records that one deletion removes.
+const SWEEP_MAX: usize = 64;
+/// The end of the year 9999, the latest time that timestamps can represent.
+const END_DATE_MAX: u64 = 253_402_300_799_999;
+
+fn check_reason(reason: &str) -> Result<(), Rejection> {
+    let is_text = !reason.chars().any(char::is_control);
+    if is_text && !reason.trim().is_empty() && reason.chars().count() <= DISABLE_REASON_CHARS_MAX {
+        return Ok(());
+    }
+    Err(Rejection::invalid(format!(
+        "Disabling a user requires a single-line reason of 1 to {DISABLE_REASON_CHARS_MAX} \
+         characters."
+    )))
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn change_user_status(&mut self, c: &ChangeUserStatus) -> ApplyResult {
+        let found = self.account.user(&c.user);
+        let user = &found.ok_or_else(|| Rejection::no_such("user", &c.user))?.value;
+        let old = self.account.user_status(&user.id);
+        let new = match c.change.as_ref().ok_or_else(kind_mismatch)? {
+            StatusChange::Disable(reason) => {
+                check_reason(reason)?;
+                self.disabled_status(&old, DisableCause::Manual, reason.trim())
+            }
+            StatusChange::Enable(_) if old.has_ended(self.time) => {
+                return Err(Rejection::invalid(format!(
+                    "The end date of the user {} has passed. Extend or remove it first.",
+                    user.name
+                )));
+            }
+            StatusChange::Enable(_) if old.disabled.is_none() => old,
+            StatusChange::Enable(_) => UserStatus { disabled: None, enabled: self.time, ..old },
+            StatusChange::Update(update) => self.updated_status(user, &old, *update)?,
+        };
+        self.put_status(user, new).map(Reply::User)
+    }
+
+    /// Disables a user and ends their sessions. Returns `false` if they were already disabled. An
+    /// error changes nothing, so a command can skip the user and continue.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchEntity`, or `UnmodifiableEntity` if the user is the account's last administrator.
+    #[allow(dead_code)]
+    pub(crate) fn disable_user(
+        &mut self,
+        user_id: &str,
+        cause: DisableCause,
+        reason: &str,
+    ) -> Result<bool, Rejection> {
+        let user = self.account.user_by_id(user_id);
+        let user = user.ok_or_else(|| Rejection::no_such("user", user_id))?;
+        let old = self.account.user_status(user_id);
+        self.put_status(user, self.disabled_status(&old, cause, reason))?;
+        Ok(old.disabled.is_none())
+    }
+
+    /// The first event is kept, except that a decision replaces an end date: extending the date
+    /// would otherwise undo that decision.
+    fn disabled_status(&self, old: &UserStatus, cause: DisableCause, reason: &str) -> UserStatus {
+        if old.disabled.as_ref().is_some_and(|first| {
+            first.cause() != DisableCause::EndDate || cause == DisableCause::EndDate
+        }) {
+            return old.clone();
+        }
+        let caller = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
+        let disabled = Disabled {
+            time: self.time,
+            reason: reason.chars().take(DISABLE_REASON_CHARS_MAX).collect(),
+            cause: cause.into(),
+            by: caller.map(|caller| caller.principal.arn.to_string()).unwrap_or_default(),
+        };
+        UserStatus { disabled: Some(disabled), epoch: self.next_epoch(old), ..old.clone() }
+    }
+
+    /// Uses the time, so that an epoch that was lost in a recovery is not used again.
+    fn next_epoch(&self, old: &UserStatus) -> u64 {
+        self.time.max(old.epoch + 1)
+    }
+
+    fn updated_status(
+        &self,
+        user: &User,
+        old: &UserStatus,
+        update: StatusUpdate,
+    ) -> Result<UserStatus, Rejection> {
+        if update == StatusUpdate::default() {
+            return Err(Rejection::invalid("Specify an end date or the type of user."));
+        }
+        let mut new = old.clone();
+        new.is_service = update.is_service.unwrap_or(old.is_service);
+        if let Some(end_date) = update.end_date.filter(|end_date| *end_date != old.end_date) {
+            if end_date != 0 && !(self.time + 1..=END_DATE_MAX).contains(&end_date) {
+                return Err(Rejection::invalid(
+                    "The end date must be in the future, and before the year 10000. To end access \
+                     now, disable the user.",
+                ));
+            }
+            new.end_date = end_date;
+            if old.has_ended(self.time) {
+                new.epoch = self.next_epoch(old);
+            }
+            // The result must not depend on whether a controller has recorded the end yet.
+            let recorded = new.disabled.take_if(|event| event.cause() == DisableCause::EndDate);
+            if new.disabled.is_none() && (recorded.is_some() || old.has_ended(self.time)) {
+                new.enabled = self.time;
+            }
+        }
+        let is_extended = old.end_date != 0 && !(1..=old.end_date).contains(&new.end_date);
+        let is_relaxed = is_extended || old.is_service && !new.is_service;
+        // The creators include the user behind a role session.
+        if is_relaxed && lineage_user(&self.creators) == Some(user.id.as_str()) {
+            return Err(Rejection::new(
+                RejectionKind::AccessDenied,
+                "Users cannot extend their own end date or stop being a service user. Ask another \
+                 administrator.",
+            ));
+        }
+        Ok(new)
+    }
+
+    /// Stores a status, and ends the sign-ins that it no longer allows.
+    fn put_status(&mut self, user: &User, new: UserStatus) -> Result<User, Rejection> {
+        let account = self.account;
+        let old = account.user_status(&user.id);
+        if new == old {
+            return Ok(user.clone());
+        }
+        self.check_administrator_remains(user, &old, &new)?;
+        if new.epoch != old.epoch || self.is_barred(user, &new) {
+            self.end_sessions(|session| session.entity == user.id);
+            if let Some(state) = account.sign_in_state(&user.name).filter(|s| !s.pending.is_empty())
+            {
+                let state = SignInState { pending: Vec::new(), ..state.clone() };
+                self.put_body(&user.id, ResourceBody::SignInState(Box::new(state)));
+            }
+        }
+        let user = User { status: Some(Box::new(new)), ..user.clone() };
+        self.changes.put(Key::User(self.account_id, user.name.to_ascii_lowercase()), &user);
+        Ok(user)
+    }
+
+    fn is_barred(&self, user: &User, status: &UserStatus) -> bool {
+        status.is_service
+            && !self.account.has_exception(Control::ServiceSignIn, &user.id, self.time)
+    }
+
+    fn has_active_key(&self, user: &str) -> bool {
+        self.account.access_keys(user).any(|key| key.active)
+    }
+
+    /// Returns `true` if a user with this status can authenticate now.
+    fn has_access(&self, user: &User, status: &UserStatus) -> bool {
+        let can_sign_in =
+            self.account.password(&user.name).is_some() && !self.is_barred(user, status);
+        status.is_active(self.time) && (can_sign_in || self.has_active_key(&user.name))
+    }
+
+    /// Rejects a change that would leave the account without an administrator, now or on an end
+    /// date.
+    fn check_administrator_remains(
+        &self,
+        user: &User,
+        old: &UserStatus,
+        new: &UserStatus,
+    ) -> Result<(), Rejection> {
+        let account = self.account;
+        let ends_sooner = new.end_date != 0 && !(1..=new.end_date).contains(&old.end_date);
+        let loses_access =
+            self.has_access(user, old) && (ends_sooner || !self.has_access(user, new));
+        let root_has_access = || account.password("").is_some() || self.has_active_key("");
+        if !loses_access || !account.administers(user) || root_has_access() {
+            return Ok(());
+        }
+        // The account's state does not include the users that this command has already disabled.
+        let is_changed = |other: &User| {
+            let key = Key::User(self.account_id, other.name.to_ascii_lowercase());
+            self.changes.writes.iter().any(|(written, _)| *written == key)
+        };
+        let remains = |other: &User| {
+            let status = account.user_status(&other.id);
+            other.id != user.id
+                && status.end_date == 0
+                && account.administers(other)
+                && self.has_access(other, &status)
+                && !is_changed(other)
+        };
+        if account.users().any(|other| remains(&other.value)) {
+            return Ok(());
+        }
+        let message = format!(
+            "This would lock the account out: {} is its last administrator, and the root user has \
+             no password or active access key. First add an administrator without an end date.",
+            user.name
+        );
+        Err(Rejection::new(RejectionKind::UnmodifiableEntity, message))
+    }
+
+    /// Rejects a command that gives a password to a service user without an exception.
+    pub(super) fn check_service_password(&self, command: &Command) -> Result<(), Rejection> {
+        let name = match command {
+            Command::ChangePassword(c) => &c.user,
+            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
+                match &c.change {
+                    Some(ResourceChange::Create(new) | ResourceChange::Update(new))
+                        if new.body.as_ref().is_some_and(ResourceBody::has_new_secret) =>
+                    {
+                        &c.name
+                    }
+                    _ => return Ok(()),
+                }
+            }
+            _ => return Ok(()),
+        };
+        let user = self.account.user(name);
+        if !user.is_some_and(|u| self.account.is_barred_from_sign_in(&u.value.id, self.time)) {
+            return Ok(());
+        }
+        Err(Rejection::invalid(format!(
+            "{name} is a service user, and cannot get a password without an exception to the {} \
+             control.",
+            Control::ServiceSignIn.name()
+        )))
+    }
+
+    /// Records the deletion of a user whose status has ended sessions or would end them later.
+    pub(super) fn record_deleted_user(&mut self, user: &User) -> Result<(), Rejection> {
+        if user.status.as_ref().is_none_or(|status| status.epoch == 0 && status.end_date == 0) {
+            return Ok(());
+        }
+        let (account, kind, now) = (self.account, ResourceKind::DeletedUser, self.time);
+        let (expired, current): (Vec<_>, Vec<_>) = account
+            .resources(kind)
+            .partition(|old| now >= old.value.created.saturating_add(DELETED_USER_MILLIS));
+        let (quota, max) = kind.quota();
+        if current.len() >= max {
+            return Err(Rejection::limit(quota, max));
+        }
+        for old in expired.into_iter().take(SWEEP_MAX) {
+            self.delete_named(kind, &old.value.name);
+        }
+        let body = Some(ResourceBody::DeletedUser(DeletedUser {}));
+        let tombstone =
+            Resource { name: user.id.clone(), created: now, body, ..Resource::default() };
+        self.put_resource(kind, tombstone);
+        Ok(())
+    }
+}
