@@ -3,8 +3,8 @@
 
 use prost::Message;
 use tidegate_proto::{
-    audit, cluster, decision, definition, gateway, iam, membership, propagation, region, resource,
-    sts, workload,
+    audit, cluster, compliance, decision, definition, gateway, iam, membership, propagation,
+    region, resource, sts, workload,
 };
 
 /// A request that can be passed to [`Client::send`](crate::Client::send).
@@ -82,6 +82,14 @@ operations! {
         change SetSignInRules SetSignInRulesRequest SetSignInRulesResponse;
         change PutSignInProvider PutSignInProviderRequest PutSignInProviderResponse;
         change DeleteSignInProvider DeleteSignInProviderRequest DeleteSignInProviderResponse;
+    }
+
+    compliance "tidegate.compliance.v1.UserStatusService" {
+        change DisableUser DisableUserRequest DisableUserResponse;
+        change EnableUser EnableUserRequest EnableUserResponse;
+        change UpdateUserStatus UpdateUserStatusRequest UpdateUserStatusResponse;
+        read GetUserStatus GetUserStatusRequest GetUserStatusResponse;
+        read ListUserStatuses ListUserStatusesRequest ListUserStatusesResponse;
     }
 
     iam "tidegate.iam.v1.AccountService" {

@@ -129,7 +129,7 @@ impl Form {
 
     /// Returns whether the button should be styled as destructive.
     fn is_destructive(&self) -> bool {
-        ["Deactivate", "Delete", "Detach", "Quarantine", "Remove", "Revoke"]
+        ["Deactivate", "Delete", "Detach", "Disable", "Quarantine", "Remove", "Revoke"]
             .iter()
             .any(|verb| self.label.starts_with(verb))
     }

@@ -10,6 +10,7 @@ pub(crate) mod list;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 pub(crate) mod user_security;
+pub(crate) mod user_status;
 
 pub(crate) mod editor;
 pub(crate) mod policy;

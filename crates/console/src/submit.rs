@@ -9,7 +9,7 @@ use crate::{
     managed_policies::{STARTER_POLICIES, policy_arn},
     node::ConsoleError,
     outcome::Outcome,
-    pages::{credentials, development, editor, quarantine, user_security},
+    pages::{credentials, development, editor, quarantine, user_security, user_status},
     request::link,
     xml::Xml,
 };
@@ -47,6 +47,9 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
     match ctx.posted("Action") {
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
+        operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {
+            user_status::handle_form(ctx, operation).await
+        }
         "RevokeSessionsBefore" => quarantine::revoke_sessions(ctx).await,
         operation @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
             user_security::handle_form(ctx, operation).await

@@ -1,1 +1,3 @@
 //! Compliance controls, user status, access reviews and the evidence report.
+
+pub(crate) mod users;

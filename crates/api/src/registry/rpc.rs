@@ -16,7 +16,7 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources,
+        audit, compliance, decision, gateway, hardware_tokens, propagation, quarantine, resources,
         service_definitions, sign_in, workload,
     },
 };
@@ -136,6 +136,13 @@ operations! {
         Tidegate SetSignInRules => unary sign_in::set_rules, Write;
         Tidegate PutSignInProvider => unary sign_in::put_provider, Write;
         Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
+    }
+    compliance.UserStatusService {
+        Tidegate DisableUser => unary compliance::users::disable, Write;
+        Tidegate EnableUser => unary compliance::users::enable, Write;
+        Tidegate UpdateUserStatus => unary compliance::users::update, Write;
+        Tidegate GetUserStatus => unary compliance::users::get, Read;
+        Tidegate ListUserStatuses => unary compliance::users::list, Read;
     }
     audit.AuditService {
         CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;

@@ -3,7 +3,7 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, quarantine, user_security};
+use super::{credentials, quarantine, user_security, user_status};
 use crate::{
     audit_log, code,
     context::PageContext,
@@ -29,6 +29,7 @@ pub(crate) struct Entity<'a> {
 pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let user = Entity::get(ctx, Kind::User).await?;
     let sections = vec![
+        user_status::section(ctx, user.name(), user.arn()).await,
         user.policies().await,
         user.groups().await,
         credentials::keys(ctx, user.name(), user.arn()).await,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
-use tidegate_model::{AccountState, EntityKind};
+use tidegate_model::{AccountState, EntityKind, compliance::UserStatus};
 use tidegate_policy::{UnixMillis, aws_managed};
 
 use crate::{
@@ -207,6 +207,9 @@ fn cells(
             cell("Managed by", if entry.is_aws_managed { "AWS" } else { "Customer" }.to_owned())
         }
     }];
+    if kind == Kind::User && ctx.is_allowed("tidegate:ListUserStatuses", "*") {
+        cells.insert(0, status_cell(&account.user_status(entry.id), ctx.viewer.now));
+    }
     if let Some(user) = report.map(|report| report.for_user(entry)) {
         let key_age = |time| if user.oldest_key.is_some() { ctx.ago(time) } else { String::new() };
         cells.extend([
@@ -220,6 +223,19 @@ fn cells(
     }
     cells.extend([cell("Path", entry.path.to_owned()), cell("Created", ctx.ago(entry.created))]);
     cells
+}
+
+fn status_cell(status: &UserStatus, now: UnixMillis) -> Cell {
+    let mut text = match status.state(now.0) {
+        "disabled" => "Disabled".to_owned(),
+        "ended" => "Ended".to_owned(),
+        _ if status.end_date == 0 => "Active".to_owned(),
+        _ => format!("Active until {:.10}", humanize::date(UnixMillis(status.end_date))),
+    };
+    if status.is_service {
+        text.push_str(" (service user)");
+    }
+    Cell { column: "Status", text, is_warning: !status.is_active(now.0) }
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, ConsoleError> {

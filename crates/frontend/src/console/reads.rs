@@ -157,8 +157,8 @@ impl Explain {
         match decide::explain_in(cx, &earlier, &caller, &self.request) {
             Ok((outcome, explanation)) => {
                 let is_allowed = explanation.decision.is_allowed();
-                // The lagging node may or may not know of the quarantine, or of its end.
-                (!is_allowed || outcome.quarantine.is_none()).then_some(is_allowed)
+                // The lagging node may or may not know of the veto, or of its end.
+                (!is_allowed || !outcome.is_vetoed).then_some(is_allowed)
             }
             Err(error) => (error.reason == Reason::NoSuchEntity).then_some(false),
         }

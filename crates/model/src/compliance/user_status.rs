@@ -135,6 +135,15 @@ impl UserStatus {
         self.check_active(now).is_ok()
     }
 
+    /// Returns `active`, `disabled`, or `ended` if only the end date denies access.
+    pub fn state(&self, now: u64) -> &'static str {
+        match &self.disabled {
+            Some(event) if event.cause() != DisableCause::EndDate => "disabled",
+            _ if self.is_active(now) => "active",
+            _ => "ended",
+        }
+    }
+
     fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
         if self.has_ended(now) {
             Err(StatusDenial::Ended)

@@ -1801,3 +1801,824 @@ pub mod access_review_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The status of a user.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserStatus {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// The user's unique ID.
+    #[prost(string, tag = "2")]
+    pub user_id: ::prost::alloc::string::String,
+    /// `active`, `disabled`, or `ended` if only the end date denies access.
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// `human`, or `service` for a user that cannot sign in interactively.
+    #[prost(string, tag = "4")]
+    pub user_type: ::prost::alloc::string::String,
+    /// When the user's access ends. Absent for never.
+    #[prost(message, optional, tag = "5")]
+    pub end_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// When the user was disabled. Absent unless they are.
+    #[prost(message, optional, tag = "6")]
+    pub disable_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// The process that disabled the user: `manual`, `inactivity`, `end-date` or `review`.
+    #[prost(string, tag = "7")]
+    pub cause: ::prost::alloc::string::String,
+    /// The reason that was given.
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+    /// ARN of the caller who disabled the user. Empty if the cluster itself did.
+    #[prost(string, tag = "9")]
+    pub disabled_by: ::prost::alloc::string::String,
+    /// When the user's access was last restored. Absent for never.
+    #[prost(message, optional, tag = "10")]
+    pub enable_date: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// Request message for `DisableUser`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DisableUserRequest {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// A single line of 1 to 1,000 characters. It is not shown to the user.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Validate the request without applying it.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// Response message for `DisableUser`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DisableUserResponse {
+    /// The new status.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UserStatus>,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `EnableUser`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnableUserRequest {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Validate the request without applying it.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Response message for `EnableUser`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnableUserResponse {
+    /// The new status.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UserStatus>,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `UpdateUserStatus`. Absent fields are left unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateUserStatusRequest {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// A time in the future. Extending a past end date restores access keys and the password.
+    #[prost(message, optional, tag = "2")]
+    pub end_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// Removes the end date. Cannot be combined with `end_date`.
+    #[prost(bool, tag = "3")]
+    pub clear_end_date: bool,
+    /// `human` or `service`.
+    #[prost(string, tag = "4")]
+    pub user_type: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Validate the request without applying it.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+}
+/// Response message for `UpdateUserStatus`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateUserStatusResponse {
+    /// The new status.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UserStatus>,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `GetUserStatus`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetUserStatusRequest {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// Required read consistency. Defaults to eventual.
+    #[prost(message, optional, tag = "2")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Response message for `GetUserStatus`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetUserStatusResponse {
+    /// The status.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UserStatus>,
+    /// Consistency token and staleness bound of this response.
+    #[prost(message, optional, tag = "2")]
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
+}
+/// Request message for `ListUserStatuses`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListUserStatusesRequest {
+    /// Maximum number of users to return, up to 1,000. Defaults to 100.
+    #[prost(uint32, tag = "1")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous response.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Required read consistency. Defaults to eventual.
+    #[prost(message, optional, tag = "3")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Response message for `ListUserStatuses`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUserStatusesResponse {
+    /// The statuses, sorted by user name.
+    #[prost(message, repeated, tag = "1")]
+    pub statuses: ::prost::alloc::vec::Vec<UserStatus>,
+    /// Token of the next page. Empty after the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// Consistency token and staleness bound of this response.
+    #[prost(message, optional, tag = "3")]
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
+}
+/// Generated client implementations.
+pub mod user_status_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages the status of the users in the caller's account. Each method requires the `tidegate:`
+    /// action with the same name. A change that would lock the account out fails with
+    /// `UNMODIFIABLE_ENTITY`.
+    #[derive(Debug, Clone)]
+    pub struct UserStatusServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl UserStatusServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> UserStatusServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> UserStatusServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            UserStatusServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Suspends a user's access keys and password, and permanently ends their sessions and tokens.
+        /// Has no effect on a user who is already disabled.
+        pub async fn disable_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DisableUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DisableUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/DisableUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "DisableUser",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Restores a user's access keys and password. Fails if the user's end date has passed.
+        pub async fn enable_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EnableUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EnableUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/EnableUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "EnableUser",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes a user's end date or type. Users cannot relax their own.
+        pub async fn update_user_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateUserStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateUserStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/UpdateUserStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "UpdateUserStatus",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the status of one user.
+        pub async fn get_user_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetUserStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetUserStatusResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/GetUserStatus",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "GetUserStatus",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the status of all users.
+        pub async fn list_user_statuses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUserStatusesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUserStatusesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/ListUserStatuses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "ListUserStatuses",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod user_status_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with UserStatusServiceServer.
+    #[async_trait]
+    pub trait UserStatusService: std::marker::Send + std::marker::Sync + 'static {
+        /// Suspends a user's access keys and password, and permanently ends their sessions and tokens.
+        /// Has no effect on a user who is already disabled.
+        async fn disable_user(
+            &self,
+            request: tonic::Request<super::DisableUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DisableUserResponse>,
+            tonic::Status,
+        >;
+        /// Restores a user's access keys and password. Fails if the user's end date has passed.
+        async fn enable_user(
+            &self,
+            request: tonic::Request<super::EnableUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EnableUserResponse>,
+            tonic::Status,
+        >;
+        /// Changes a user's end date or type. Users cannot relax their own.
+        async fn update_user_status(
+            &self,
+            request: tonic::Request<super::UpdateUserStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateUserStatusResponse>,
+            tonic::Status,
+        >;
+        /// Returns the status of one user.
+        async fn get_user_status(
+            &self,
+            request: tonic::Request<super::GetUserStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetUserStatusResponse>,
+            tonic::Status,
+        >;
+        /// Returns the status of all users.
+        async fn list_user_statuses(
+            &self,
+            request: tonic::Request<super::ListUserStatusesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListUserStatusesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages the status of the users in the caller's account. Each method requires the `tidegate:`
+    /// action with the same name. A change that would lock the account out fails with
+    /// `UNMODIFIABLE_ENTITY`.
+    #[derive(Debug)]
+    pub struct UserStatusServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> UserStatusServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for UserStatusServiceServer<T>
+    where
+        T: UserStatusService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tidegate.compliance.v1.UserStatusService/DisableUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct DisableUserSvc<T: UserStatusService>(pub Arc<T>);
+                    impl<
+                        T: UserStatusService,
+                    > tonic::server::UnaryService<super::DisableUserRequest>
+                    for DisableUserSvc<T> {
+                        type Response = super::DisableUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DisableUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UserStatusService>::disable_user(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DisableUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.compliance.v1.UserStatusService/EnableUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct EnableUserSvc<T: UserStatusService>(pub Arc<T>);
+                    impl<
+                        T: UserStatusService,
+                    > tonic::server::UnaryService<super::EnableUserRequest>
+                    for EnableUserSvc<T> {
+                        type Response = super::EnableUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EnableUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UserStatusService>::enable_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EnableUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.compliance.v1.UserStatusService/UpdateUserStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateUserStatusSvc<T: UserStatusService>(pub Arc<T>);
+                    impl<
+                        T: UserStatusService,
+                    > tonic::server::UnaryService<super::UpdateUserStatusRequest>
+                    for UpdateUserStatusSvc<T> {
+                        type Response = super::UpdateUserStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateUserStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UserStatusService>::update_user_status(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateUserStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.compliance.v1.UserStatusService/GetUserStatus" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetUserStatusSvc<T: UserStatusService>(pub Arc<T>);
+                    impl<
+                        T: UserStatusService,
+                    > tonic::server::UnaryService<super::GetUserStatusRequest>
+                    for GetUserStatusSvc<T> {
+                        type Response = super::GetUserStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetUserStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UserStatusService>::get_user_status(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetUserStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.compliance.v1.UserStatusService/ListUserStatuses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListUserStatusesSvc<T: UserStatusService>(pub Arc<T>);
+                    impl<
+                        T: UserStatusService,
+                    > tonic::server::UnaryService<super::ListUserStatusesRequest>
+                    for ListUserStatusesSvc<T> {
+                        type Response = super::ListUserStatusesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUserStatusesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UserStatusService>::list_user_statuses(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUserStatusesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for UserStatusServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tidegate.compliance.v1.UserStatusService";
+    impl<T> tonic::server::NamedService for UserStatusServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

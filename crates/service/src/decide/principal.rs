@@ -70,7 +70,7 @@ pub(super) fn subject(
     let (resolved, veto) = match (request.subject, &request.web_identity) {
         (None, None) => (resolved, veto),
         (Some(subject), None) => {
-            (asserted::resolve(&resolved, subject, &request.context, now)?, None)
+            (asserted::resolve(&resolved, subject, &request.context, now)?, veto)
         }
         (None, Some(token)) => {
             match web_identity::resolve(view, caller, Arc::clone(&resolved), token, now, budget) {

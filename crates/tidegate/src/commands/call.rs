@@ -122,6 +122,13 @@ fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxErr
             let bytes = wire_duration(time).encode_to_vec();
             Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
         }
+        FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Timestamp" => {
+            let millis = tidegate_policy::parse_date(text)
+                .ok_or_else(|| invalid("date such as 2030-03-31 or 2030-03-31T17:00Z"))?;
+            let time = prost_types::Timestamp { seconds: millis / 1000, nanos: 0 };
+            let bytes = time.encode_to_vec();
+            Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
+        }
         other => return Err(format!("{name} has unsupported type {other:?}").into()),
     })
 }
@@ -205,7 +212,7 @@ fn build_request(
                     set_field(&mut message, field.path, field.name, &read_input(path)?)?;
                 }
             }
-            ArgKind::Required | ArgKind::Optional | ArgKind::Option => {
+            ArgKind::Required | ArgKind::Optional | ArgKind::Option | ArgKind::RequiredOption => {
                 if let Some(text) = matches.get_one::<String>(field.name) {
                     set_field(&mut message, field.path, field.name, text)?;
                 }

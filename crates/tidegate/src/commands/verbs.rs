@@ -14,6 +14,8 @@ pub(crate) enum ArgKind {
     File,
     /// `--name VALUE`.
     Option,
+    /// A required `--name VALUE`.
+    RequiredOption,
     /// A required `--name FILE` whose contents are sent.
     FileOption,
     /// An optional `--name FILE` whose contents are sent.
@@ -88,6 +90,9 @@ macro_rules! service {
     (SignIn) => {
         "iam.v1.SignInService"
     };
+    (UserStatus) => {
+        "compliance.v1.UserStatusService"
+    };
     (Account) => {
         "iam.v1.AccountService"
     };
@@ -145,6 +150,7 @@ fn argument(field: &VerbField) -> Arg {
             arg.value_name(field.name).value_parser(clap::builder::NonEmptyStringValueParser::new())
         }
         ArgKind::Option => arg.long(field.name).value_name("VALUE"),
+        ArgKind::RequiredOption => arg.long(field.name).value_name("VALUE").required(true),
         ArgKind::FileOption => arg.long(field.name).value_name("FILE").required(true),
         ArgKind::Flag => arg.long(field.name).action(ArgAction::SetTrue),
         ArgKind::RequiredFlag => arg.long(field.name).action(ArgAction::SetTrue).required(true),

@@ -119,6 +119,27 @@ verbs! {
     "user" "delete" "Delete a user that has no keys, policies or groups"
         Iam/DeleteUser [USER, ETAG] NO_LIST;
     "user" "list" "List users" Iam/ListUsers [PREFIX] USERS;
+    "user" "disable" "Suspend a user's keys and password, and end their sessions"
+        UserStatus/DisableUser [
+            USER,
+            f("reason", "reason", ArgKind::RequiredOption, "Reason, for the audit log"),
+        ] NO_LIST;
+    "user" "enable" "Restore a disabled user's keys and password"
+        UserStatus/EnableUser [USER] NO_LIST;
+    "user" "set" "Set a user's end date or type"
+        UserStatus/UpdateUserStatus [
+            USER,
+            f("end_date", "end-date", ArgKind::Option,
+                "When access ends, such as 2030-03-31 (at 00:00 UTC) or 2030-03-31T17:00Z"),
+            f("clear_end_date", "no-end-date", ArgKind::Flag, "Remove the end date"),
+            f("user_type", "type", ArgKind::Option,
+                "human, or service for a user that cannot sign in"),
+        ] NO_LIST;
+    "user" "status" "Show whether a user is disabled, their end date and their type"
+        UserStatus/GetUserStatus [USER] NO_LIST;
+    "user" "statuses" "List the status of all users"
+        UserStatus/ListUserStatuses []
+        ("statuses", &["user_name", "state", "user_type", "end_date", "disable_date", "reason"]);
     "user" "groups" "List a user's groups" Iam/ListGroupsForUser [USER] GROUPS;
     "user" "attach" "Attach a managed policy" Iam/AttachUserPolicy [USER, ARN] NO_LIST;
     "user" "detach" "Detach a managed policy" Iam/DetachUserPolicy [USER, ARN] NO_LIST;

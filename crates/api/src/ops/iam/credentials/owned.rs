@@ -35,6 +35,21 @@ pub(crate) fn canonical_user_name(account: &AccountState, name: &str) -> String 
     account.user(name).map_or_else(|| name.to_owned(), |u| u.value.name.clone())
 }
 
+/// Returns a credential as it is reported: inactive while its owner is disabled or past their end
+/// date. Other systems verify these credentials, and rely on that status.
+pub(crate) fn effective(account: &AccountState, stored: &Resource, now: u64) -> Resource {
+    let mut credential = stored.clone();
+    let owner = account.user_id(split_owned_name(&stored.name).0);
+    let is_allowed = owner.is_none_or(|id| account.check_user_active(id, now).is_ok());
+    match &mut credential.body {
+        Some(ResourceBody::ServiceCredential(body)) => body.active &= is_allowed,
+        Some(ResourceBody::SigningCertificate(body)) => body.active &= is_allowed,
+        Some(ResourceBody::SshPublicKey(body)) => body.active &= is_allowed,
+        _ => {}
+    }
+    credential
+}
+
 /// Returns a page of the credentials of the request's user, who defaults to the caller.
 pub(crate) async fn list(
     cx: &Context,
@@ -49,10 +64,11 @@ pub(crate) async fn list(
         account.user(&name).ok_or_else(|| no_such("user", &name))?;
     }
     let user = canonical_user_name(&account, &name);
+    let now = cx.now().0;
     let items = account.owned_by(kind, &name).map(|r| {
         (
             split_owned_name(&r.value.name).1.to_ascii_lowercase(),
-            Value::Structure(to_fields(&user, &r.value)),
+            Value::Structure(to_fields(&user, &effective(&account, &r.value, now))),
         )
     });
     page(cx, input, list, items)

@@ -232,9 +232,10 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .map(|resource| {
             let user =
                 owned::canonical_user_name(&account, split_owned_name(&resource.value.name).0);
+            let credential = owned::effective(&account, &resource.value, now);
             (
-                resource.value.name.to_ascii_lowercase(),
-                Value::Structure(metadata(now, &user, &resource.value)),
+                credential.name.to_ascii_lowercase(),
+                Value::Structure(metadata(now, &user, &credential)),
             )
         });
     page(cx, input, "ServiceSpecificCredentials", items)

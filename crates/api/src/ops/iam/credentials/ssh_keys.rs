@@ -77,7 +77,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let (_, account) = cx.read(ResourceRef::User(&user)).await?;
     account.user(&user).ok_or_else(|| no_such("user", &user))?;
     let name = owned_name(&user, &input.text_or_empty("SSHPublicKeyId"));
-    let found = find_resource(&account, KIND, &name)?;
+    let found = &owned::effective(&account, find_resource(&account, KIND, &name)?, cx.now().0);
     let stored = body(found).key;
     let encoded = if input.text_or_empty("Encoding") == "PEM" {
         let key = SshKey::parse(&stored).map_err(ApiError::internal)?;
