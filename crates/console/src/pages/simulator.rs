@@ -353,6 +353,9 @@ fn reason(explained: &ExplainedDecision, resource: &str) -> String {
     if let Some(quarantine) = &explained.result.quarantine {
         return format!("A quarantine denies all requests: “{}”", quarantine.reason);
     }
+    if let Some(veto) = explained.result.message.as_ref().filter(|_| explained.result.is_vetoed) {
+        return format!("All requests are denied: {veto}.");
+    }
     let decision = &explained.explanation.decision;
     match (decision.effect, decision.statements.first()) {
         (Effect::Allow, None) if explained.result.subject.principal.kind == PrincipalKind::Root => {

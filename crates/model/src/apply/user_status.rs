@@ -60,7 +60,6 @@ impl ApplyContext<'_> {
     /// # Errors
     ///
     /// `NoSuchEntity`, or `UnmodifiableEntity` if the user is the account's last administrator.
-    #[allow(dead_code)]
     pub(crate) fn disable_user(
         &mut self,
         user_id: &str,
