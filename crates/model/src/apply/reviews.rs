@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
 use crate::{
-    EntityKind, Key, Rejection, RejectionKind, Reply, ResourceKind,
+    EntityKind, Key, Rejection, RejectionKind, Reply, ResourceKind, TargetResource,
     compliance::reviews::{
         AssignItems, BATCH_MAX, ChangeReview, CloseReview, Counts, DecideItems, Decider, Decision,
         Entry, ITEMS_MAX, Inspector, Item, PutSchedule, REVIEWERS_MAX, REVIEWS_MAX, Review,
@@ -80,18 +80,29 @@ impl<'a> ApplyContext<'a> {
         resolved.map(|caller| caller.principal.arn.to_string()).unwrap_or_default()
     }
 
-    fn find_reviewer(&self, arn: &str) -> Result<Reviewer, Rejection> {
+    /// Resolves an ARN, `user/NAME`, `role/NAME` or `root`.
+    fn find_reviewer(&self, text: &str) -> Result<Reviewer, Rejection> {
         let account = self.account;
-        let id = match account.find_entity_by_arn(arn) {
-            Some((EntityKind::User, name)) => account.user(name).map(|u| u.value.id.as_str()),
-            Some((EntityKind::Role, name)) => account.role(name).map(|r| r.value.id.as_str()),
-            _ => (arn == account.root_arn()).then_some(ROOT_ENTITY),
+        if text == ROOT_ENTITY || text == account.root_arn() {
+            return Ok(Reviewer { id: ROOT_ENTITY.to_owned(), arn: account.root_arn() });
+        }
+        let named = match text.split_once('/') {
+            Some(("user", name)) => Some((EntityKind::User, name)),
+            Some(("role", name)) => Some((EntityKind::Role, name)),
+            _ => account.find_entity_by_arn(text),
         };
-        let id = id.ok_or_else(|| {
-            let message = format!("The reviewer {arn:.700} is not a user or role of this account.");
+        let reviewer = named.and_then(|(kind, name)| {
+            let id = match kind {
+                EntityKind::User => account.user(name)?.value.id.clone(),
+                EntityKind::Role => account.role(name)?.value.id.clone(),
+                EntityKind::Group => return None,
+            };
+            Some(Reviewer { id, arn: TargetResource::entity(account, kind, name).arn().to_owned() })
+        });
+        reviewer.ok_or_else(|| {
+            let message = format!("The reviewer {text:.700} is not a user or role of the account.");
             Rejection::new(RejectionKind::NoSuchEntity, message)
-        })?;
-        Ok(Reviewer { id: id.to_owned(), arn: arn.to_owned() })
+        })
     }
 
     fn find_reviewers(&self, arns: &[String]) -> Result<Vec<Reviewer>, Rejection> {

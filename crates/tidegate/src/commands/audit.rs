@@ -23,6 +23,8 @@ use super::{
     quarantine::reject_unsupported_options,
 };
 
+pub(super) use verify::find_signed_record;
+
 const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", "outcome", "id"];
 
 /// Subcommands of `tidegate audit`.

@@ -15,6 +15,7 @@ use std::{
 
 use clap::builder::ArgPredicate;
 use serde::Serialize;
+use serde_json::Value;
 use tidegate_audit::files::{DigestFile, format_minute, gunzip, strip_sink_prefix};
 use tidegate_authn::payload_hash;
 use tidegate_client::Retries;
@@ -295,6 +296,43 @@ pub(super) async fn run(
     }
     report.until = end.to_string();
     report.emit(globals)
+}
+
+/// Returns a matching record from a log file that a digest signed by one of `public_keys` lists.
+/// Files that fail verification are reported and ignored.
+pub(crate) async fn find_signed_record(
+    location: StorageLocation,
+    public_keys: Vec<PathBuf>,
+    account: String,
+    since: SystemTime,
+    is_match: impl Fn(&Value) -> bool,
+) -> Result<Option<Value>, BoxError> {
+    let args = VerifyArgs { location, sink: None, account, since, public_keys };
+    let mut report = VerifyReport::default();
+    let digests = signed::collect_digests(&args, &mut report).await?.digests;
+    let present = args.location.list_files(&format!("AWSLogs/{}", args.account)).await?;
+    let present = present.into_iter().collect();
+    let mut files = SinkFiles { location: &args.location, present, listed: BTreeSet::new() };
+    for digest in &digests {
+        let Some(text) = files.check(&digest.key, &digest.hash, &mut report).await? else {
+            continue;
+        };
+        for log in serde_json::from_slice::<DigestFile>(&text)?.log_files {
+            let key = strip_sink_prefix(&log.s3_object);
+            let Some(text) = files.check(key, &log.hash_value, &mut report).await? else {
+                continue;
+            };
+            let file: Value = serde_json::from_slice(&text)?;
+            let mut records = file.get("Records").and_then(Value::as_array).into_iter().flatten();
+            if let Some(record) = records.find(|record| is_match(record)) {
+                return Ok(Some(record.clone()));
+            }
+        }
+    }
+    for finding in &report.findings {
+        eprintln!("{}", finding.escape_debug());
+    }
+    Ok(None)
 }
 
 impl VerifyReport {
