@@ -3,11 +3,8 @@
 mod controls;
 mod enforcement;
 mod exceptions;
-<<<<<<< HEAD
 pub mod reviews;
-=======
 mod user_status;
->>>>>>> ok
 
 pub use controls::{
     CONTROL_HISTORY_MAX, Control, ControlChange, ControlMinimum, ControlSettings, Controls,
