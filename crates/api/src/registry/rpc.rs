@@ -166,16 +166,19 @@ operations! {
             unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
     compliance.AccessReviewService {
-        Tidegate StartAccessReview => unary reviews::start, Write;
-        Tidegate ListAccessReviews => unary reviews::list, Read;
-        Tidegate GetAccessReview => unary reviews::get, Read, Expensive(Reports);
-        Tidegate ListAccessReviewItems => unary reviews::list_items, Read, Expensive(Reports);
-        Tidegate AssignAccessReviewItems => unary reviews::assign, Write;
-        Tidegate DecideAccessReviewItems => unary reviews::decide, Write;
-        Tidegate SignOffAccessReview => unary reviews::sign_off, Write;
-        Tidegate CancelAccessReview => unary reviews::cancel, Write;
-        Tidegate ExportAccessReview => unary reviews::export, Read, Expensive(Reports);
-        Tidegate PutAccessReviewSchedule => unary reviews::put_schedule, Write;
+        Tidegate StartAccessReview => unary compliance::reviews::start, Write;
+        Tidegate ListAccessReviews => unary compliance::reviews::list, Read;
+        Tidegate GetAccessReview => unary compliance::reviews::get,
+            Read, Expensive(Reports);
+        Tidegate ListAccessReviewItems => unary compliance::reviews::list_items,
+            Read, Expensive(Reports);
+        Tidegate AssignAccessReviewItems => unary compliance::reviews::assign, Write;
+        Tidegate DecideAccessReviewItems => unary compliance::reviews::decide, Write;
+        Tidegate SignOffAccessReview => unary compliance::reviews::sign_off, Write;
+        Tidegate CancelAccessReview => unary compliance::reviews::cancel, Write;
+        Tidegate ExportAccessReview => unary compliance::reviews::export,
+            Read, Expensive(Reports);
+        Tidegate PutAccessReviewSchedule => unary compliance::reviews::put_schedule, Write;
     }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;

@@ -6,12 +6,13 @@ mod items;
 use tidegate_model::{
     Reply,
     compliance::reviews::{
-        AssignItems, CloseReview, Counts, DecideItems, DecidedItem, PutSchedule,
-        ReviewChange, ReviewState, StartReview, result_digest, result_lines,
+        AssignItems, CloseReview, Counts, DecideItems, DecidedItem, PutSchedule, ReviewChange,
+        ReviewState, StartReview, result_digest, result_lines,
     },
     resource::{Resource, ResourceBody},
 };
 use tidegate_proto::compliance::v1 as pb;
+use tidegate_service::inactivity::AccountActivity;
 
 use items::find;
 pub(crate) use items::list as list_items;
@@ -110,10 +111,12 @@ pub(crate) async fn decide(
     let command = |decide| ReviewChange::Decide(decide).command(&request.review_id);
     cx.authorize_command(&command(DecideItems::default()))?;
     let view = cx.view().await?;
-    let activity = items::Activity::new(cx, &view, view.account(cx.caller()?.account)?)?;
-    let decided = |item: &pb::ReviewItemRef| {
-        let usage = activity.usage(&item.identity_id);
-        DecidedItem { id: item.identity_id.clone(), fingerprint: item.fingerprint.clone(), usage }
+    let account = view.account(cx.caller()?.account)?;
+    let activity = AccountActivity::new(&view, account, cx.now().0);
+    let decided = |item: &pb::ReviewItemRef| DecidedItem {
+        id: item.identity_id.clone(),
+        fingerprint: item.fingerprint.clone(),
+        usage: items::usage(account, &activity, &item.identity_id),
     };
     let items = request.items.iter().map(decided).collect();
     let reason = request.reason.clone();

@@ -232,7 +232,7 @@ impl AccountState {
     }
 
     /// Looks up a role by its unique ID.
-    pub(crate) fn reviewed_role(&self, id: &str) -> Option<&Role> {
+    pub fn reviewed_role(&self, id: &str) -> Option<&Role> {
         Some(&self.role(self.role_ids.get(id)?)?.value)
     }
 

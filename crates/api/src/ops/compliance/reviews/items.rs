@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use tidegate_model::{
     AccountState,
     compliance::reviews::{BATCH_MAX, Change, Decider, Entry, Review, ReviewState, Usage},
+    node_local::LastUses,
     sign_in::DAY_MILLIS,
 };
 use tidegate_proto::compliance::v1 as pb;
+use tidegate_service::inactivity::AccountActivity;
 
 use super::convert;
 use crate::{
-    consistency::ReadView,
     context::{Context, ResourceRef},
     error::ApiError,
     ops::wire,
@@ -28,12 +29,34 @@ pub(super) fn check_batch(size: usize) -> Result<(), ApiError> {
     Ok(())
 }
 
-//ACTIVITY
+/// Returns the last activity of the user or role with the unique ID `id`.
+pub(super) fn usage(account: &AccountState, activity: &AccountActivity<'_>, id: &str) -> Usage {
+    let user = account.user_by_id(id).map(|user| activity.user(user));
+    let found = user.or_else(|| account.reviewed_role(id).map(|role| activity.role(role)));
+    found.map_or_else(Usage::default, |found| Usage {
+        last_used: found.last_used.unwrap_or(0),
+        is_complete: found.is_complete,
+    })
+}
 
-/// An entry's context: everything that is needed to filter and convert it.
+/// Returns the services that each user and role is known to have used, by unique ID.
+fn used_services(uses: LastUses<'_>, account: u64) -> BTreeMap<&str, Vec<&str>> {
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for (cell, _) in uses.all_last_used(account) {
+        // Cells with a colon are about single actions.
+        if let Some((id, service)) = cell.split_once('/').filter(|_| !cell.contains(':')) {
+            services.entry(id).or_default().push(service);
+        }
+    }
+    services
+}
+
+/// The context in which entries are filtered and converted.
 struct Listing<'a> {
     review: &'a Review,
-    activity: Activity,
+    account: &'a AccountState,
+    activity: AccountActivity<'a>,
+    services: BTreeMap<&'a str, Vec<&'a str>>,
     decider: Decider<'a>,
     now: u64,
 }
@@ -46,7 +69,7 @@ impl Listing<'_> {
     fn usage(&self, entry: &Entry) -> Usage {
         match &entry.item.decision {
             Some(decision) if !self.is_open() => decision.usage,
-            _ => self.activity.usage(&entry.item.id),
+            _ => usage(self.account, &self.activity, &entry.item.id),
         }
     }
 
@@ -82,14 +105,14 @@ impl Listing<'_> {
 
     fn to_item(&self, entry: Entry) -> pb::ReviewItem {
         let usage = self.usage(&entry);
-        let services = self.activity.services.get(&entry.item.id).filter(|_| self.is_open());
+        let services = self.services.get(entry.item.id.as_str()).filter(|_| self.is_open());
         let decision = entry.item.decision.as_ref();
         pb::ReviewItem {
             kind: convert::kind(entry.item.kind()).into(),
             usage: Some(pb::ReviewUsage {
                 last_used: convert::time(usage.last_used),
                 complete: usage.is_complete,
-                services: services.cloned().unwrap_or_default(),
+                services: services.into_iter().flatten().map(|&name| name.to_owned()).collect(),
             }),
             reviewer_arn: entry.reviewer(self.review).map(|r| r.arn.clone()).unwrap_or_default(),
             decision: convert::verdict(entry.verdict()).into(),
@@ -115,12 +138,14 @@ pub(crate) async fn list(
     let mut filter = request.filter.unwrap_or_default();
     filter.search.make_ascii_lowercase();
     check_batch(filter.identity_ids.len().max(request.page_size as usize))?;
-    let caller = cx.caller()?;
+    let (caller, now) = (cx.caller()?, cx.now().0);
     let listing = Listing {
         review,
-        activity: Activity::new(cx, &view, &account)?,
+        account: &account,
+        activity: AccountActivity::new(&view, &account, now),
+        services: used_services(view.last_uses(now), account.id().as_u64()),
         decider: Decider::new(&account, &caller.reference, &caller.resolved),
-        now: cx.now().0,
+        now,
     };
     let mut entries = account.review_entries(review);
     let counts = convert::counts(entries.iter().collect());
