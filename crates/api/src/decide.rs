@@ -266,7 +266,7 @@ impl Api {
         // Anyone can present a rejected token, which is no use of the role.
         let is_rejected = outcome.is_vetoed && request.has_web_identity();
         if let Some((service, _)) = request.action.split_once(':').filter(|_| !is_rejected) {
-            self.usage.accesses.record(&outcome.subject.principal, service, now);
+            self.usage.record_decision(&outcome.subject.principal, service, now);
         }
         let duration = cluster.platform.monotonic().saturating_sub(start);
         cluster.metrics.decision_duration.observe(duration.as_secs_f64());

@@ -1,49 +1,74 @@
-//! Last-used data for access keys, roles and services: collected in memory from requests, and
-//! written to the node-local log once a minute.
+//! Last-used data for access keys, users, roles and services: collected in memory from requests,
+//! and written to the node-local log once a minute.
 
 mod accesses;
+mod writer;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use prost::Message as _;
-use tidegate_cluster::Cluster;
-use tidegate_model::{
-    command::caller_kind,
-    node_local::{LastUsed, NodeLocalKey},
-};
-use tidegate_policy::UnixMillis;
+use tidegate_model::{command::caller_kind, node_local::UNTRACKED_USE};
+use tidegate_policy::{Principal, PrincipalKind, UnixMillis};
 use tidegate_service::Caller;
 
-pub use self::accesses::Accesses;
+pub use self::{accesses::Accesses, writer::run};
 
-const FLUSH_INTERVAL: Duration = Duration::from_mins(1);
-/// Maximum number of access keys and roles buffered between flushes. Further uses are dropped.
+/// Maximum number of access keys, users and roles buffered between flushes. Further uses are
+/// recorded only per account.
 const ENTRIES_MAX: usize = 65_536;
-/// Records per write. Kept small so that a quarantine queued after the write is not delayed.
-const BATCH_SIZE: usize = 256;
+const USER_ID_PREFIX: &str = "AIDA";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct CredentialUse {
-    account: u64,
     minute: u64,
     service: String,
     /// The region of a request to a gateway; `None` for this node's.
     region: Option<String>,
 }
 
+/// The last use of each access key, user and role since the last flush.
+#[derive(Debug, Default)]
+struct Buffer {
+    /// Keyed by account and ID.
+    uses: BTreeMap<u64, BTreeMap<String, CredentialUse>>,
+    /// Total number of entries across all accounts.
+    count: usize,
+    /// The entries that the writer has not examined yet.
+    added: Vec<(u64, String)>,
+}
+
+impl Buffer {
+    fn record(&mut self, account: u64, id: &str, minute: u64, service: &str, region: Option<&str>) {
+        let uses = self.uses.entry(account).or_default();
+        let id = if self.count < ENTRIES_MAX || uses.contains_key(id) { id } else { UNTRACKED_USE };
+        match uses.get_mut(id) {
+            Some(last) if last.minute > minute => {}
+            Some(last) => {
+                last.minute = minute;
+                service.clone_into(&mut last.service);
+                set_region(&mut last.region, region);
+            }
+            None => {
+                let (service, region) = (service.to_owned(), region.map(str::to_owned));
+                uses.insert(id.to_owned(), CredentialUse { minute, service, region });
+                self.added.push((account, id.to_owned()));
+                self.count += 1;
+            }
+        }
+    }
+}
+
 /// Usage data collected since the last flush.
 #[derive(Debug, Default)]
 pub struct Usage {
-    /// Keyed by access key id or role id.
-    last_used: Mutex<BTreeMap<String, CredentialUse>>,
+    buffer: Mutex<Buffer>,
     /// The services and actions that each principal used.
     pub accesses: Accesses,
 }
 
 impl Usage {
-    /// Records that an authenticated caller used its access key or role with `service`.
-    /// `region` defaults to this node's.
+    /// Records that an authenticated caller used its access key or role with `service`, and that
+    /// the user behind it is active. `region` defaults to this node's.
     pub(crate) fn record_credentials(
         &self,
         caller: &Caller,
@@ -52,34 +77,52 @@ impl Usage {
         now: UnixMillis,
     ) {
         let reference = &caller.reference;
-        if matches!(reference.kind, caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION) {
-            // Only access keys and roles have last-used data. These temporary keys are neither.
-            return;
-        }
-        let is_session = reference.kind == caller_kind::SESSION;
-        let cell = if is_session { &reference.id } else { &reference.access_key };
-        let minute = now.0 / 60_000;
-        let mut uses = self.last_used.lock();
-        let is_full = uses.len() >= ENTRIES_MAX;
-        match uses.get_mut(cell) {
-            Some(last) if last.minute > minute => {}
-            Some(last) => {
-                last.minute = minute;
-                service.clone_into(&mut last.service);
-                set_region(&mut last.region, region);
-            }
-            None if is_full => {}
-            None => {
-                let (account, service) = (reference.account, service.to_owned());
-                let region = region.map(str::to_owned);
-                uses.insert(cell.clone(), CredentialUse { account, minute, service, region });
-            }
+        let credential = match reference.kind {
+            // These temporary keys have no last-used data of their own.
+            caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION => None,
+            caller_kind::SESSION => Some((reference.account, reference.id.as_str())),
+            _ => Some((reference.account, reference.access_key.as_str())),
+        };
+        let mut buffer = self.buffer.lock();
+        for (account, id) in credential.into_iter().chain(users_behind(caller)) {
+            buffer.record(account, id, now.0 / 60_000, service, region);
         }
     }
 
-    fn take(&self) -> BTreeMap<String, CredentialUse> {
-        core::mem::take(&mut *self.last_used.lock())
+    /// Records that the user behind a bearer token is active.
+    pub(crate) fn record_bearer(&self, caller: &Caller, now: UnixMillis) {
+        let mut buffer = self.buffer.lock();
+        for (account, id) in users_behind(caller) {
+            buffer.record(account, id, now.0 / 60_000, "", None);
+        }
     }
+
+    /// Records a decision about `principal`, who is using `service`.
+    pub(crate) fn record_decision(&self, principal: &Principal, service: &str, now: UnixMillis) {
+        self.accesses.record(principal, service, now);
+        if let Some((account, id)) = user_of(principal) {
+            self.buffer.lock().record(account, id, now.0 / 60_000, "", None);
+        }
+    }
+}
+
+fn user_of(principal: &Principal) -> Option<(u64, &str)> {
+    let account = principal.account.filter(|_| principal.kind == PrincipalKind::User)?;
+    Some((account.as_u64(), &*principal.entity_id))
+}
+
+/// Returns the account and unique ID of the user who is calling or who started the session.
+fn users_behind(caller: &Caller) -> impl Iterator<Item = (u64, &str)> {
+    let reference = &caller.reference;
+    let ancestors = reference.lineage.iter().chain([&reference.id]).filter_map(|entry| {
+        let (account, id) = match entry.split_once('/') {
+            Some((account, id)) => (account.parse().ok()?, id),
+            None => (reference.account, entry.as_str()),
+        };
+        id.starts_with(USER_ID_PREFIX).then_some((account, id))
+    });
+    let own = user_of(&caller.resolved.principal);
+    own.into_iter().chain(ancestors.filter(move |ancestor| Some(*ancestor) != own))
 }
 
 /// Replaces `stored`, without allocating if it is unchanged.
@@ -89,34 +132,20 @@ fn set_region(stored: &mut Option<String>, region: Option<&str>) {
     }
 }
 
-/// Writes the collected data until the node stops. A crash loses at most one interval.
-pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>) {
-    loop {
-        tokio::time::sleep(FLUSH_INTERVAL).await;
-        if cluster.check_ready().is_err() {
-            continue;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_buffer_records_the_account() {
+        let mut buffer = Buffer::default();
+        for number in 0..ENTRIES_MAX {
+            buffer.record(1, &number.to_string(), 5, "iam", None);
         }
-        let view = cluster.views.load();
-        let write = |(cell, used): (String, CredentialUse)| {
-            let stored_minute = view
-                .region
-                .usage(cluster.platform.wall().0)
-                .last_used(used.account, &cell)
-                .map_or(0, |u| u.minute);
-            let (minute, region) =
-                (used.minute, used.region.unwrap_or_else(|| cluster.region.to_string()));
-            let value = LastUsed { minute, region, service: used.service };
-            // Skip the write if another node has already reported a later use.
-            let key = NodeLocalKey::LastUsed(used.account, cell);
-            (minute > stored_minute).then(|| (key, value.encode_to_vec().into()))
-        };
-        let mut writes: Vec<_> = usage.take().into_iter().filter_map(write).collect();
-        writes.extend(usage.accesses.take(&view, &cluster.region.to_string()));
-        for batch in writes.chunks(BATCH_SIZE) {
-            if let Err(error) = cluster.local_log.append(batch.to_vec()).await {
-                tracing::warn!(%error, "failed to persist last-used data");
-                break;
-            }
-        }
+        buffer.record(1, "0", 6, "iam", None);
+        buffer.record(2, "AIDA1", 7, "iam", None);
+        assert_eq!(buffer.uses[&1]["0"].minute, 6);
+        assert!(!buffer.uses[&1].contains_key(UNTRACKED_USE));
+        assert_eq!(buffer.uses[&2].keys().collect::<Vec<_>>(), [UNTRACKED_USE]);
     }
 }

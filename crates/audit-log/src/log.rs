@@ -321,11 +321,20 @@ impl AuditLog {
             .chain(cause_time.map(|time| (alarms::CAUSE_TIME, time.to_string())))
             .chain((!sink.is_empty()).then_some((alarms::SINK, sink)));
         Event {
+            facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
+            read_only: true,
+            ..self.service_event(account, alarms::EVENT_NAME)
+        }
+    }
+
+    /// Returns a new event for something that the cluster itself does in an account.
+    pub fn service_event(&self, account: u64, name: &str) -> Event {
+        Event {
             id: self.random_id().to_vec().into(),
             time: self.now(),
             account,
             service: "tidegate".to_owned(),
-            name: alarms::EVENT_NAME.to_owned(),
+            name: name.to_owned(),
             region: self.cluster.region.to_string(),
             identity: Identity {
                 kind: "AWSService".to_owned(),
@@ -333,11 +342,14 @@ impl AuditLog {
                 ..Identity::default()
             },
             address: "tidegate.dev".to_owned(),
-            facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
-            read_only: true,
             is_report: true,
             ..Event::default()
         }
+    }
+
+    /// Queues a [service event](Self::service_event) for signing.
+    pub fn append_service_event(&self, event: &Event) {
+        self.backlog.lock().push(event, true);
     }
 }
 

@@ -66,6 +66,10 @@ pub enum Rule {
     CredentialSpraying,
     /// A long-unused access key was used from a new network.
     DormantKeyUsed,
+    /// Unused users or access keys will be disabled.
+    InactivityWarning,
+    /// Unused users or access keys were disabled.
+    InactivityEnforced,
     /// A quarantine was created or lifted.
     Quarantine,
     /// An old refresh token or a redeemed authorization code was reused.
@@ -76,7 +80,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
@@ -87,6 +91,8 @@ impl Rule {
         Self::ManyAccessDenials,
         Self::CredentialSpraying,
         Self::DormantKeyUsed,
+        Self::InactivityWarning,
+        Self::InactivityEnforced,
         Self::Quarantine,
         Self::TokenReused,
         Self::RootRecovery,

@@ -283,6 +283,8 @@ impl LocalLog {
         let mut writes = Vec::new();
         for record in self.store.page(previous, 0, usize::MAX)?.records {
             if let Some(((key, _), value)) = NodeLocalKey::decode(&record.key).zip(record.value)
+                // A checkpoint describes one incarnation's log.
+                && key != NodeLocalKey::UsageCheckpoint
                 && let Some(current_key) = key.encode(self.origin(writer))
                 && self.store.record(&current_key)?.is_none()
             {

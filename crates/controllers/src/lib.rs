@@ -21,6 +21,7 @@ pub mod consistency_check;
 mod error;
 #[cfg(test)]
 mod golden;
+mod inactivity;
 mod key_registration;
 pub mod key_rotation;
 pub mod membership;

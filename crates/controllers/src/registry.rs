@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_audit_log::AuditLog;
 use tidegate_cluster::Cluster;
 use tidegate_net::platform::BoxFuture;
 use tidegate_store::StoreError;
@@ -13,6 +14,7 @@ use crate::{
     certificates::Certificates,
     clock_monitor::{AlarmSink, ClockMonitor},
     consistency_check::{ConsistencyCheck, Fences},
+    inactivity::Inactivity,
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
     membership::{
@@ -82,6 +84,7 @@ impl Controllers {
         cluster: &Arc<Cluster>,
         topology: TopologyController,
         clock_alarms: AlarmSink,
+        audit_log: &Arc<AuditLog>,
     ) -> Vec<ControllerTask> {
         let counters = || Arc::clone(&self.store_counters);
         vec![
@@ -101,6 +104,7 @@ impl Controllers {
             task(cluster, Rejoin),
             task(cluster, KeyRegistration),
             task(cluster, QuarantineImport::default()),
+            task(cluster, Inactivity::new(Arc::clone(audit_log))),
             task(cluster, StatusMetrics::default()),
         ]
     }

@@ -8,6 +8,7 @@ mod entities;
 mod erase;
 mod federation;
 mod fingerprint;
+mod inactivity;
 mod mfa;
 mod migration;
 mod node_local;
@@ -445,6 +446,7 @@ impl ApplyContext<'_> {
             Command::UseMfaCode(c) => self.use_mfa_code(c),
             Command::ChangePassword(c) => self.change_password(c),
             Command::ImportLocalRecords(c) => Ok(self.import_local_records(c)),
+            Command::ExpireIdentity(c) => self.expire_identity(c),
             Command::LiftQuarantine(c) => self.lift_quarantine(c, access_key),
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),

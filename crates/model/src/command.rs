@@ -353,7 +353,8 @@ commands! {
              18, 19, 20, 21, 22, 23, \
              24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, \
              81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
-             140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251");
+             140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251, \
+             320");
     }
     /// The result of applying a command.
     Outcome {
@@ -425,6 +426,8 @@ pub enum Command {
     VotersChanged(VotersChanged),
     #[prost(message, tag = "60")]
     ImportLocalRecords(ImportLocalRecords),
+    #[prost(message, tag = "320")]
+    ExpireIdentity(crate::compliance::ExpireIdentity),
     #[prost(message, tag = "61")]
     LiftQuarantine(LiftQuarantine),
     #[prost(message, tag = "70")]

@@ -3,6 +3,7 @@
 mod controls;
 mod enforcement;
 mod exceptions;
+mod inactivity;
 mod user_status;
 
 pub use controls::{
@@ -11,6 +12,7 @@ pub use controls::{
 pub use exceptions::{
     EXCEPTION_DAYS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX, Exception, ExceptionRevocation,
 };
+pub use inactivity::{ExpireIdentity, ExpiryStep, InactivityWarning};
 pub use user_status::{
     ChangeUserStatus, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled, StatusChange,
     StatusDenial, StatusUpdate, UserStatus, lineage_user,

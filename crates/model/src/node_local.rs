@@ -10,6 +10,7 @@
 //! names the quarantines to lift. Quarantines and lifts form a two-phase set
 //! ([`active_quarantines`]), so their arrival order does not matter.
 
+mod checkpoint;
 mod key;
 mod quarantine;
 mod rules;
@@ -17,6 +18,9 @@ mod state;
 mod status;
 mod times;
 
+pub use checkpoint::{
+    CHECKPOINT_MILLIS_MAX, CHECKPOINT_MILLIS_MIN, StoredCheckpoint, UNTRACKED_USE, UsageCheckpoint,
+};
 pub use key::{KEY_RANGE, NodeLocalKey, check_writer, writer};
 pub use quarantine::{
     CLOCK_SKEW_MAX_MILLIS, LastUsed, Lift, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN,

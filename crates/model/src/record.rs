@@ -237,6 +237,12 @@ pub struct AccessKey {
     /// lineage.
     #[prost(string, repeated, tag = "190")]
     pub creators: Vec<String>,
+    /// When the key was last made active again, in milliseconds since the Unix epoch, or 0.
+    #[prost(uint64, tag = "191")]
+    pub reactivated: u64,
+    /// The warning that the key will be deactivated for inactivity.
+    #[prost(message, optional, tag = "192")]
+    pub inactivity_warning: Option<crate::compliance::InactivityWarning>,
 }
 
 /// Cluster-wide settings.
@@ -280,6 +286,9 @@ pub struct Cluster {
     /// Nodes that were revoked before a restore. Their IDs now belong to other nodes.
     #[prost(uint64, repeated, tag = "213")]
     pub formerly_revoked: Vec<u64>,
+    /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
+    #[prost(uint64, tag = "214")]
+    pub restored_at: u64,
 }
 
 /// A period that the audit log does not cover, in milliseconds since the Unix epoch.

@@ -71,7 +71,7 @@ impl Node {
         consistency_check::restore_fences(&cluster, &controllers.fences)?;
         let log = Arc::clone(&audit_log);
         let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
-        for task in controllers.tasks(&cluster, topology, clock_alarms) {
+        for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
             supervisor.spawn(task.name, TaskKind::Controller, task.future);
         }
         let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage));

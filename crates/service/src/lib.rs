@@ -25,6 +25,7 @@ mod error;
 mod federation;
 #[cfg(test)]
 mod golden;
+pub mod inactivity;
 mod quarantine;
 mod quarantine_status;
 mod residual_access;

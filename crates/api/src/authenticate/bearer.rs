@@ -39,5 +39,7 @@ pub fn verify_bearer(
         }
         is_valid
     };
-    parsed.authenticate(&cluster.views.load(), is_signed_by, now, context)
+    let caller = parsed.authenticate(&cluster.views.load(), is_signed_by, now, context)?;
+    api.usage.record_bearer(&caller, now);
+    Ok(caller)
 }

@@ -12,11 +12,13 @@ const RECORD_BYTES_MAX: usize = 8 << 10;
 /// Each incarnation rewrites the previous one's quarantines, and sweeps lag behind.
 const QUARANTINES_KEPT: usize = (INCARNATIONS_MAX + 2) * NODE_MAX;
 
-/// Each category has its own quota, so last-used records never crowd out a denial.
+/// Each category has its own quota, so last-used records never crowd out a denial, and per-service
+/// records never crowd out those that show whether a user or key is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Category {
     Quarantines,
     Revocations,
+    Activity,
     Other,
 }
 
@@ -45,6 +47,10 @@ impl Ledger {
                 (Category::Quarantines, bytes.max(self.max_bytes / QUARANTINES_KEPT))
             }
             Some((NodeLocalKey::SessionRevocation(..), _)) => (Category::Revocations, bytes),
+            Some((NodeLocalKey::LastUsed(_, cell), _)) if !cell.contains('/') => {
+                (Category::Activity, bytes)
+            }
+            Some((NodeLocalKey::UsageCheckpoint, _)) => (Category::Activity, bytes),
             _ => (Category::Other, bytes),
         }
     }

@@ -22,7 +22,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 13] = [
+const ADVICE: [(&str, &str); 15] = [
     ("TokenReused", "A token cache was copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -41,6 +41,8 @@ const ADVICE: [(&str, &str); 13] = [
     ),
     ("CredentialSpraying", "Block the source network if you do not recognize it."),
     ("DormantKeyUsed", "Check with the key’s owner, and deactivate the key if in doubt."),
+    ("InactivityWarning", "Run tidegate compliance inactive, and notify the owners."),
+    ("InactivityEnforced", "Delete the users and keys that are no longer needed."),
     ("Quarantine", "Fix the cause before the quarantine expires."),
 ];
 

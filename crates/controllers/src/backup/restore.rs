@@ -125,15 +125,17 @@ fn new_cluster(
     // Existing policies keep referring to the same organization ID.
     let existing = Some(&old.organization).filter(|id| !id.is_empty());
     let revoked = directory.revoked_nodes().chain(old.formerly_revoked.iter().copied());
+    let now = platform.real_wall().0;
     Cluster {
         id: hex::encode(id),
         name: config.cluster.clone(),
         organization: existing.unwrap_or(&old.id).clone(),
         restored_from: old.id.clone(),
         backup_taken: backup.header().created_at,
+        restored_at: old.clock.map_or(now, |c| c.time_at(now)).max(backup.header().created_at),
         last_backup: 0,
         sinks_paused: true,
-        audit_gaps: audit_gaps(&old.audit_gaps, backup.audit_coverage(), platform.real_wall().0),
+        audit_gaps: audit_gaps(&old.audit_gaps, backup.audit_coverage(), now),
         formerly_revoked: revoked.collect::<BTreeSet<_>>().into_iter().collect(),
         ..old
     }

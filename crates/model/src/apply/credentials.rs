@@ -32,6 +32,7 @@ impl ApplyContext<'_> {
             sealed_secret: c.sealed_secret.clone(),
             created: self.time,
             creators: self.creators.clone(),
+            ..AccessKey::default()
         };
         self.changes.put(Key::AccessKey(self.account_id, c.id.clone()), &key);
         Ok(Reply::AccessKey(key))
@@ -49,7 +50,13 @@ impl ApplyContext<'_> {
             self.changes.delete(record_key);
             return Ok(Reply::Done(true));
         }
-        let key = AccessKey { active: c.active, ..(**key).clone() };
+        let mut key = (**key).clone();
+        if key.active != c.active {
+            (key.active, key.inactivity_warning) = (c.active, None);
+            if c.active {
+                key.reactivated = self.time;
+            }
+        }
         self.changes.put(record_key, &key);
         Ok(Reply::AccessKey(key))
     }

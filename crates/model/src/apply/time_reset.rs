@@ -97,9 +97,15 @@ impl AccountState {
         let is_listed = self.time_resets().iter().any(|listed| listed.started == reset.started);
         let pending = self.account.as_ref().filter(|_| reset.moves_time || !is_listed);
         let Some(account) = pending else { return changes };
-        for key in self.all_access_keys().filter(|key| key.created > limit) {
-            let key = AccessKey { created: limit, ..(**key).clone() };
-            changes.put(Key::AccessKey(id, key.id.clone()), &key);
+        for old in self.all_access_keys() {
+            let key = AccessKey {
+                created: old.created.min(limit),
+                reactivated: old.reactivated.min(limit),
+                ..(**old).clone()
+            };
+            if key != **old {
+                changes.put(Key::AccessKey(id, key.id.clone()), &key);
+            }
         }
         for (name, user) in &self.users {
             let mut repaired = user.value.clone();

@@ -88,7 +88,8 @@ impl ApplyContext<'_> {
             cause: cause.into(),
             by: caller.map(|caller| caller.principal.arn.to_string()).unwrap_or_default(),
         };
-        UserStatus { disabled: Some(disabled), epoch: self.next_epoch(old), ..old.clone() }
+        let epoch = self.next_epoch(old);
+        UserStatus { disabled: Some(disabled), epoch, inactivity_warning: None, ..old.clone() }
     }
 
     /// Uses the time, so that an epoch that was lost in a recovery is not used again.

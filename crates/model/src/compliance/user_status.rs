@@ -7,7 +7,7 @@
 
 use prost::{Enumeration, Message, Oneof};
 
-use super::controls::Control;
+use super::{controls::Control, inactivity::InactivityWarning};
 use crate::{
     AccountState, CallerRef, ResourceKind, command::caller_kind, sign_in::sign_in_session_name,
 };
@@ -36,6 +36,9 @@ pub struct UserStatus {
     /// Changes whenever the user's sessions are ended. Values are never reused.
     #[prost(uint64, tag = "5")]
     pub epoch: u64,
+    /// The warning that the user will be disabled for inactivity.
+    #[prost(message, optional, tag = "6")]
+    pub inactivity_warning: Option<InactivityWarning>,
 }
 
 /// The event that disabled a user.

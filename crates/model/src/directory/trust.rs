@@ -38,6 +38,11 @@ impl DirectoryState {
         self.signing_keys_of(node).any(|key| key.revoked)
     }
 
+    /// Returns the nodes that were removed or evicted, by ID.
+    pub fn departed_nodes(&self) -> impl Iterator<Item = (u64, &crate::record::DepartedNode)> {
+        self.departed.iter().map(|(id, departed)| (*id, &**departed))
+    }
+
     /// Returns `true` if any node is revoked.
     pub fn has_revoked_nodes(&self) -> bool {
         self.signing_keys.values().any(|key| key.revoked)

@@ -19,18 +19,24 @@ pub enum NodeLocalKey {
     /// A session revocation, by account and the role's unique ID. `/` and a slot number follow if
     /// the writer's earlier slots hold future times.
     SessionRevocation(u64, String),
-    /// A last-used time, by account and access key ID or role unique ID.
+    /// A last-used time, by account and the ID of an access key, user or role.
     LastUsed(u64, String),
+    /// The writer's [`super::UsageCheckpoint`].
+    UsageCheckpoint,
 }
+
+/// The text in the key of a checkpoint, which belongs to no account.
+const CHECKPOINT_NAME: &str = "usage";
 
 impl NodeLocalKey {
     /// Encodes the key for `writer`, or returns `None` if `writer` is not a node.
     pub fn encode(&self, writer: Origin) -> Option<Bytes> {
         let Origin::Node { node, incarnation } = writer else { return None };
         let (kind, account, text) = match self {
-            Self::Quarantine(account, id) => (128, account, id),
-            Self::SessionRevocation(account, role) => (129, account, role),
-            Self::LastUsed(account, cell) => (130, account, cell),
+            Self::Quarantine(account, id) => (128, account, id.as_str()),
+            Self::SessionRevocation(account, role) => (129, account, role.as_str()),
+            Self::LastUsed(account, cell) => (130, account, cell.as_str()),
+            Self::UsageCheckpoint => (131, &0, CHECKPOINT_NAME),
         };
         let mut b = BytesMut::with_capacity(21 + text.len());
         b.put_u8(kind);
@@ -52,6 +58,7 @@ impl NodeLocalKey {
             128 => Self::Quarantine(account, text),
             129 => Self::SessionRevocation(account, text),
             130 => Self::LastUsed(account, text),
+            131 if account == 0 && text == CHECKPOINT_NAME => Self::UsageCheckpoint,
             _ => return None,
         };
         Some((key, writer))

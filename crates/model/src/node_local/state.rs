@@ -12,7 +12,7 @@ use tidegate_replica::{
 
 use super::{
     CLOCK_SKEW_MAX_MILLIS, Claim, ClaimFilter, LastUsed, NodeLocalKey, Quarantine,
-    SessionRevocation, check_quarantine,
+    SessionRevocation, StoredCheckpoint, UsageCheckpoint, check_quarantine,
     times::{TimesByWriter, Timestamped},
 };
 use crate::BadRecord;
@@ -42,8 +42,10 @@ pub struct NodeLocalState {
     quarantines: Cells<Quarantine>,
     /// Keyed by account and role.
     revocations: TimesByWriter<SessionRevocation>,
-    /// Keyed by account and by access key or role.
+    /// Keyed by account and by access key, user or role.
     last_used: TimesByWriter<LastUsed>,
+    /// Keyed by node and incarnation.
+    checkpoints: OrdMap<(NodeId, u32), StoredCheckpoint>,
 }
 
 /// Returns `true` if a quarantine that expires at `until` can be deleted, allowing for clock skew
@@ -107,6 +109,9 @@ impl Lattice for NodeLocalState {
         join(&mut self.quarantines, &other.quarantines);
         self.revocations.merge(&other.revocations);
         self.last_used.merge(&other.last_used);
+        for (writer, stored) in &other.checkpoints {
+            self.raise_checkpoint(*writer, *stored);
+        }
     }
 }
 
@@ -124,7 +129,7 @@ impl NodeLocalState {
         if writer != record.dot.origin {
             return Err(invalid("key belongs to another node"));
         }
-        let Origin::Node { node, .. } = writer else {
+        let Origin::Node { node, incarnation } = writer else {
             return Err(invalid("key belongs to a Raft group"));
         };
         let value = record
@@ -154,8 +159,31 @@ impl NodeLocalState {
             NodeLocalKey::LastUsed(account, cell) => {
                 self.last_used.raise(account, cell.into(), (node, 0), decode(value)?);
             }
+            NodeLocalKey::UsageCheckpoint => {
+                let (sequence, checkpoint) =
+                    (record.dot.sequence, *decode::<UsageCheckpoint>(value)?);
+                let stored = StoredCheckpoint { sequence, checkpoint };
+                self.raise_checkpoint((node, incarnation), stored);
+            }
         }
         Ok(())
+    }
+
+    fn raise_checkpoint(&mut self, writer: (NodeId, u32), stored: StoredCheckpoint) {
+        let current = self.checkpoints.entry(writer).or_insert(stored);
+        *current = stored.max(*current);
+    }
+
+    /// Returns the latest checkpoint of each incarnation of a node, oldest incarnation first.
+    pub fn checkpoints(&self, node: NodeId) -> impl Iterator<Item = (Origin, StoredCheckpoint)> {
+        let all = self.checkpoints.range((node, 0)..=(node, u32::MAX));
+        all.map(|(&(node, incarnation), stored)| (Origin::Node { node, incarnation }, *stored))
+    }
+
+    /// Returns the minute of the last use of an access key, user or role, even if it is in the
+    /// future: a use that a wrong clock has dated is still a use.
+    pub fn last_minute_used(&self, account: u64, cell: &str) -> Option<u64> {
+        self.usage(u64::MAX).last_used(account, cell).map(|used| used.minute)
     }
 
     /// Returns `true` if a record can be garbage collected. `exists` reports whether an account
@@ -174,6 +202,7 @@ impl NodeLocalState {
             NodeLocalKey::LastUsed(account, cell) => decode(value).is_ok_and(|u: Arc<LastUsed>| {
                 is_last_use_obsolete(&u, exists(account, &cell), now)
             }),
+            NodeLocalKey::UsageCheckpoint => false,
         }
     }
 

@@ -140,7 +140,12 @@ impl AccountState {
                     || self.user_ids.contains_key(entity)
                     || self.role_ids.contains_key(entity)
             }
-            None => self.access_key(id).is_some() || self.role_ids.contains_key(id),
+            None => {
+                id == super::UNTRACKED_USE
+                    || self.access_key(id).is_some()
+                    || self.user_ids.contains_key(id)
+                    || self.role_ids.contains_key(id)
+            }
         }
     }
 

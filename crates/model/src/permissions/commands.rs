@@ -188,6 +188,7 @@ pub(super) fn required_permissions(
         Command::UseMfaCode(_)
         | Command::SignIn(_)
         | Command::ImportLocalRecords(_)
+        | Command::ExpireIdentity(_)
         | Command::InitAccount(_)
         | Command::CreateCluster(_)
         | Command::RegisterNode(_)

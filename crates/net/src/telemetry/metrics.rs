@@ -131,6 +131,12 @@ pub struct Metrics {
     pub ready: Gauge,
     /// 1 while this node's clock disagrees with the voters'.
     pub clock_skewed: Gauge,
+    /// Users and access keys in their warning period, in the accounts that this node leads.
+    pub inactivity_warned: Gauge,
+    /// Users and access keys that cannot be warned or disabled until every node reports.
+    pub inactivity_blocked: Gauge,
+    /// Nodes whose last-used data is overdue.
+    pub inactivity_missing_nodes: Gauge,
     /// How far the time of each Raft group that this node leads is ahead of its clock.
     pub group_time_ahead: Family<GroupLabel, Seconds>,
     /// Rejected requests, by reason.
@@ -189,6 +195,9 @@ impl Metrics {
             peer_clock_offset: Family::default(),
             ready: Gauge::default(),
             clock_skewed: Gauge::default(),
+            inactivity_warned: Gauge::default(),
+            inactivity_blocked: Gauge::default(),
+            inactivity_missing_nodes: Gauge::default(),
             group_time_ahead: Family::default(),
             rejected_requests: Family::default(),
             certificate_expiration: Family::default(),
@@ -212,6 +221,7 @@ impl Metrics {
         metrics.register_audit();
         metrics.register_controllers();
         metrics.register_clocks();
+        metrics.register_inactivity();
         metrics
     }
 
@@ -306,6 +316,25 @@ impl Metrics {
             "committed_records",
             "Records committed by this node's Raft groups",
             self.committed_records.clone(),
+        );
+    }
+
+    fn register_inactivity(&mut self) {
+        let registry = self.registry.sub_registry_with_prefix("tidegate");
+        registry.register(
+            "inactivity_warned",
+            "Users and access keys in their warning period, in the accounts that this node leads",
+            self.inactivity_warned.clone(),
+        );
+        registry.register(
+            "inactivity_blocked",
+            "Users and access keys that cannot be warned or disabled until every node reports",
+            self.inactivity_blocked.clone(),
+        );
+        registry.register(
+            "inactivity_missing_nodes",
+            "Nodes whose last-used data is overdue",
+            self.inactivity_missing_nodes.clone(),
         );
     }
 

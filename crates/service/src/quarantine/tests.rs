@@ -137,7 +137,7 @@ impl Fixture {
             active: true,
             sealed_secret,
             created: 1,
-            creators: Vec::new(),
+            ..Default::default()
         };
         self.put_group(&Key::AccessKey(account, id), &key);
     }

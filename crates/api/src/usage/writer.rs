@@ -1,0 +1,214 @@
+//! Writes buffered uses to the node-local log, followed by a checkpoint.
+//!
+//! The inactivity control relies on checkpoints, so one is written only if no earlier use can be
+//! missing or misdated. A use that cannot be written stays in the buffer.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use prost::Message as _;
+use tidegate_cluster::{Cluster, NodeStatus, clock::OFFSET_MAX, clock_status};
+use tidegate_model::{
+    AccountState,
+    compliance::Control,
+    node_local::{
+        CHECKPOINT_MILLIS_MAX, CHECKPOINT_MILLIS_MIN, LastUsed, NodeLocalKey, UsageCheckpoint,
+    },
+};
+use tidegate_policy::AccountId;
+use tidegate_replica::Origin;
+use tidegate_service::View;
+
+use super::{ENTRIES_MAX, Usage};
+
+const TICK: Duration = Duration::from_secs(1);
+const FLUSH_INTERVAL: Duration = Duration::from_mins(1);
+/// If the inactivity control is on, a use that is this much later than the recorded one is written
+/// at the next tick. This limits how much a crash can shorten an inactivity period.
+const URGENT_MINUTES: u64 = 60;
+/// Records per write. Kept small so that a quarantine queued after the write is not delayed.
+const BATCH_SIZE: usize = 256;
+
+struct Writer {
+    cluster: Arc<Cluster>,
+    usage: Arc<Usage>,
+    /// The monotonic and wall-clock times of the last periodic flush.
+    flushed: (Duration, u64),
+    /// The monotonic and system times of the last tick.
+    ticked: (Duration, u64),
+    /// Set while the buffer may contain times from a wrong clock.
+    is_misdated: bool,
+    /// Set from a periodic flush until the clock is confirmed.
+    is_checkpoint_due: bool,
+    /// Set if the last flush was incomplete. Only periodic flushes retry it.
+    is_failing: bool,
+}
+
+/// Writes the collected data until the node stops. A crash loses at most one interval.
+pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>) {
+    let platform = &cluster.platform;
+    let flushed = (platform.monotonic(), platform.wall().0);
+    let ticked = (platform.monotonic(), platform.real_wall().0);
+    let mut writer = Writer {
+        cluster,
+        usage,
+        flushed,
+        ticked,
+        is_misdated: false,
+        is_checkpoint_due: true,
+        is_failing: false,
+    };
+    loop {
+        tokio::time::sleep(TICK).await;
+        writer.tick().await;
+    }
+}
+
+fn is_enforced(account: &AccountState) -> bool {
+    account.controls().is_on(Control::Inactivity)
+}
+
+impl Writer {
+    async fn tick(&mut self) {
+        let cluster = Arc::clone(&self.cluster);
+        let (monotonic, now) = (cluster.platform.monotonic(), cluster.platform.wall().0);
+        let is_confirmed = self.check_clock(now);
+        // A leaving node must still report the uses that it served.
+        let is_leaving = *cluster.status.borrow() == NodeStatus::Leaving
+            && !cluster.store_incomplete.load(Ordering::Acquire);
+        if self.is_misdated || (cluster.check_ready().is_err() && !is_leaving) {
+            return;
+        }
+        // The second condition follows the development clock.
+        let is_periodic = monotonic >= self.flushed.0 + FLUSH_INTERVAL
+            || now.abs_diff(self.flushed.1) >= CHECKPOINT_MILLIS_MIN;
+        if is_periodic {
+            (self.flushed, self.is_checkpoint_due) = ((monotonic, now), true);
+        }
+        let is_due = is_confirmed && core::mem::take(&mut self.is_checkpoint_due);
+        let checkpoint = if is_due { self.next_checkpoint(now).await } else { None };
+        if !is_periodic && checkpoint.is_none() && (self.is_failing || !self.has_urgent_use(now)) {
+            return;
+        }
+        self.is_failing = !self.flush(now, is_confirmed).await;
+        if !self.is_failing
+            && let Some(checkpoint) = checkpoint
+        {
+            let value = checkpoint.encode_to_vec().into();
+            self.append(&[(NodeLocalKey::UsageCheckpoint, value)]).await;
+        }
+        if is_periodic {
+            let view = cluster.views.load();
+            self.append(&self.usage.accesses.take(&view, &cluster.region.to_string())).await;
+        }
+    }
+
+    /// Returns `true` if the voters confirm this node's clock. After the clock was wrong or has
+    /// jumped, moves the buffered uses to `now`, which is no earlier than they really were.
+    fn check_clock(&mut self, now: u64) -> bool {
+        let platform = &self.cluster.platform;
+        let ticked = (platform.monotonic(), platform.real_wall().0);
+        let (monotonic, system) = core::mem::replace(&mut self.ticked, ticked);
+        let expected = Duration::from_millis(system) + ticked.0.saturating_sub(monotonic);
+        let has_jumped = expected.abs_diff(Duration::from_millis(ticked.1)) > OFFSET_MAX;
+        let groups = clock_status::compare(&self.cluster);
+        let is_skewed = groups.iter().any(|group| group.agreement.is_skewed());
+        if !is_skewed && (self.is_misdated || has_jumped) {
+            let mut buffer = self.usage.buffer.lock();
+            for used in buffer.uses.values_mut().flat_map(|uses| uses.values_mut()) {
+                used.minute = now / 60_000;
+            }
+        }
+        self.is_misdated = is_skewed;
+        groups.iter().all(|group| group.agreement.is_confirmed())
+    }
+
+    /// Returns the checkpoint to write at `now`, unless the last one is recent enough.
+    async fn next_checkpoint(&self, now: u64) -> Option<UsageCheckpoint> {
+        let node = self.cluster.me;
+        let own = Origin::Node { node, incarnation: self.cluster.local_log.incarnation().await };
+        let view = self.cluster.views.load();
+        let last = view.region.checkpoints(node).find(|(origin, _)| *origin == own);
+        let last = last.map(|(_, stored)| stored.checkpoint);
+        let previous = last.unwrap_or(UsageCheckpoint::initial(view.directory.cluster()?));
+        let is_needed = view.groups.values().any(|group| group.accounts().any(|a| is_enforced(a)));
+        (is_needed || now.abs_diff(previous.through) >= previous.interval).then(|| {
+            UsageCheckpoint {
+                through: now,
+                interval: if is_needed { CHECKPOINT_MILLIS_MIN } else { CHECKPOINT_MILLIS_MAX },
+                first: last.map_or(now, |last| last.first.min(now)),
+            }
+        })
+    }
+
+    /// Returns `true` if a use since the last tick should not wait for the periodic flush.
+    fn has_urgent_use(&self, now: u64) -> bool {
+        let added = core::mem::take(&mut self.usage.buffer.lock().added);
+        let is_filling = self.usage.buffer.lock().count >= ENTRIES_MAX / 2;
+        let view = self.cluster.views.load();
+        let recent = (now / 60_000).saturating_sub(URGENT_MINUTES);
+        added.into_iter().any(|(number, id)| {
+            let account = AccountId::from_u64(number).ok().and_then(|id| view.account(id).ok());
+            is_filling
+                || account.is_some_and(|account| is_enforced(account))
+                    && !is_recorded(&view, number, &id, recent)
+        })
+    }
+
+    /// Writes the buffered uses, and returns `true` if all of them are in the log. If the clock is
+    /// unconfirmed, they also stay in the buffer, so that their times can still be corrected.
+    async fn flush(&self, now: u64, is_confirmed: bool) -> bool {
+        let taken = core::mem::take(&mut *self.usage.buffer.lock()).uses;
+        let uses = || {
+            let accounts = taken.iter();
+            accounts.flat_map(|(account, uses)| uses.iter().map(|(id, used)| (*account, id, used)))
+        };
+        let view = self.cluster.views.load();
+        let mut writes = Vec::new();
+        for (account, id, used) in uses() {
+            // Skip the write if another node has already reported a later use.
+            let stored = view.region.usage(now).last_used(account, id);
+            if stored.is_none_or(|stored| stored.minute < used.minute) {
+                let region = used.region.clone().unwrap_or_else(|| self.cluster.region.to_string());
+                let value = LastUsed { minute: used.minute, region, service: used.service.clone() };
+                let key = NodeLocalKey::LastUsed(account, id.clone());
+                writes.push((key, value.encode_to_vec().into()));
+            }
+        }
+        self.append(&writes).await;
+        // The log drops records that exceed its quota, so check the result.
+        let (view, mut is_complete) = (self.cluster.views.load(), true);
+        for (account, id, used) in uses() {
+            let is_written = is_recorded(&view, account, id, used.minute);
+            is_complete &= is_written;
+            if !is_written || !is_confirmed {
+                let mut buffer = self.usage.buffer.lock();
+                let added = buffer.added.len();
+                buffer.record(account, id, used.minute, &used.service, used.region.as_deref());
+                // The next periodic flush retries it.
+                buffer.added.truncate(added);
+            }
+        }
+        if !is_complete {
+            tracing::warn!("last-used data is incomplete; inactive users cannot be disabled");
+        }
+        is_complete
+    }
+
+    async fn append(&self, writes: &[(NodeLocalKey, Bytes)]) {
+        for batch in writes.chunks(BATCH_SIZE) {
+            if let Err(error) = self.cluster.local_log.append(batch.to_vec()).await {
+                tracing::warn!(%error, "failed to persist last-used data");
+                break;
+            }
+        }
+    }
+}
+
+/// Returns `true` if the view has a use of `id` in `minute` or later.
+fn is_recorded(view: &View, account: u64, id: &str, minute: u64) -> bool {
+    view.region.last_minute_used(account, id).is_some_and(|recorded| recorded >= minute)
+}
