@@ -240,6 +240,10 @@ operations! {
         read ListResources ListResourcesRequest ListResourcesResponse;
     }
 
+    compliance "tidegate.compliance.v1.InactivityService" {
+        read ListInactiveIdentities ListInactiveIdentitiesRequest ListInactiveIdentitiesResponse;
+    }
+
     definition "tidegate.definition.v1.DefinitionService" {
         change PutServiceDefinition PutServiceDefinitionRequest PutServiceDefinitionResponse;
         read GetServiceDefinition GetServiceDefinitionRequest GetServiceDefinitionResponse;

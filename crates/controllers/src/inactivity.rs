@@ -240,7 +240,7 @@ impl Inactivity {
                 set_time("reportedThrough", command.reported_through);
             }
             ExpiryStep::RecordEndDate => {
-                set_time("endDate", account.user_status(&user.id).end_date)
+                set_time("endDate", account.user_status(&user.id).end_date);
             }
             ExpiryStep::CancelWarning => {}
         }

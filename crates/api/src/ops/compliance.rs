@@ -1,3 +1,4 @@
 //! Compliance controls, user status, access reviews and the evidence report.
 
+pub(crate) mod inactivity;
 pub(crate) mod users;

@@ -186,6 +186,10 @@ operations! {
         Tidegate GetResource => unary resources::get, Read, Delegated;
         Tidegate ListResources => unary resources::list, Read, Delegated;
     }
+    compliance.InactivityService {
+        Tidegate ListInactiveIdentities => unary compliance::inactivity::list,
+            Read, Expensive(Reports);
+    }
     definition.DefinitionService {
         Tidegate PutServiceDefinition => unary service_definitions::put, Write;
         Tidegate GetServiceDefinition => unary service_definitions::get, Read;

@@ -513,6 +513,7 @@ def only_grpc(e: Entities) -> dict:
         },
         "DefinitionService/GetServiceDefinition": lambda: {"prefix": "docs"},
         "DefinitionService/ListServiceDefinitions": dict,
+        "InactivityService/ListInactiveIdentities": dict,
         "DefinitionService/DeleteServiceDefinition": lambda: {"prefix": "docs"},
         "ResourceService/ClaimResource": e.bucket,
         "ResourceService/AdoptResource": e.bucket,

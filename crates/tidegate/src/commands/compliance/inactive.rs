@@ -1,0 +1,74 @@
+//! `tidegate compliance inactive`: lists the users and access keys that are about to be disabled.
+
+use std::process::ExitCode;
+
+use prost_reflect::Value;
+use tidegate_proto::compliance::v1 as pb;
+
+use crate::commands::{
+    BoxError, GlobalOptions, connect,
+    human::print_list,
+    output::{print, print_structured, proto_to_json, to_dynamic},
+    report::UsageError,
+};
+
+const COLUMNS: [&str; 6] =
+    ["user_name", "access_key_id", "state", "last_used", "warn_date", "deadline"];
+const PAGE_SIZE: u32 = 1_000;
+
+pub(super) async fn run(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    for (is_set, option) in [
+        (globals.wait.is_some(), "--wait"),
+        (globals.dry_run, "--dry-run"),
+        (globals.request_id.is_some(), "--request-id"),
+        (globals.save_profile.is_some(), "--save-profile"),
+    ] {
+        if is_set {
+            return Err(UsageError(format!("this command does not support {option}")).into());
+        }
+    }
+    let client = connect(globals).await?;
+    let mut request = pb::ListInactiveIdentitiesRequest {
+        page_size: PAGE_SIZE,
+        page_token: String::new(),
+        consistency: globals.consistency.0.clone(),
+    };
+    let mut all = client.send(&request).await?;
+    while !all.next_page_token.is_empty() {
+        request.page_token = all.next_page_token;
+        let page = client.send(&request).await?;
+        all.identities.extend(page.identities);
+        all.next_page_token = page.next_page_token;
+    }
+    let json = proto_to_json("tidegate.compliance.v1.ListInactiveIdentitiesResponse", &all)?;
+    if !print_structured(globals.output, &json)? {
+        print_text(&all)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_text(response: &pb::ListInactiveIdentitiesResponse) -> Result<(), BoxError> {
+    if response.inactive_days == 0 {
+        return print("the inactivity control is off; see `tidegate compliance controls set`\n");
+    }
+    if response.identities.is_empty() {
+        print("no user or access key is about to be disabled\n")?;
+    } else {
+        let row = |identity| {
+            to_dynamic("tidegate.compliance.v1.InactiveIdentity", identity).map(Value::Message)
+        };
+        let rows = response.identities.iter().map(row).collect::<Result<Vec<_>, _>>()?;
+        print_list(&rows, &COLUMNS)?;
+    }
+    if !response.missing_nodes.is_empty() {
+        print(&format!(
+            "enforcement is blocked: waiting for last-used data from {}\n",
+            response.missing_nodes.join(", ")
+        ))?;
+    }
+    if let Some(time) = response.data_lost_until {
+        let time = prost_types::Timestamp { nanos: 0, ..time };
+        print(&format!("last-used data was lost, so all periods restarted at {time}\n"))?;
+    }
+    Ok(())
+}
