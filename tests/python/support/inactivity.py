@@ -59,8 +59,15 @@ class Account:
 
     def tidegate(self, *args) -> str:
         """Runs the CLI as the account's root user."""
-        key = self.root.key
-        env = {"TIDEGATE_ACCESS_KEY_ID": key.id, "TIDEGATE_SECRET_ACCESS_KEY": key.secret}
+        text = (self.cluster.data / "profile.toml").read_text()
+        for old, new in zip(
+            self.cluster.keys, (self.root.key.id, self.root.key.secret), strict=True
+        ):
+            text = text.replace(old, new)
+        profile = self.cluster.data / f"{self.id}.toml"
+        profile.touch(mode=0o600)
+        profile.write_text(text)
+        env = {"TIDEGATE_PROFILE": str(profile)}
         return self.cluster.tidegate(*args, "--at", "n1", env=env).stdout
 
 
