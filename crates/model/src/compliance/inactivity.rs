@@ -14,6 +14,9 @@ use crate::{
     sign_in::DAY_MILLIS,
 };
 
+/// How far a warning's time can be ahead of a correct clock.
+const WARNING_AHEAD_MILLIS_MAX: u64 = 120_000;
+
 /// A notice that a user or access key will be disabled unless it is used.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct InactivityWarning {
@@ -80,9 +83,13 @@ impl Controls {
         InactivityWarning { time: now, deadline }
     }
 
-    /// Returns `true` if nothing has been used since `warning`, and a warning is still due.
+    /// Returns `true` if nothing has been used since `warning`, and a warning is still due. A
+    /// warning from a clock that was ahead is not upheld, so that a correct one replaces it.
     pub fn upholds(self, warning: InactivityWarning, idle_since: u64, now: u64) -> bool {
-        self.inactive_days != 0 && idle_since < warning.time && self.warning_time(idle_since) <= now
+        self.inactive_days != 0
+            && idle_since < warning.time
+            && warning.time <= now.saturating_add(WARNING_AHEAD_MILLIS_MAX)
+            && self.warning_time(idle_since) <= now
     }
 
     /// Returns the earliest time at which the subject of `warning` can be disabled.
