@@ -50,6 +50,7 @@ FEATURES = (
     "IamService/ImportHardwareToken",
     "SignInService/PutSignInProvider",
     "SignInService/RevokeSessions",
+    "UserStatusService/DisableUser",
     "InstanceService/RegisterInstance",
     "DefinitionService/PutServiceDefinition",
     "QuarantineService/Quarantine",

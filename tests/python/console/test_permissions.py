@@ -37,6 +37,9 @@ TIDEGATE_FORMS = {
     "QuarantineService/LiftQuarantine": lambda p: {"id": p["quarantine_ids"][0]},
     "QuarantineService/RevokeSessionsBefore": lambda p: {"arn": p["role_arn"]},
     "SignInService/RevokeSessions": lambda p: {"role": p["role_name"]},
+    "UserStatusService/DisableUser": lambda p: {"user": p["user_name"], "reason": p["reason"]},
+    "UserStatusService/EnableUser": lambda p: {"user": p["user_name"]},
+    "UserStatusService/UpdateUserStatus": lambda p: {"user": p["user_name"], "type": "service"},
     "SignInService/UnlockUser": lambda p: {"user": p["user_name"]},
 }
 FORGED_FORM = {"Action": "CreateGroup", "GroupName": "forged"}

@@ -11,6 +11,7 @@ mod secrets;
 mod sinks;
 mod time_reset;
 mod trusted;
+mod user_status;
 mod version;
 
 use proptest::prelude::*;

@@ -163,15 +163,18 @@ impl ApplyContext<'_> {
             && !self.account.has_exception(Control::ServiceSignIn, &user.id, self.time)
     }
 
-    fn has_active_key(&self, user: &str) -> bool {
-        self.account.access_keys(user).any(|key| key.active)
+    fn has_usable_key(&self, user: &str) -> bool {
+        let (account, controls) = (self.account, self.account.controls());
+        account
+            .access_keys(user)
+            .any(|k| k.active && !account.is_key_expired(k, controls, self.time))
     }
 
     /// Returns `true` if a user with this status can authenticate now.
     fn has_access(&self, user: &User, status: &UserStatus) -> bool {
         let can_sign_in =
             self.account.password(&user.name).is_some() && !self.is_barred(user, status);
-        status.is_active(self.time) && (can_sign_in || self.has_active_key(&user.name))
+        status.is_active(self.time) && (can_sign_in || self.has_usable_key(&user.name))
     }
 
     /// Rejects a change that would leave the account without an administrator, now or on an end
@@ -186,7 +189,7 @@ impl ApplyContext<'_> {
         let ends_sooner = new.end_date != 0 && !(1..=new.end_date).contains(&old.end_date);
         let loses_access =
             self.has_access(user, old) && (ends_sooner || !self.has_access(user, new));
-        let root_has_access = || account.password("").is_some() || self.has_active_key("");
+        let root_has_access = || account.password("").is_some() || self.has_usable_key("");
         if !loses_access || !account.administers(user) || root_has_access() {
             return Ok(());
         }

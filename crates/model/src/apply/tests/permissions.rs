@@ -12,6 +12,7 @@ use crate::{
         CreateServiceLinkedRole, DeleteServiceLinkedRole, PolicyVersion, PutBoundary,
         UpdateAccessKey, UpdateRole,
     },
+    compliance::{ChangeUserStatus, StatusChange, StatusUpdate},
     mfa::{ChangePassword, DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice},
     permissions::{RequiredPermission, required_permissions},
     record::Tag,
@@ -123,6 +124,7 @@ fn commands() -> Vec<Command> {
     };
     let profile = |c| change("WEB", ResourceKind::InstanceProfile, c);
     let user = || text(boss);
+    let status = |c| Command::ChangeUserStatus(ChangeUserStatus { user: user(), change: Some(c) });
     let body = || Some(ResourceBody::ServiceCredential(ServiceCredential::default()));
     let resources = [
         (ResourceKind::InstanceProfile, "WEB"),
@@ -142,6 +144,9 @@ fn commands() -> Vec<Command> {
             new_path: "/top/".into(),
             ..UpdateUser::default()
         }),
+        status(StatusChange::Disable(text("r"))),
+        status(StatusChange::Enable(true)),
+        status(StatusChange::Update(StatusUpdate::default())),
         delete(EntityKind::User, boss),
         delete(EntityKind::Group, crew),
         delete(EntityKind::Role, admin),
