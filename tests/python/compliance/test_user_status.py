@@ -1,6 +1,5 @@
 """Disabling and enabling users, service users, and the last administrator."""
 
-import datetime
 import json
 
 from support.authzen import evaluation
@@ -136,8 +135,8 @@ def test_a_service_user_needs_an_exception_to_sign_in_or_get_a_password(cluster,
     root.call_ok("iam DeleteLoginProfile", UserName="app")
     assert "service user" in root.call("iam CreateLoginProfile", login).message
 
-    tomorrow = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
-    EXCEPTION
+    exception = {"control": "service-sign-in", "reason": "Migration", "duration": "3600s"}
+    root.call_ok("ControlService/CreateControlException", user_name="app", **exception)
     root.call_ok("iam CreateLoginProfile", **login)
     assert can_sign_in(app) and not browser.is_signed_in()
 
