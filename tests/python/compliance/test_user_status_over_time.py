@@ -30,17 +30,22 @@ def cluster(tidegate):
 def test_a_session_from_a_lagging_node_stays_ended(cluster):
     root = Connection(cluster).operator
     ada, role = create_user(root, "ada"), create_role(root, "worker", ACCOUNT)
-    voter = root.connection.at("n2")
-    voter.sync()
-    voter.operator.call_ok("ClusterService/FreezePropagation")
+    earlier = assume(ada, role)
+    root.call_ok("ClusterService/SetIssuing", id=5, allowed=True, everywhere=True)
+    replica = root.connection.at("n5")
+    assert works(replica.caller(ada.key))
+    replica.operator.call_ok("ClusterService/FreezePropagation")
     try:
         disable(root, "ada")
+        assert not works(ada)
         enable(root, "ada")
-        lagging = Connection(cluster, "n2", read_your_writes=False).caller(ada.key)
-        session = assume(lagging, role)
+        lagging = Connection(cluster, "n5", read_your_writes=False)
+        assert lagging.caller(earlier.key).call("sts GetCallerIdentity").ok, "n5 is lagging"
+        session = root.connection.caller(assume(lagging.caller(ada.key), role).key)
     finally:
-        voter.operator.call_ok("ClusterService/ThawPropagation")
-    assert works(ada) and not works(root.connection.caller(session.key))
+        replica.operator.call_ok("ClusterService/ThawPropagation")
+    assert works(ada) and not works(session)
+    assert "before the user was disabled" in session.call("StsService/GetCallerIdentity").message
 
 
 def test_an_end_date_ends_access_and_extending_it_revives_no_session(cluster):
