@@ -1,4 +1,4 @@
-//! Flags events that change an administrator or a sink, for the alarm rules.
+//! Flags events that change an administrator, a sink or a control, for the alarm rules.
 
 use tidegate_audit::{Event, PermissionChange, alarms, resource_type, truncate_text};
 use tidegate_model::{
@@ -6,12 +6,15 @@ use tidegate_model::{
     resource::{Resource, ResourceBody, ResourceChange},
 };
 
-/// Records in the event which sink, or whose credentials, `command` changes. This depends only on
+/// Records in the event which sink, control or credentials `command` changes. This depends only on
 /// the command, so it covers every front end and every way to name the user.
 pub fn flag_command(event: &mut Event, account: &AccountState, command: &Command) {
     if let Some(owner) = account.credential_owner(command) {
         event.set_fact(alarms::CREDENTIAL_OWNER, truncate_text(&owner));
         flag_administrator_change(event, account);
+    }
+    if let Some(change) = account.weakening_by(command) {
+        event.set_fact(alarms::WEAKENED, truncate_text(&change));
     }
     if let Command::ChangeResource(c) = command
         && c.kind() == Some(ResourceKind::AuditSink)

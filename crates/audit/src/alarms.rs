@@ -17,6 +17,8 @@ pub const CREDENTIAL_OWNER: &str = "credentialOwner";
 pub const SINK: &str = "sink";
 /// The fact set on an event that creates a sink. Its value is the destination host.
 pub const SINK_HOST: &str = "sinkHost";
+/// The fact set on an event that weakens a control. Its value describes the change.
+pub const WEAKENED: &str = "weakened";
 /// The fact that has the time of the event that raised an alarm, in milliseconds since the Unix
 /// epoch.
 pub const CAUSE_TIME: &str = "causeTime";
@@ -60,6 +62,8 @@ pub enum Rule {
     AdministratorChanged,
     /// The credentials of a root user, or of a principal that can grant permissions, changed.
     AdministratorCredentialsChanged,
+    /// A control or the cluster-wide minimum was weakened, or an exception was created.
+    ControlWeakened,
     /// One principal was denied many times.
     ManyAccessDenials,
     /// One network failed to authenticate with many different names.
@@ -76,7 +80,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
@@ -84,6 +88,7 @@ impl Rule {
         Self::WrongClock,
         Self::AdministratorChanged,
         Self::AdministratorCredentialsChanged,
+        Self::ControlWeakened,
         Self::ManyAccessDenials,
         Self::CredentialSpraying,
         Self::DormantKeyUsed,
@@ -165,6 +170,10 @@ fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
         }
         "PasswordRecoveryCompleted" => return recovery("was recovered"),
         "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources.join(", ")),
+        _ if event.facts.contains_key(WEAKENED) => {
+            let change = event.facts.get(WEAKENED)?;
+            return Some((Rule::ControlWeakened, format!("{caller} weakened {change}")));
+        }
         _ if event.facts.contains_key(SINK) => {
             let host = event.facts.get(SINK_HOST).map(|host| format!(", which delivers to {host}"));
             let sink = event.facts.get(SINK)?;

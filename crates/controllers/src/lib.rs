@@ -18,6 +18,7 @@ pub mod bootstrap;
 mod certificates;
 mod clock_monitor;
 pub mod consistency_check;
+mod control_minimum;
 mod error;
 #[cfg(test)]
 mod golden;

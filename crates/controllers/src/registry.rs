@@ -13,6 +13,7 @@ use crate::{
     certificates::Certificates,
     clock_monitor::{AlarmSink, ClockMonitor},
     consistency_check::{ConsistencyCheck, Fences},
+    control_minimum::ControlMinimumCopy,
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
     membership::{
@@ -100,6 +101,7 @@ impl Controllers {
             task(cluster, AccountMigration::default()),
             task(cluster, Rejoin),
             task(cluster, KeyRegistration),
+            task(cluster, ControlMinimumCopy::default()),
             task(cluster, QuarantineImport::default()),
             task(cluster, StatusMetrics::default()),
         ]

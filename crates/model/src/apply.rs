@@ -3,6 +3,7 @@
 
 mod authentication;
 mod batch;
+mod controls;
 mod credentials;
 mod entities;
 mod erase;
@@ -371,9 +372,13 @@ impl GroupState {
     fn creators(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
         let caller = envelope.caller.as_ref();
         let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
-        resolved.map_or_else(Vec::new, |(c, resolved)| {
+        let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
             QuarantineSubject::from_caller(c, &resolved).child_lineage()
-        })
+        });
+        if let Some(Command::CreateAccessKey(_) | Command::ChangeResource(_)) = &envelope.command {
+            creators.extend(account.inherited_creators(&creators));
+        }
+        creators
     }
 
     fn init_account(
@@ -400,6 +405,13 @@ impl GroupState {
         };
         let mut changes = Changes::default();
         changes.put(Key::Account(account_number), &account);
+        if let Some(minimum) = c.control_minimum.clone() {
+            let empty = crate::compliance::ControlSettings::default();
+            let settings: crate::resource::Resource =
+                empty.changed(empty.own, minimum, time, String::new()).into();
+            let kind = crate::ResourceKind::ControlSettings;
+            changes.put(Key::Resource(account_number, kind, settings.name.clone()), &settings);
+        }
         if let Some(key) = &c.root_key {
             let key = record::AccessKey {
                 user: String::new(),
@@ -449,6 +461,7 @@ impl ApplyContext<'_> {
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),
             Command::SetQuota(c) => self.set_quota(c),
+            Command::ChangeControls(c) => self.change_controls(c),
             Command::SignIn(c) => self.sign_in(c),
             Command::ChangeSignIn(c) => self.change_sign_in(c, access_key),
             Command::InitAccount(_)
@@ -469,6 +482,7 @@ impl ApplyContext<'_> {
             | Command::ReserveAlias(_)
             | Command::ReleaseAlias(_)
             | Command::ChangeFeatures(_)
+            | Command::SetControlMinimum(_)
             | Command::RecordBackup(_)
             | Command::ResumeSinks(_)
             | Command::ChangeRegistration(_)

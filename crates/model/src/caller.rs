@@ -2,6 +2,7 @@
 
 mod administrator;
 mod credential_owner;
+mod origins;
 mod role_search;
 mod session;
 

@@ -162,6 +162,9 @@ commands! {
         root_key: Option<record::AccessKey> = (message, optional, tag = "3");
         /// AWS partition, or empty for `aws`.
         partition: String = (string, tag = "120");
+        /// The cluster-wide minimum for controls, if one was set.
+        control_minimum: Option<crate::compliance::ControlMinimum> =
+            (message, optional, tag = "310");
     }
     /// Bootstraps the cluster. The directory must be empty.
     CreateCluster {
@@ -352,6 +355,7 @@ commands! {
         command: Option<Command> = (oneof = "Command", tags = "16, 17, 300, \
              18, 19, 20, 21, 22, 23, \
              24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, \
+             310, 311, \
              81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
              140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251");
     }
@@ -453,6 +457,10 @@ pub enum Command {
     EraseAccount(EraseAccount),
     #[prost(message, tag = "200")]
     SetQuota(crate::SetQuota),
+    #[prost(message, tag = "310")]
+    ChangeControls(crate::compliance::ChangeControls),
+    #[prost(message, tag = "311")]
+    SetControlMinimum(crate::compliance::SetControlMinimum),
     #[prost(message, tag = "123")]
     ForgetAccount(ForgetAccount),
     #[prost(message, tag = "124")]

@@ -3,6 +3,7 @@
 
 mod backups;
 mod closing;
+mod controls;
 mod keys;
 mod membership;
 mod recovery;
@@ -337,6 +338,7 @@ impl DirectoryState {
             Some(Command::ChangeRegistration(c)) => self.change_registration(time, c, changes),
             Some(Command::RecordBackup(c)) => self.record_backup(c.time, changes),
             Some(Command::ResumeSinks(_)) => self.resume_sinks(changes),
+            Some(Command::SetControlMinimum(c)) => self.set_control_minimum(time, c, changes),
             Some(Command::SetClock(c)) => self.set_clock(c, changes),
             Some(Command::ResetTime(c)) => Ok(self.reset_time(*c, changes)),
             Some(Command::VotersChanged(c)) => Ok(self.voters_changed(time, c, changes)),

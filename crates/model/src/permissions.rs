@@ -5,6 +5,7 @@
 //! never from the caller's spelling of a name. See [`TargetResource`].
 
 mod commands;
+mod controls;
 mod target;
 
 use tidegate_policy::{

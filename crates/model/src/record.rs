@@ -280,6 +280,9 @@ pub struct Cluster {
     /// Nodes that were revoked before a restore. Their IDs now belong to other nodes.
     #[prost(uint64, repeated, tag = "213")]
     pub formerly_revoked: Vec<u64>,
+    /// The minimum for every account's controls, if one was set.
+    #[prost(message, optional, tag = "310")]
+    pub control_minimum: Option<crate::compliance::ControlMinimum>,
 }
 
 /// A period that the audit log does not cover, in milliseconds since the Unix epoch.

@@ -35,6 +35,7 @@ const ADVICE: [(&str, &str); 13] = [
     ("RecordsLost", "Check the node’s disk and logs."),
     ("AdministratorChanged", "Confirm that the change was intended."),
     ("AdministratorCredentialsChanged", "Confirm the change with the administrator."),
+    ("ControlWeakened", "Run tidegate compliance controls show, and confirm the change."),
     (
         "ManyAccessDenials",
         "Review the denied requests on the Audit page, and quarantine any leaked key.",

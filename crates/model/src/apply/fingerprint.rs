@@ -3,6 +3,7 @@
 use super::sign_in;
 use crate::{
     Command,
+    compliance::ControlOperation,
     registered_resource::RegistrationChange,
     resource::{ChangeResource, ResourceBody, ResourceChange, split_owned_name},
 };
@@ -19,6 +20,13 @@ impl Command {
             }
             Self::UpdateRole(c) => c.principals.clear(),
             Self::CreatePolicy(c) => c.id.clear(),
+            Self::ChangeControls(c) => {
+                if let Some(ControlOperation::CreateException(new)) = &mut c.change {
+                    new.id.clear();
+                }
+            }
+            Self::SetControlMinimum(c) => c.version = 0,
+            Self::InitAccount(c) => c.control_minimum = None,
             Self::CreateAccessKey(c) => {
                 c.id.clear();
                 c.sealed_secret.clear();

@@ -169,6 +169,15 @@ fn repair_resource(mut resource: Resource, limit: u64, time: u64) -> Option<Reso
             clamp(&mut used.expires, limit.saturating_add(4 * FRESH_MILLIS));
         }
         Some(ResourceBody::CredentialReport(report)) => clamp(&mut report.generated, limit),
+        Some(ResourceBody::ControlSettings(settings)) => {
+            settings.since.iter_mut().for_each(|since| clamp(since, limit));
+            settings.history.iter_mut().for_each(|change| clamp(&mut change.time, limit));
+        }
+        Some(ResourceBody::ControlException(exception)) => {
+            exception.expires -= exception.created.saturating_sub(limit);
+            clamp(&mut exception.created, limit);
+            exception.revoked.iter_mut().for_each(|revoked| clamp(&mut revoked.time, limit));
+        }
         // The expiry moves back as far as the creation time, so the lifetime never grows.
         Some(ResourceBody::ServiceCredential(credential)) if credential.expires > created => {
             credential.expires -= created.saturating_sub(limit);

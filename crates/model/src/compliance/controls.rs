@@ -6,13 +6,13 @@ use prost::Message;
 
 use crate::{
     AccountState, ResourceKind,
-    resource::{ResourceBody, messages},
+    resource::{Resource, ResourceBody, messages},
 };
 
 /// Maximum number of changes in an account's history. The audit log has the older ones.
 pub const CONTROL_HISTORY_MAX: usize = 50;
 /// Resource name of an account's [`ControlSettings`].
-pub(crate) const SETTINGS_NAME: &str = "controls";
+const SETTINGS_NAME: &str = "controls";
 
 /// A rule that Tidegate enforces on an account's identities. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -128,7 +128,7 @@ messages! {
     /// The cluster-wide minimum.
     ControlMinimum {
         controls: Controls = (message, required, tag = "1");
-        /// Counts the changes to the minimum, so that a delayed copy cannot replace a later one.
+        /// Increases with each change, so that a delayed copy cannot replace a later one.
         version: u64 = (uint64, tag = "2");
     }
     /// The body of a [`ResourceKind::ControlSettings`].
@@ -147,7 +147,7 @@ messages! {
     ControlChange {
         /// Time of the change, in milliseconds since the Unix epoch.
         time: u64 = (uint64, tag = "1");
-        /// ARN of the caller, or empty if the cluster-wide minimum changed.
+        /// ARN of the caller, or empty if the cluster made the change, as for a new minimum.
         by: String = (string, tag = "2");
         /// The effective values after the change.
         effective: Controls = (message, required, tag = "3");
@@ -158,6 +158,36 @@ impl ControlSettings {
     /// Returns the stricter of the account's own values and the minimum.
     pub fn effective(&self) -> Controls {
         self.own.stricter(self.minimum.controls)
+    }
+
+    /// Returns the settings with new values, and records any change to the effective ones.
+    pub(crate) fn changed(
+        &self,
+        own: Controls,
+        minimum: ControlMinimum,
+        time: u64,
+        by: String,
+    ) -> Self {
+        let mut new = Self { own, minimum, ..self.clone() };
+        let (before, effective) = (self.effective(), new.effective());
+        new.since.resize(Control::ALL.len(), 0);
+        for (control, since) in Control::ALL.into_iter().zip(&mut new.since) {
+            if before.strictness(control) != effective.strictness(control) {
+                *since = time;
+            }
+        }
+        if before != effective {
+            new.history.push(ControlChange { time, by, effective });
+            new.history.drain(..new.history.len().saturating_sub(CONTROL_HISTORY_MAX));
+        }
+        new
+    }
+}
+
+impl From<ControlSettings> for Resource {
+    fn from(settings: ControlSettings) -> Self {
+        let body = Some(ResourceBody::ControlSettings(Box::new(settings)));
+        Self { name: SETTINGS_NAME.to_owned(), body, ..Self::default() }
     }
 }
 

@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::controls::Control;
 use crate::{
-    AccountState, ResourceKind,
+    AccountState, EntityKind, ResourceKind, node_local::ROOT_ENTITY,
     resource::{Resource, ResourceBody, messages},
 };
 
@@ -14,6 +14,8 @@ use crate::{
 pub const EXCEPTIONS_MAX: usize = 500;
 /// Maximum duration of an exception.
 pub const EXCEPTION_DAYS_MAX: u64 = 366;
+/// Maximum length of the reason for an exception.
+pub const EXCEPTION_REASON_CHARS_MAX: usize = 500;
 /// Time for which an ended exception stays visible: an annual assessment's period, with a margin.
 pub const EXCEPTION_RETENTION_DAYS: u64 = 400;
 
@@ -27,12 +29,12 @@ messages! {
         id: String = (string, tag = "1");
         /// The number of a [`Control`].
         control: u32 = (uint32, tag = "2");
-        /// Unique ID of the exempt user, or [`crate::node_local::ROOT_ENTITY`].
+        /// Unique ID of the exempt user, or [`ROOT_ENTITY`].
         entity: String = (string, tag = "3");
         /// ARN of the exempt user at the time of approval.
         subject: String = (string, tag = "4");
         reason: String = (string, tag = "5");
-        /// ARN of the caller who created the exception.
+        /// ARN of the caller who created the exception, or empty if the cluster itself did.
         approver: String = (string, tag = "6");
         created: u64 = (uint64, tag = "7");
         expires: u64 = (uint64, tag = "8");
@@ -64,11 +66,23 @@ impl Exception {
         self.revoked.as_ref().map_or(self.expires, |revoked| revoked.time)
     }
 
+    pub(crate) fn resource_name(&self) -> String {
+        name_prefix(self.control, &self.entity) + &self.id
+    }
+
     fn of(resource: &Resource) -> Option<&Self> {
         match &resource.body {
             Some(ResourceBody::ControlException(exception)) => Some(exception),
             _ => None,
         }
+    }
+}
+
+impl From<Exception> for Resource {
+    fn from(exception: Exception) -> Self {
+        let name = exception.resource_name();
+        let body = Some(ResourceBody::ControlException(Box::new(exception)));
+        Self { name, body, ..Self::default() }
     }
 }
 
@@ -81,6 +95,19 @@ impl AccountState {
     /// Returns all exceptions, including ended ones, ordered by control and entity.
     pub fn exceptions(&self) -> impl Iterator<Item = &Exception> {
         self.resources(KIND).filter_map(|stored| Exception::of(&stored.value))
+    }
+
+    /// Returns the exception with this ID.
+    pub fn exception(&self, id: &str) -> Option<&Exception> {
+        self.exceptions().find(|exception| exception.id == id)
+    }
+
+    /// Returns the ARN of the user with this unique ID, or of the root user for [`ROOT_ENTITY`].
+    pub fn subject_arn(&self, entity_id: &str) -> Option<String> {
+        if entity_id == ROOT_ENTITY {
+            return Some(self.root_arn());
+        }
+        self.user_by_id(entity_id).map(|user| self.arn(EntityKind::User, &user.path, &user.name))
     }
 
     /// Returns the exceptions of one entity to `control`, including ended ones.
@@ -97,7 +124,7 @@ impl AccountState {
     }
 
     /// Returns `true` if an active exception exempts an entity from `control`. `entity_id` is a
-    /// user's unique ID or [`crate::node_local::ROOT_ENTITY`].
+    /// user's unique ID or [`ROOT_ENTITY`].
     pub fn has_exception(&self, control: Control, entity_id: &str, now_ms: u64) -> bool {
         self.exceptions_of(control, entity_id).any(|exception| exception.is_active(now_ms))
     }

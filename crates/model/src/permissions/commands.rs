@@ -182,6 +182,7 @@ pub(super) fn required_permissions(
         }
         Command::LiftQuarantine(c) => c.quarantines.iter().map(lift).collect(),
         Command::SetQuota(_) => vec![set_quota(account)],
+        Command::ChangeControls(c) => super::controls::required(account, c).into_iter().collect(),
         Command::ChangeSignIn(c) => sign_in(account, c),
         // Only the cluster can propose these, except `UseMfaCode`, which is limited to the device's
         // owner.
@@ -207,6 +208,7 @@ pub(super) fn required_permissions(
         | Command::ReserveAlias(_)
         | Command::ReleaseAlias(_)
         | Command::ChangeFeatures(_)
+        | Command::SetControlMinimum(_)
         | Command::RecordBackup(_)
         | Command::ResumeSinks(_)
         | Command::ChangeRegistration(_)

@@ -18,7 +18,7 @@ use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use toml::Spanned;
 
-use entities::{Group, InstanceProfile, Policy, Role, Service, User};
+use entities::{Controls, Group, InstanceProfile, Policy, Role, Service, User};
 
 const MAX_FILE_BYTES: usize = 8 << 20;
 
@@ -62,6 +62,7 @@ struct AccountSpec {
     instance_profile: Vec<InstanceProfile>,
     #[serde(default)]
     service: Vec<Service>,
+    controls: Option<Spanned<Controls>>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -121,6 +122,7 @@ impl AccountSpec {
         self.role.iter().for_each(|r| r.steps(&context, next_id, &mut steps));
         self.instance_profile.iter().for_each(|p| p.steps(next_id, &mut steps));
         steps.extend(self.service.iter().map(Service::step));
+        steps.extend(self.controls.iter().map(Controls::step));
         steps
     }
 
@@ -264,6 +266,7 @@ impl AccountSpec {
             email: placement.email,
             root_key: None,
             partition: placement.partition,
+            control_minimum: None,
         });
         let keys = self.keys().map(|(user, key)| Step {
             offset: key.id.span().start,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tidegate_model::{
+    compliance::{ControlOperation, ControlUpdate},
     Command, EntityKind, ResourceKind,
     command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
     ids::{self, IdKind},
@@ -297,5 +298,33 @@ impl Service {
         let Definition { prefix, text } = self.definition.get_ref();
         let command = resource::StoredDefinition::put(prefix, text.clone());
         Step { offset: self.definition.span().start, command }
+    }
+}
+
+/// The account's own control settings.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Controls {
+    #[serde(default)]
+    preset: String,
+    inactive_days: Option<u32>,
+    inactive_warning_days: Option<u32>,
+    key_age_days_max: Option<u32>,
+    require_mfa: Option<bool>,
+    require_root_reason: Option<bool>,
+}
+
+impl Controls {
+    pub(super) fn step(spanned: &Spanned<Self>) -> Step {
+        let controls = spanned.get_ref();
+        let update = ControlUpdate {
+            preset: controls.preset.clone(),
+            inactive_days: controls.inactive_days,
+            inactive_warning_days: controls.inactive_warning_days,
+            key_age_days_max: controls.key_age_days_max,
+            require_mfa: controls.require_mfa,
+            require_root_reason: controls.require_root_reason,
+        };
+        Step { offset: spanned.span().start, command: ControlOperation::Update(update).into() }
     }
 }

@@ -1,0 +1,76 @@
+//! Copies the cluster-wide minimum for controls into each account, where it is enforced.
+
+use std::time::Duration;
+
+use tidegate_cluster::Cluster;
+use tidegate_model::{Envelope, compliance::ControlOperation};
+use tidegate_policy::AccountId;
+use tidegate_replica::GroupId;
+
+use crate::{
+    bootstrap::system_caller,
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
+
+/// The longest wait for a view change.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often accounts are scanned while the minimum is unchanged. This finds those that were being
+/// created or migrated, and those of Raft groups that this node has begun to lead.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// The minimum delay between passes.
+const DEBOUNCE: Duration = Duration::from_millis(50);
+/// The timeout of one copy.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent copies.
+const BATCH_SIZE: usize = 64;
+
+/// Updates the accounts in the Raft groups that this node leads.
+#[derive(Default)]
+pub(crate) struct ControlMinimumCopy {
+    /// The version of the minimum at the last complete scan.
+    version: u64,
+    /// The monotonic time of the next scan.
+    next_scan: Duration,
+}
+
+impl Controller for ControlMinimumCopy {
+    const NAME: &'static str = "control_minimum";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let now = cluster.platform.monotonic();
+        let version = cluster.views.load().directory.control_minimum().version;
+        if version != 0 && (version != self.version || now >= self.next_scan) {
+            for batch in copies(cluster).chunks(BATCH_SIZE) {
+                let proposals = batch.iter().map(|(group, copy)| propose(cluster, *group, copy));
+                futures::future::join_all(proposals).await;
+            }
+            (self.version, self.next_scan) = (version, now + SCAN_INTERVAL);
+        }
+        Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
+    }
+}
+
+/// Returns a command for each account with an outdated minimum.
+fn copies(cluster: &Cluster) -> Vec<(GroupId, Envelope)> {
+    let view = cluster.views.load();
+    let minimum = view.directory.control_minimum();
+    let copy = |account: u64| {
+        let id = AccountId::from_u64(account).ok()?;
+        let group = view.group_of(id).ok()?;
+        let is_outdated = cluster.group(group).is_some_and(|group| group.is_leading())
+            && view.account(id).ok()?.control_minimum().version < minimum.version;
+        is_outdated.then(|| {
+            let command = Some(ControlOperation::CopyMinimum(minimum.clone()).into());
+            let caller = Some(system_caller());
+            (group, Envelope { account, caller, command, ..Envelope::default() })
+        })
+    };
+    view.directory.accounts().filter_map(|placement| copy(placement.account)).collect()
+}
+
+async fn propose(cluster: &Cluster, group: GroupId, copy: &Envelope) {
+    if cluster.propose_locally(group, copy.to_bytes(), STEP_TIMEOUT).await.is_err() {
+        tracing::debug!(account = copy.account, "failed to copy the control minimum; will retry");
+    }
+}

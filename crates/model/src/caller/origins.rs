@@ -1,0 +1,109 @@
+//! Finds everyone who may be acting through a caller's credentials, for separation of duties.
+//!
+//! A credential names the access keys that created it, but those can be deleted later. It therefore
+//! also records the users behind them, with a prefix that keeps quarantines from matching.
+
+use std::collections::BTreeSet;
+
+use crate::{AccountState, ResourceKind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name};
+
+/// Prefix of a creator that is inherited from the credentials that created this one.
+const INHERITED_PREFIX: &str = "origin:";
+/// Maximum number of inherited creators of one credential.
+const INHERITED_MAX: usize = 64;
+/// Maximum number of entries that one search visits.
+const ORIGINS_MAX: usize = 1_024;
+/// Replaces the origins that exceed a limit.
+const UNKNOWN: &str = "unknown";
+
+/// Returns `true` for the root user or an IAM user of this account.
+fn is_user(entry: &str) -> bool {
+    entry == ROOT_ENTITY || entry.starts_with("AIDA")
+}
+
+impl AccountState {
+    /// Returns the creators that a credential inherits if a caller with `lineage` creates it.
+    pub(crate) fn inherited_creators(&self, lineage: &[String]) -> Vec<String> {
+        let origins = self.origins(lineage);
+        let mut inherited: Vec<&str> = origins
+            .iter()
+            .filter(|origin| (is_user(origin) || *origin == UNKNOWN) && !lineage.contains(origin))
+            .map(String::as_str)
+            .collect();
+        if inherited.len() > INHERITED_MAX {
+            inherited = vec![UNKNOWN];
+        }
+        inherited.into_iter().map(|origin| format!("{INHERITED_PREFIX}{origin}")).collect()
+    }
+
+    /// Returns the reason why a caller with `lineage` cannot approve anything for `subject`, a
+    /// user's unique ID or [`ROOT_ENTITY`].
+    pub(crate) fn approval_conflict(
+        &self,
+        lineage: &[String],
+        subject: &str,
+    ) -> Option<&'static str> {
+        if lineage.iter().any(|entry| entry == subject) {
+            return Some("you are its subject");
+        }
+        let origins = self.origins(lineage);
+        if origins.contains(subject) {
+            return Some("its subject created your user or credentials, directly or indirectly");
+        }
+        // An entry of another account has the form `ACCOUNT/ID`.
+        let has_user = lineage.iter().filter_map(|entry| entry.rsplit('/').next()).any(is_user);
+        if !has_user && sign_in_session_name(lineage).is_none() {
+            return Some("your session was not started by a user or a sign-in");
+        }
+        let is_deleted_key =
+            |entry: &String| entry.starts_with("AKIA") && self.access_key(entry).is_none();
+        (origins.contains(UNKNOWN) || lineage.iter().any(is_deleted_key))
+            .then_some("the origin of your credentials cannot be traced")
+    }
+
+    /// Returns a lineage and, transitively, the creators of the users and credentials in it.
+    fn origins(&self, lineage: &[String]) -> BTreeSet<String> {
+        let sign_in = self.sign_in_creators(lineage);
+        let mut pending: Vec<&str> = lineage.iter().chain(sign_in).map(String::as_str).collect();
+        let mut found = BTreeSet::new();
+        while let Some(entry) = pending.pop() {
+            let entry = entry.strip_prefix(INHERITED_PREFIX).unwrap_or(entry);
+            if found.len() >= ORIGINS_MAX {
+                found.insert(UNKNOWN.to_owned());
+                break;
+            }
+            if !found.insert(entry.to_owned()) {
+                continue;
+            }
+            if let Some(key) = self.access_key(entry) {
+                pending.extend(key.creators.iter().map(String::as_str));
+            } else if let Some(user) = self.user_by_id(entry) {
+                let creator = user.created_by.split(':').next().unwrap_or_default();
+                pending.push(if creator == self.id().as_str() { ROOT_ENTITY } else { creator });
+            }
+        }
+        found
+    }
+
+    /// Returns the creators of the password, passkeys or identity provider behind a sign-in.
+    fn sign_in_creators(&self, lineage: &[String]) -> Vec<&String> {
+        let session = sign_in_session_name(lineage).and_then(|name| self.sign_in_session(&name, 0));
+        let Some(session) = session else { return Vec::new() };
+        let mut creators = vec![&session.entity];
+        if let Some(user) = self.user_name(&session.entity) {
+            let login = self.resource(ResourceKind::LoginProfile, user);
+            creators.extend(login.iter().flat_map(|login| &login.value.creators));
+            creators.extend(self.sign_in_state(user).iter().flat_map(|s| &s.password_creators));
+            creators.extend(self.passkeys(user).iter().flat_map(|passkey| &passkey.creators));
+        }
+        let provider = self.sign_in_providers().find(|(stored, _)| stored.name == session.provider);
+        if let Some((_, provider)) = provider {
+            for kind in [ResourceKind::OidcProvider, ResourceKind::SamlProvider] {
+                let mut all = self.resources(kind).map(|stored| &stored.value);
+                let found = all.find(|stored| kind.arn(self, "", &stored.name) == provider.arn);
+                creators.extend(found.into_iter().flat_map(|stored| &stored.creators));
+            }
+        }
+        creators
+    }
+}
