@@ -70,6 +70,10 @@ pub enum Rule {
     CredentialSpraying,
     /// A long-unused access key was used from a new network.
     DormantKeyUsed,
+    /// Unused users or access keys will be disabled.
+    InactivityWarning,
+    /// Unused users or access keys were disabled.
+    InactivityEnforced,
     /// A quarantine was created or lifted.
     Quarantine,
     /// An old refresh token or a redeemed authorization code was reused.
@@ -80,7 +84,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
@@ -92,6 +96,8 @@ impl Rule {
         Self::ManyAccessDenials,
         Self::CredentialSpraying,
         Self::DormantKeyUsed,
+        Self::InactivityWarning,
+        Self::InactivityEnforced,
         Self::Quarantine,
         Self::TokenReused,
         Self::RootRecovery,

@@ -22,6 +22,7 @@ mod control_minimum;
 mod error;
 #[cfg(test)]
 mod golden;
+mod inactivity;
 mod key_registration;
 pub mod key_rotation;
 pub mod membership;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_audit_log::AuditLog;
 use tidegate_cluster::Cluster;
 use tidegate_net::platform::BoxFuture;
 use tidegate_store::StoreError;
@@ -14,6 +15,7 @@ use crate::{
     clock_monitor::{AlarmSink, ClockMonitor},
     consistency_check::{ConsistencyCheck, Fences},
     control_minimum::ControlMinimumCopy,
+    inactivity::Inactivity,
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
     membership::{
@@ -83,6 +85,7 @@ impl Controllers {
         cluster: &Arc<Cluster>,
         topology: TopologyController,
         clock_alarms: AlarmSink,
+        audit_log: &Arc<AuditLog>,
     ) -> Vec<ControllerTask> {
         let counters = || Arc::clone(&self.store_counters);
         vec![
@@ -103,6 +106,7 @@ impl Controllers {
             task(cluster, KeyRegistration),
             task(cluster, ControlMinimumCopy::default()),
             task(cluster, QuarantineImport::default()),
+            task(cluster, Inactivity::new(Arc::clone(audit_log))),
             task(cluster, StatusMetrics::default()),
         ]
     }

@@ -5,6 +5,7 @@ mod controls;
 mod enforcement;
 mod exceptions;
 mod lockout;
+mod inactivity;
 mod user_status;
 
 pub use control_commands::{CONTROL_DAYS_MAX, ChangeControls, ControlOperation, ControlUpdate, NewException, SetControlMinimum};
@@ -14,6 +15,7 @@ pub use controls::{
 pub use exceptions::{
     EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX, Exception, ExceptionRevocation,
 };
+pub use inactivity::{ExpireIdentity, ExpiryStep, InactivityWarning};
 pub use user_status::{
     ChangeUserStatus, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled, StatusChange,
     StatusDenial, StatusUpdate, UserStatus, lineage_user,

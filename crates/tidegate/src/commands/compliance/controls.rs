@@ -1,0 +1,290 @@
+//! `tidegate compliance controls`: shows and changes controls and the cluster-wide minimum.
+
+use std::{
+    fmt::Write as _,
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+};
+
+use clap::Subcommand;
+use serde_json::Value;
+use tidegate_proto::{
+    common::v1::Consistency,
+    compliance::v1 as pb,
+};
+
+use crate::commands::{
+    BoxError, GlobalOptions,
+    call::parse_consistency,
+    connect,
+    human::{new_table, render_table},
+    output::{OutputFormat, escape_control, print, print_structured, proto_to_json},
+    report::UsageError,
+    service::{check_read_write_options, finish_write},
+};
+
+/// The option and the control behind each element of [`cells`].
+const SETTINGS: [(&str, &str); 5] = [
+    ("inactive-days", "inactivity"),
+    ("inactive-warning-days", ""),
+    ("key-age-days-max", "key-age"),
+    ("require-mfa", "mfa"),
+    ("require-root-reason", "root-reason"),
+];
+
+/// Subcommands of `tidegate compliance controls`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ControlsCommand {
+    /// Show the account's controls, and since when each has applied
+    Show {
+        /// Also list the latest changes
+        #[arg(long)]
+        history: bool,
+    },
+    /// Change the account's controls
+    ///
+    /// Shows who the change would affect and asks for confirmation. With --dry-run, stops after
+    /// the preview.
+    Set(UpdateArgs),
+    /// Show or change the minimum for all accounts (operators only)
+    ///
+    /// Accounts can only tighten the minimum. A change is previewed and confirmed as with `set`.
+    Minimum(UpdateArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateArgs {
+    /// Tighten every control to a standard; other options override it
+    #[arg(long, value_parser = ["pci-dss"])]
+    preset: Option<String>,
+    /// Disable users and keys that are unused for this long; 0 turns the control off
+    #[arg(long, value_name = "DAYS")]
+    inactive_days: Option<u32>,
+    /// Warn this long before disabling them (initially 14)
+    #[arg(long, value_name = "DAYS")]
+    inactive_warning_days: Option<u32>,
+    /// Reject access keys that are older than this; 0 turns the control off
+    #[arg(long, value_name = "DAYS")]
+    key_age_days_max: Option<u32>,
+    /// Require a second factor to sign in
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    require_mfa: Option<bool>,
+    /// Require the root user to give a reason to sign in
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    require_root_reason: Option<bool>,
+    /// Apply the change without asking for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+impl UpdateArgs {
+    fn update(&self) -> Option<pb::ControlUpdate> {
+        let update = pb::ControlUpdate {
+            inactive_days: self.inactive_days,
+            inactive_warning_days: self.inactive_warning_days,
+            key_age_days_max: self.key_age_days_max,
+            require_mfa: self.require_mfa,
+            require_root_reason: self.require_root_reason,
+            preset: self.preset.clone().unwrap_or_default(),
+        };
+        (update != pb::ControlUpdate::default()).then_some(update)
+    }
+}
+
+pub(crate) async fn run(
+    command: ControlsCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    match command {
+        ControlsCommand::Show { history } => show(history, globals).await,
+        ControlsCommand::Set(args) if args.update().is_none() => {
+            Err(UsageError("specify --preset or at least one value".to_owned()).into())
+        }
+        ControlsCommand::Set(args) => set(&args, globals).await,
+        ControlsCommand::Minimum(args) if args.update().is_none() => show_minimum(globals).await,
+        ControlsCommand::Minimum(args) => set_minimum(&args, globals).await,
+    }
+}
+
+async fn show(with_history: bool, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    check_read_write_options(true, globals)?;
+    let request = pb::GetControlsRequest { consistency: globals.consistency.0.clone() };
+    let response = connect(globals).await?.send(&request).await?;
+    if print_structured(globals.output, &to_json("GetControlsResponse", &response)?)? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let columns = [response.effective, response.account, response.minimum].map(cells);
+    let mut table = new_table(&["setting", "effective", "account", "minimum", "since"]);
+    for (row, (setting, control)) in SETTINGS.into_iter().enumerate() {
+        let state = response.states.iter().find(|state| state.control == control);
+        let values = columns.iter().filter_map(|column| column.get(row).cloned());
+        let since = format_time(state.and_then(|state| state.since));
+        table.add_row([setting.to_owned()].into_iter().chain(values).chain([since]));
+    }
+    let rules = if response.has_pci_sign_in_rules {
+        "pci"
+    } else {
+        "modern (PCI DSS also needs `tidegate sign-in set-rules pci`)"
+    };
+    print(&format!("{}\nsign-in rules: {rules}\n", render_table(&table)))?;
+    if with_history {
+        let mut table = new_table(&["time", "changed by", "changes"]);
+        let mut before = None;
+        for change in response.history {
+            let by = if change.changed_by.is_empty() { "the cluster" } else { &change.changed_by };
+            let summary = changes(before, change.effective).join("\n");
+            table.add_row([format_time(change.time), by.to_owned(), summary]);
+            before = change.effective;
+        }
+        print(&format!("\n{}", render_table(&table)))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn show_minimum(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    check_read_write_options(true, globals)?;
+    let request = pb::GetControlMinimumRequest { consistency: globals.consistency.0.clone() };
+    let response = connect(globals).await?.send(&request).await?;
+    if !print_structured(globals.output, &to_json("GetControlMinimumResponse", &response)?)? {
+        let mut table = new_table(&["setting", "minimum"]);
+        for ((setting, _), value) in SETTINGS.into_iter().zip(cells(response.minimum)) {
+            table.add_row([setting.to_owned(), value]);
+        }
+        print(&render_table(&table))?;
+        if response.pending_accounts > 0 {
+            print(&format!("\naccounts that do not have it yet: {}\n", response.pending_accounts))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A preview must include the writes that the user has just made.
+fn preview_consistency() -> Result<Option<Consistency>, BoxError> {
+    Ok(parse_consistency("strong")?.0)
+}
+
+async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    check_read_write_options(false, globals)?;
+    let (client, consistency) = (connect(globals).await?, preview_consistency()?);
+    let request = pb::PreviewControlsRequest { update: args.update(), consistency };
+    let preview = client.send(&request).await?.preview.unwrap_or_default();
+    confirm(&preview, args, globals)?;
+    let request = pb::SetControlsRequest {
+        update: args.update(),
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let response = client.send(&request).await?;
+    let json = with_preview(to_json("SetControlsResponse", &response)?, &preview)?;
+    finish_write(&client, &json, "updated the controls", response.metadata, globals).await
+}
+
+async fn set_minimum(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    check_read_write_options(false, globals)?;
+    let (client, consistency) = (connect(globals).await?, preview_consistency()?);
+    let request = pb::PreviewControlMinimumRequest { update: args.update(), consistency };
+    let preview = client.send(&request).await?.preview.unwrap_or_default();
+    confirm(&preview, args, globals)?;
+    let request = pb::SetControlMinimumRequest {
+        update: args.update(),
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let response = client.send(&request).await?;
+    let json = with_preview(to_json("SetControlMinimumResponse", &response)?, &preview)?;
+    finish_write(&client, &json, "updated the minimum of every account", response.metadata, globals).await
+}
+
+/// Shows the preview, and fails unless the user confirms the change.
+fn confirm(
+    preview: &pb::ControlPreview,
+    args: &UpdateArgs,
+    globals: &GlobalOptions,
+) -> Result<(), BoxError> {
+    if matches!(globals.output, OutputFormat::Table) {
+        print(&render_preview(preview))?;
+    } else {
+        eprint!("{}", render_preview(preview));
+    }
+    if !preview.locked_out_accounts.is_empty() {
+        return Err(format!(
+            "this would lock out the last administrator of {}; first give an administrator or the \
+             root user a new access key or a password",
+            preview.locked_out_accounts.join(", ")
+        )
+        .into());
+    }
+    if args.yes || globals.dry_run {
+        return Ok(());
+    }
+    if !io::stdin().is_terminal() {
+        return Err(UsageError("nothing was changed; add --yes to confirm".to_owned()).into());
+    }
+    eprint!("Apply this change? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err("canceled; nothing was changed".into()),
+    }
+}
+
+fn render_preview(preview: &pb::ControlPreview) -> String {
+    let mut text = changes(preview.before, preview.after).join("\n");
+    if text.is_empty() {
+        text.push_str("the enforced values stay the same");
+    }
+    text.push_str("\n\n");
+    if preview.impacts.is_empty() {
+        text.push_str("no users or access keys are affected now\n");
+    } else {
+        let mut table = new_table(&["control", "subject", "access key", "effect"]);
+        for impact in &preview.impacts {
+            let row = [&impact.control, &impact.subject, &impact.access_key_id, &impact.effect];
+            table.add_row(row.map(|cell| escape_control(cell)));
+        }
+        text.push_str(&render_table(&table));
+    }
+    if usize::try_from(preview.impact_count).is_ok_and(|count| count > preview.impacts.len()) {
+        let _ = writeln!(text, "showing {} of {}", preview.impacts.len(), preview.impact_count);
+    }
+    for warning in &preview.warnings {
+        let _ = writeln!(text, "warning: {warning}");
+    }
+    text
+}
+
+/// Formats the values in the order of [`SETTINGS`].
+fn cells(values: Option<pb::ControlValues>) -> [String; 5] {
+    let values = values.unwrap_or_default();
+    let days = |days: u32| if days == 0 { "off".to_owned() } else { days.to_string() };
+    let flag = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
+    [
+        days(values.inactive_days),
+        days(values.inactive_warning_days),
+        days(values.key_age_days_max),
+        flag(values.require_mfa),
+        flag(values.require_root_reason),
+    ]
+}
+
+fn changes(before: Option<pb::ControlValues>, after: Option<pb::ControlValues>) -> Vec<String> {
+    let pairs = SETTINGS.into_iter().zip(cells(before).into_iter().zip(cells(after)));
+    let changed = pairs.filter(|(_, (old, new))| old != new);
+    changed.map(|((setting, _), (old, new))| format!("{setting}: {old} -> {new}")).collect()
+}
+
+pub(super) fn format_time(time: Option<prost_types::Timestamp>) -> String {
+    time.map_or("-".to_owned(), |time| prost_types::Timestamp { nanos: 0, ..time }.to_string())
+}
+
+pub(super) fn to_json(name: &str, message: &impl prost::Message) -> Result<Value, BoxError> {
+    proto_to_json(&format!("tidegate.compliance.v1.{name}"), message)
+}
+
+fn with_preview(mut json: Value, preview: &pb::ControlPreview) -> Result<Value, BoxError> {
+    if let Some(object) = json.as_object_mut() {
+        object.insert("preview".to_owned(), to_json("ControlPreview", preview)?);
+    }
+    Ok(json)
+}
