@@ -101,6 +101,18 @@ operations! {
         read ListAccounts ListAccountsRequest ListAccountsResponse;
     }
 
+    compliance "tidegate.compliance.v1.ControlService" {
+        read GetControls GetControlsRequest GetControlsResponse;
+        read PreviewControls PreviewControlsRequest PreviewControlsResponse;
+        change SetControls SetControlsRequest SetControlsResponse;
+        read GetControlMinimum GetControlMinimumRequest GetControlMinimumResponse;
+        read PreviewControlMinimum PreviewControlMinimumRequest PreviewControlMinimumResponse;
+        change SetControlMinimum SetControlMinimumRequest SetControlMinimumResponse;
+        change CreateControlException CreateControlExceptionRequest CreateControlExceptionResponse;
+        read ListControlExceptions ListControlExceptionsRequest ListControlExceptionsResponse;
+        change DeleteControlException DeleteControlExceptionRequest DeleteControlExceptionResponse;
+    }
+
     workload "tidegate.workload.v1.InstanceService" {
         change RegisterInstance RegisterInstanceRequest RegisterInstanceResponse;
         read ListInstances ListInstancesRequest ListInstancesResponse;

@@ -19,6 +19,8 @@ pub(crate) mod services;
 pub(crate) mod simulator;
 
 pub(crate) mod compliance;
+pub(crate) mod controls;
+pub(crate) mod exceptions;
 pub(crate) mod reviews;
 
 pub(crate) mod audit;

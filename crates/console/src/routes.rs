@@ -10,8 +10,8 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        audit, cluster, compliance, development, editor, entity, home, list, policy, propagation,
-        resources, reviews, services, simulator, suggestions,
+        audit, cluster, compliance, controls, development, editor, entity, home, list, policy,
+        propagation, resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -39,6 +39,7 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
+    ("/compliance/controls", "/compliance", |v| Box::pin(controls::page(v))),
     ("/compliance/reviews", "/compliance", |v| Box::pin(reviews::list::page(v))),
     ("/compliance/reviews/campaign", "/compliance", |v| Box::pin(reviews::campaign::page(v))),
     ("/compliance/reviews/confirm", "/compliance", |v| Box::pin(reviews::confirm::page(v))),

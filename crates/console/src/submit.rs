@@ -9,7 +9,10 @@ use crate::{
     managed_policies::{STARTER_POLICIES, policy_arn},
     node::ConsoleError,
     outcome::Outcome,
-    pages::{credentials, development, editor, quarantine, reviews, user_security, user_status},
+    pages::{
+        controls, credentials, development, editor, exceptions, quarantine, reviews, user_security,
+        user_status,
+    },
     request::link,
     xml::Xml,
 };
@@ -57,6 +60,10 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {
             user_status::handle_form(ctx, operation).await
         }
+        "PreviewControls" => controls::preview(ctx).await,
+        "SetControls" => controls::set(ctx).await,
+        "CreateControlException" => exceptions::create(ctx).await,
+        "DeleteControlException" => exceptions::delete(ctx).await,
         "RevokeSessionsBefore" => quarantine::revoke_sessions(ctx).await,
         operation @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
             user_security::handle_form(ctx, operation).await

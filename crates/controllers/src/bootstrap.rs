@@ -83,7 +83,12 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         email: account.email.clone(),
         root_key: account.root_key.clone(),
         partition: account.partition.clone(),
-        control_minimum: cluster.views.load().directory.cluster().and_then(|c| c.control_minimum.clone()),
+        control_minimum: cluster
+            .views
+            .load()
+            .directory
+            .cluster()
+            .and_then(|c| c.control_minimum.clone()),
     };
     let envelope = Envelope {
         request_id: format!("init-{:012}-{}", account.account, account.created),

@@ -92,7 +92,12 @@ fn group_commands(cluster: &Cluster, seed: &SeedAccount) -> Result<Vec<Envelope>
         email: placement.email.clone(),
         root_key: None,
         partition: placement.partition.clone(),
-        control_minimum: cluster.views.load().directory.cluster().and_then(|c| c.control_minimum.clone()),
+        control_minimum: cluster
+            .views
+            .load()
+            .directory
+            .cluster()
+            .and_then(|c| c.control_minimum.clone()),
     });
     let commands = core::iter::once(init).chain(seed.commands.iter().cloned());
     let mut all: Vec<_> = commands.map(|c| envelope(placement.account, c)).collect();

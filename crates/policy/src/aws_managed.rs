@@ -24,6 +24,8 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:CreateSink","tidegate:DeleteSink","tidegate:ResumeSinks","#,
     r#""tidegate:DeleteAccount","tidegate:DeleteHardwareToken","tidegate:DrainNode","#,
     r#""tidegate:DeregisterInstance","tidegate:EvictNode","tidegate:ImportHardwareToken","#,
+    r#""tidegate:SetControls","tidegate:SetControlMinimum","#,
+    r#""tidegate:CreateControlException","tidegate:DeleteControlException","#,
     r#""tidegate:LiftQuarantine","tidegate:MigrateAccount","#,
     r#""tidegate:Quarantine","tidegate:RecoverCluster","tidegate:RegisterInstance","#,
     r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,

@@ -19,6 +19,7 @@ mod bearer;
 mod caller_token;
 mod check_log;
 mod claims;
+pub mod control_preview;
 mod decide;
 mod denial;
 mod error;

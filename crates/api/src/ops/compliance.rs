@@ -1,3 +1,5 @@
 //! Compliance controls, user status, access reviews and the evidence report.
 
+pub(crate) mod controls;
+pub(crate) mod exceptions;
 pub(crate) mod users;

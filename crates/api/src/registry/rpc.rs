@@ -165,6 +165,18 @@ operations! {
         Tidegate RevokeSessionsBefore =>
             unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
+    compliance.ControlService {
+        Tidegate GetControls => unary compliance::controls::get, Read;
+        Tidegate PreviewControls => unary compliance::controls::preview, Read, Expensive(Reports);
+        Tidegate SetControls => unary compliance::controls::set, Write;
+        Tidegate GetControlMinimum => unary compliance::controls::get_minimum, Read;
+        Tidegate PreviewControlMinimum =>
+            unary compliance::controls::preview_minimum, Read, Expensive(Reports);
+        Tidegate SetControlMinimum => unary compliance::controls::set_minimum, Write;
+        Tidegate CreateControlException => unary compliance::exceptions::create, Write;
+        Tidegate ListControlExceptions => unary compliance::exceptions::list, Read;
+        Tidegate DeleteControlException => unary compliance::exceptions::delete, Write;
+    }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;

@@ -108,8 +108,11 @@ fn history(history: &[pb::ControlChange]) -> Html {
         let summary: Vec<String> = changes(before, change.effective)
             .map(|(label, text)| format!("{label}: {text}."))
             .collect();
-        let by =
-            if change.changed_by.is_empty() { "the cluster" } else { short_name(&change.changed_by) };
+        let by = if change.changed_by.is_empty() {
+            "the cluster"
+        } else {
+            short_name(&change.changed_by)
+        };
         let time = date(change.time.unwrap_or_default());
         section.rows.push(Row::new(time, format!("{} Changed by {by}.", summary.join(" "))));
         before = change.effective;

@@ -5,8 +5,8 @@ use crate::{
     Rejection, RejectionKind, Reply, ResourceKind,
     compliance::{
         ChangeControls, Control, ControlMinimum, ControlOperation, ControlSettings, ControlUpdate,
-        EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX,
-        Exception, ExceptionRevocation, NewException,
+        EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTIONS_MAX, Exception,
+        ExceptionRevocation, NewException,
     },
     node_local::ROOT_ENTITY,
     sign_in::DAY_MILLIS,
@@ -186,12 +186,11 @@ impl ApplyContext<'_> {
     /// exceptions cannot displace the evidence of an established one.
     fn prune_exceptions(&mut self) -> bool {
         let (account, now) = (self.account, self.time);
-        let is_retained = |e: &Exception| now < e.end() + EXCEPTION_RETENTION_DAYS * DAY_MILLIS;
         let mut ended: Vec<_> = account.exceptions().filter(|e| !e.is_active(now)).collect();
-        ended.sort_by_key(|e| (is_retained(e), e.end().saturating_sub(e.created)));
+        ended.sort_by_key(|e| (e.is_retained(now), e.end().saturating_sub(e.created)));
         let mut count = account.exceptions().count();
         for exception in ended {
-            if count >= EXCEPTIONS_MAX || !is_retained(exception) {
+            if count >= EXCEPTIONS_MAX || !exception.is_retained(now) {
                 self.delete_named(EXCEPTION, &exception.resource_name());
                 count -= 1;
             }
@@ -199,6 +198,3 @@ impl ApplyContext<'_> {
         count < EXCEPTIONS_MAX
     }
 }
-
-#[cfg(test)]
-mod tests;

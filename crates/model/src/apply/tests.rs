@@ -2,6 +2,7 @@
 //! records reproduces the state.
 
 mod administrator;
+mod controls;
 mod lifecycle;
 mod node_local;
 mod permissions;

@@ -6,8 +6,10 @@ use prost::Message;
 
 use super::controls::Control;
 use crate::{
-    AccountState, EntityKind, ResourceKind, node_local::ROOT_ENTITY,
+    AccountState, EntityKind, ResourceKind,
+    node_local::ROOT_ENTITY,
     resource::{Resource, ResourceBody, messages},
+    sign_in::DAY_MILLIS,
 };
 
 /// Maximum number of exceptions per account. Ended ones are evicted to make room.
@@ -64,6 +66,11 @@ impl Exception {
     /// Returns the time at which the exception ends or has ended.
     pub fn end(&self) -> u64 {
         self.revoked.as_ref().map_or(self.expires, |revoked| revoked.time)
+    }
+
+    /// Returns `true` until [`EXCEPTION_RETENTION_DAYS`] after the end of the exception.
+    pub fn is_retained(&self, now_ms: u64) -> bool {
+        now_ms < self.end().saturating_add(EXCEPTION_RETENTION_DAYS * DAY_MILLIS)
     }
 
     pub(crate) fn resource_name(&self) -> String {

@@ -21,7 +21,8 @@ impl DirectoryState {
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
         let cluster = self.cluster();
-        let cluster = cluster.ok_or_else(|| Rejection::invalid("The cluster does not exist yet."))?;
+        let cluster =
+            cluster.ok_or_else(|| Rejection::invalid("The cluster does not exist yet."))?;
         let old = self.control_minimum();
         if c.version != old.version {
             let message = "The minimum was changed by another request. Try again.";

@@ -1,5 +1,8 @@
 //! `tidegate compliance`: controls, exceptions, access reviews and the evidence report.
 
+mod controls;
+mod exceptions;
+
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -8,11 +11,21 @@ use super::{BoxError, GlobalOptions};
 
 /// Subcommands of `tidegate compliance`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ComplianceCommand {}
+pub(crate) enum ComplianceCommand {
+    /// Show and change the controls that are enforced on users and access keys
+    #[command(subcommand)]
+    Controls(controls::ControlsCommand),
+    /// Exempt users from controls for a limited time
+    #[command(subcommand)]
+    Exception(exceptions::ExceptionCommand),
+}
 
 pub(crate) async fn run(
     command: ComplianceCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    match command {}
+    match command {
+        ComplianceCommand::Controls(command) => controls::run(command, globals).await,
+        ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
+    }
 }

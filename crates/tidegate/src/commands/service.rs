@@ -58,7 +58,8 @@ pub(crate) async fn run(
     command: ServiceCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    check_options(&command, globals)?;
+    let is_read = matches!(command, ServiceCommand::Get { .. } | ServiceCommand::List);
+    check_read_write_options(is_read, globals)?;
     let request_id = globals.request_id.clone().unwrap_or_default();
     let (validate_only, consistency) = (globals.dry_run, globals.consistency.0.clone());
     match command {
@@ -101,8 +102,11 @@ pub(crate) async fn run(
     }
 }
 
-fn check_options(command: &ServiceCommand, globals: &GlobalOptions) -> Result<(), UsageError> {
-    let is_read = matches!(command, ServiceCommand::Get { .. } | ServiceCommand::List);
+/// Rejects the global options that do not apply to a read, or to a write.
+pub(super) fn check_read_write_options(
+    is_read: bool,
+    globals: &GlobalOptions,
+) -> Result<(), UsageError> {
     for (is_unsupported, option) in [
         (globals.consistency.0.is_some() && !is_read, "--consistency"),
         (globals.wait.is_some() && is_read, "--wait"),
@@ -122,7 +126,7 @@ fn to_json(name: &str, response: &impl prost::Message) -> Result<Value, BoxError
 }
 
 /// Prints the result of a write, and waits for it to propagate if `--wait` is set.
-async fn finish_write(
+pub(super) async fn finish_write(
     client: &tidegate_client::Client,
     json: &Value,
     summary: &str,

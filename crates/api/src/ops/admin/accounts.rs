@@ -150,9 +150,9 @@ async fn wait_until_created(cx: &Context, reserved: &AccountPlacement) -> Result
     Ok(wait_for_controller(cx, is_active, &groups, timeout_message).await?)
 }
 
-/// Waits until the directory's leader has finished the change, and makes the response's token cover
+/// Waits until a controller has finished the change, and makes the response's token cover
 /// what it wrote to `groups`. Fails with `timeout_message` if the deadline passes first.
-async fn wait_for_controller(
+pub(crate) async fn wait_for_controller(
     cx: &Context,
     is_finished: impl Fn(&View) -> bool,
     groups: &[GroupId],

@@ -8,10 +8,7 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::Value;
-use tidegate_proto::{
-    common::v1::Consistency,
-    compliance::v1 as pb,
-};
+use tidegate_proto::{common::v1::Consistency, compliance::v1 as pb};
 
 use crate::commands::{
     BoxError, GlobalOptions,
@@ -192,7 +189,8 @@ async fn set_minimum(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitC
     };
     let response = client.send(&request).await?;
     let json = with_preview(to_json("SetControlMinimumResponse", &response)?, &preview)?;
-    finish_write(&client, &json, "updated the minimum of every account", response.metadata, globals).await
+    finish_write(&client, &json, "updated the minimum of every account", response.metadata, globals)
+        .await
 }
 
 /// Shows the preview, and fails unless the user confirms the change.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tidegate_model::{
-    compliance::{ControlOperation, ControlUpdate},
     Command, EntityKind, ResourceKind,
     command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
+    compliance::{ControlOperation, ControlUpdate},
     ids::{self, IdKind},
     record::Tag,
     resource::{self, ChangeResource, Resource, ResourceBody, ResourceChange},
