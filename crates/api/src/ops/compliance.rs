@@ -2,4 +2,5 @@
 
 pub(crate) mod controls;
 pub(crate) mod exceptions;
+pub(crate) mod inactivity;
 pub(crate) mod users;

@@ -3,6 +3,7 @@
 
 mod administrator;
 mod controls;
+mod inactivity;
 mod lifecycle;
 mod node_local;
 mod permissions;

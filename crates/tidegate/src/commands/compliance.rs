@@ -2,6 +2,7 @@
 
 mod controls;
 mod exceptions;
+mod inactive;
 
 use std::process::ExitCode;
 
@@ -18,6 +19,8 @@ pub(crate) enum ComplianceCommand {
     /// Exempt users from controls for a limited time
     #[command(subcommand)]
     Exception(exceptions::ExceptionCommand),
+    /// List the unused users and access keys that are about to be disabled
+    Inactive,
 }
 
 pub(crate) async fn run(
@@ -27,5 +30,6 @@ pub(crate) async fn run(
     match command {
         ComplianceCommand::Controls(command) => controls::run(command, globals).await,
         ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
+        ComplianceCommand::Inactive => inactive::run(globals).await,
     }
 }
