@@ -286,6 +286,9 @@ pub struct Cluster {
     /// Nodes that were revoked before a restore. Their IDs now belong to other nodes.
     #[prost(uint64, repeated, tag = "213")]
     pub formerly_revoked: Vec<u64>,
+    /// The minimum for every account's controls, if one was set.
+    #[prost(message, optional, tag = "310")]
+    pub control_minimum: Option<crate::compliance::ControlMinimum>,
     /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
     #[prost(uint64, tag = "214")]
     pub restored_at: u64,

@@ -22,7 +22,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 15] = [
+const ADVICE: [(&str, &str); 16] = [
     ("TokenReused", "A token cache was copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -35,6 +35,7 @@ const ADVICE: [(&str, &str); 15] = [
     ("RecordsLost", "Check the node’s disk and logs."),
     ("AdministratorChanged", "Confirm that the change was intended."),
     ("AdministratorCredentialsChanged", "Confirm the change with the administrator."),
+    ("ControlWeakened", "Run tidegate compliance controls show, and confirm the change."),
     (
         "ManyAccessDenials",
         "Review the denied requests on the Audit page, and quarantine any leaked key.",
