@@ -1,5 +1,7 @@
 //! `tidegate compliance`: controls, exceptions, access reviews and the evidence report.
 
+mod controls;
+mod exceptions;
 mod inactive;
 
 use std::process::ExitCode;
@@ -11,6 +13,12 @@ use super::{BoxError, GlobalOptions};
 /// Subcommands of `tidegate compliance`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ComplianceCommand {
+    /// Show and change the controls that are enforced on users and access keys
+    #[command(subcommand)]
+    Controls(controls::ControlsCommand),
+    /// Exempt users from controls for a limited time
+    #[command(subcommand)]
+    Exception(exceptions::ExceptionCommand),
     /// List the unused users and access keys that are about to be disabled
     Inactive,
 }
@@ -20,6 +28,8 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     match command {
+        ComplianceCommand::Controls(command) => controls::run(command, globals).await,
+        ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
         ComplianceCommand::Inactive => inactive::run(globals).await,
     }
 }
