@@ -25,6 +25,7 @@ pub mod counts;
 mod data_loss;
 mod harness;
 mod hostile;
+mod inactivity;
 pub mod network;
 pub mod operator;
 pub mod outcome;

@@ -11,7 +11,7 @@ use crate::{
     counts::{self, Counts},
     data_loss,
     history::{self, OpKind},
-    hostile,
+    hostile, inactivity,
     operator::{self, SharedRoster},
     outcome::Outcome,
     password_guessing,
@@ -97,6 +97,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         }
         Some(Script::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
         Some(Script::WrongClocks) => return wrong_clocks::run(&mut sim, &mut cluster, seed),
+        Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),
         None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);

@@ -29,6 +29,8 @@ pub enum Script {
     PasswordGuessing,
     /// The wall clocks of random subsets of nodes jump by up to a year in either direction.
     WrongClocks,
+    /// Days pass while nodes are isolated, and the cluster disables unused users.
+    Inactivity,
 }
 
 /// A parsed scenario file.

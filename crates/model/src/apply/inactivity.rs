@@ -100,13 +100,16 @@ impl ApplyContext<'_> {
     fn deactivate_key(&mut self, user: &User, key: &AccessKey) -> Result<(), Rejection> {
         let (account, now) = (self.account, self.time);
         let keeps_access = account.has_usable_password(user, now)
-            || account.access_keys(&user.name).any(|other| other.active && other.id != key.id);
+            || account
+                .access_keys(&user.name)
+                .any(|other| other.id != key.id && account.is_key_usable(other, now));
         if !keeps_access && account.administers(user) {
             let administrators = account.remaining_administrators(now);
             let is_successor =
                 |other: &&User| other.id != user.id && account.user_status(&other.id).end_date == 0;
             ensure(
-                administrators.is_empty() || administrators.iter().any(is_successor),
+                administrators.iter().all(|other| other.id != user.id)
+                    || administrators.iter().any(is_successor),
                 "it is the last administrator's only credential",
             )?;
         }

@@ -131,10 +131,15 @@ impl AccountState {
         self.password(&user.name).is_some() && self.check_can_sign_in(&user.id, now).is_ok()
     }
 
+    /// Returns `true` if a key is active and has not reached the maximum age.
+    pub fn is_key_usable(&self, key: &AccessKey, now: u64) -> bool {
+        key.active && !self.is_key_expired(key, self.controls(), now)
+    }
+
     /// Returns the administrators on whom access to the account depends: none if the root user has
     /// credentials, and otherwise all who can authenticate.
     pub fn remaining_administrators(&self, now: u64) -> Vec<&User> {
-        let has_key = |name: &str| self.access_keys(name).any(|key| key.active);
+        let has_key = |name: &str| self.access_keys(name).any(|key| self.is_key_usable(key, now));
         if self.password("").is_some() || has_key("") {
             return Vec::new();
         }

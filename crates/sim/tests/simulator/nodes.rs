@@ -128,6 +128,18 @@ fn faults_do_not_grant_extra_sign_in_attempts() {
 
 #[test]
 #[ignore = "integration tier"]
+fn only_inactive_users_are_disabled() {
+    let scenario = "scenarios/inactivity.toml";
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..1"]]);
+    let stdout = stdout_text(&output);
+    assert!(output.status.success(), "{stdout}");
+    for outcome in ["users disabled", "warned users seen only by an isolated node"] {
+        assert!(stdout.contains(outcome), "no {outcome}:\n{stdout}");
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn wrong_clocks_do_not_poison_raft_groups() {
     let scenario = "scenarios/wrong-clocks.toml";
     let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
