@@ -18,9 +18,11 @@ pub mod bootstrap;
 mod certificates;
 mod clock_monitor;
 pub mod consistency_check;
+mod control_minimum;
 mod error;
 #[cfg(test)]
 mod golden;
+mod inactivity;
 mod key_registration;
 pub mod key_rotation;
 pub mod membership;

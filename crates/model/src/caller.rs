@@ -3,6 +3,7 @@
 mod administrator;
 mod creators;
 mod credential_owner;
+mod origins;
 mod role_search;
 mod session;
 

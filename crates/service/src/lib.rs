@@ -19,12 +19,14 @@ mod bearer;
 mod caller_token;
 mod check_log;
 mod claims;
+pub mod control_preview;
 mod decide;
 mod denial;
 mod error;
 mod federation;
 #[cfg(test)]
 mod golden;
+pub mod inactivity;
 mod quarantine;
 mod quarantine_status;
 mod residual_access;

@@ -165,6 +165,18 @@ operations! {
         Tidegate RevokeSessionsBefore =>
             unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
+    compliance.ControlService {
+        Tidegate GetControls => unary compliance::controls::get, Read;
+        Tidegate PreviewControls => unary compliance::controls::preview, Read, Expensive(Reports);
+        Tidegate SetControls => unary compliance::controls::set, Write;
+        Tidegate GetControlMinimum => unary compliance::controls::get_minimum, Read;
+        Tidegate PreviewControlMinimum =>
+            unary compliance::controls::preview_minimum, Read, Expensive(Reports);
+        Tidegate SetControlMinimum => unary compliance::controls::set_minimum, Write;
+        Tidegate CreateControlException => unary compliance::exceptions::create, Write;
+        Tidegate ListControlExceptions => unary compliance::exceptions::list, Read;
+        Tidegate DeleteControlException => unary compliance::exceptions::delete, Write;
+    }
     compliance.AccessReviewService {
         Tidegate StartAccessReview => unary compliance::reviews::start, Write;
         Tidegate ListAccessReviews => unary compliance::reviews::list, Read;
@@ -200,6 +212,10 @@ operations! {
         Tidegate PutPublicAccessBlock => unary resources::put_public_access_block, Write, Delegated;
         Tidegate GetResource => unary resources::get, Read, Delegated;
         Tidegate ListResources => unary resources::list, Read, Delegated;
+    }
+    compliance.InactivityService {
+        Tidegate ListInactiveIdentities => unary compliance::inactivity::list,
+            Read, Expensive(Reports);
     }
     definition.DefinitionService {
         Tidegate PutServiceDefinition => unary service_definitions::put, Write;

@@ -162,6 +162,7 @@ messages! {
         change: i32 = (enumeration = "Change", tag = "8");
     }
     /// A bounded summary of an identity's permissions and credentials.
+    #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
     Access {
         /// The first policies: an ARN or `inline:NAME`, and the group if it is inherited.
         policies: Vec<String> = (string, repeated, tag = "1");
@@ -247,7 +248,7 @@ impl AccountState {
     ) -> impl Iterator<Item = &'a Item> + use<'a> {
         let (kind, prefix) = (ResourceKind::ReviewItem, review.item_name(""));
         self.resources
-            .range((kind, Arc::from(prefix.as_str()))..)
+            .range((kind, Arc::<str>::from(prefix.as_str()))..)
             .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
             .filter_map(|(_, stored)| as_item(stored.value.body.as_ref()))
     }
