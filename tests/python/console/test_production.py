@@ -41,6 +41,7 @@ PAGES = {
     "/simulator?principal=ada&action=s3:GetObject": "ada is allowed to",
     "/resources": "No resources",
     "/audit": "/event?",
+    "/compliance/reviews": "No open reviews",
     "/cluster": "up for",
     "/suggestions?kind=group&q=st": "staff",
     "/live": "n4: ",

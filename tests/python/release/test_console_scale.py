@@ -3,21 +3,15 @@
 Every page must load. The durations are reported, and have no threshold.
 """
 
-import concurrent.futures
-import http.client
 import os
 import pathlib
-import ssl
 import statistics
 import time
-import urllib.parse
 
-import botocore.auth
-import botocore.awsrequest
-import botocore.credentials
 import pytest
 
 from support.aws import READ_POLICY_JSON, TRUST
+from support.bulk import call_all
 from support.chromium import copy_cookies, launch_chromium
 from support.cluster import ACCOUNT, dev_cluster
 from support.grpc import GrpcClient, generate_stubs
@@ -33,34 +27,6 @@ TIMES = """() => {
   const [paint] = performance.getEntriesByName('first-contentful-paint');
   return paint && [performance.getEntriesByType('navigation')[0].responseEnd, paint.startTime];
 }"""
-
-
-def call_all(cluster: ConsoleCluster, action: str, forms: list[dict]) -> None:
-    """Sends many requests without boto3, which would use more CPU than the cluster."""
-    profile, url = cluster.profile, cluster.endpoint("n1")["aws"]
-    signer = botocore.auth.SigV4Auth(
-        botocore.credentials.Credentials(profile["access_key_id"], profile["secret_access_key"]),
-        "iam",
-        "us-east-1",
-    )
-
-    def client(index: int) -> None:
-        connection = http.client.HTTPSConnection(
-            url.removeprefix("https://"), context=ssl.create_default_context(cafile=profile["ca"])
-        )
-        for form in forms[index::CLIENTS]:
-            body = urllib.parse.urlencode(
-                {"Action": action, "Version": "2010-05-08"} | form
-            ).encode()
-            request = botocore.awsrequest.AWSRequest("POST", url, data=body)
-            signer.add_auth(request)
-            connection.request("POST", "/", body, dict(request.headers))
-            response = connection.getresponse()
-            text = response.read()
-            assert response.status == 200, text
-
-    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
-        list(pool.map(client, range(CLIENTS)))
 
 
 def fill_account(cluster: ConsoleCluster) -> None:

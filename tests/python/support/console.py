@@ -11,6 +11,7 @@ from support.chromium import (
     copy_cookies,
     save_screenshot,
 )
+from support.cluster import ACCOUNT
 from support.sign_in import Browser, ConsoleCluster
 from support.wait import wait_until
 
@@ -35,7 +36,7 @@ WATCH_FOCUS = """() => {
 class Console:
     """A signed-in browser window. Use it as a context manager: its log must have no errors."""
 
-    def __init__(self, cluster: ConsoleCluster, chromium, user: str, **options):
+    def __init__(self, cluster: ConsoleCluster, chromium, user: str, account=ACCOUNT, **options):
         self.errors = []
         context = chromium.new_context(
             base_url=cluster.console_url(),
@@ -43,7 +44,7 @@ class Console:
             reduced_motion="reduce",
             **options,
         )
-        copy_cookies(Browser(cluster).signed_in(user), context)
+        copy_cookies(Browser(cluster).signed_in(user, account=account), context)
         context.set_default_timeout(TIMEOUT_MS)
         self.page = context.new_page()
         self.page.on("console", lambda log: log.type == "error" and self.errors.append(log.text))
