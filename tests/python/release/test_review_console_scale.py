@@ -112,6 +112,6 @@ def test_review_of_2000_identities(tidegate):
             assert hashlib.sha256(result).hexdigest() == page.inner_text("#digest")
             assert f"arn:aws:iam::{ACCOUNT}:user/employee-1499".encode() in result
             console.follow("Access reviews")
-            console.expect_text("1700 kept, 300 revoked")
+            console.expect_text("1,700 kept, 300 revoked")
             console.check_page("reviews")
     assert sum(times.values()) < WAIT_SECONDS_MAX, times

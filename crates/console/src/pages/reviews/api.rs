@@ -43,24 +43,19 @@ pub(super) fn token(metadata: Option<ResponseMetadata>) -> String {
     metadata.unwrap_or_default().token
 }
 
-/// Converts `ada`, `role/auditor` or `root` to an ARN. An ARN is returned as it is.
-pub(super) async fn reviewer_arn(ctx: &PageContext<'_>, input: &str) -> String {
-    if input.starts_with("arn:") {
-        return input.to_owned();
+/// Converts `ada` to `user/ada`. The API also accepts `role/NAME`, `root` and ARNs.
+pub(super) fn reviewer(input: &str) -> String {
+    let is_qualified = input == "root" || input.contains(['/', ':']);
+    if is_qualified { input.to_owned() } else { format!("user/{input}") }
+}
+
+/// Returns `user/NAME`, `role/NAME` or `root`: an ARN without its prefix and path.
+pub(super) fn short_form(arn: &str) -> String {
+    let resource = arn.splitn(6, ':').last().unwrap_or(arn);
+    match resource.split_once('/') {
+        Some((kind, _)) => format!("{kind}/{}", humanize::short_name(arn)),
+        None => resource.to_owned(),
     }
-    if input == "root" {
-        return ctx.arn("root");
-    }
-    let (title, resource) = match input.split_once('/') {
-        Some(("role", _)) => ("Role", input.to_owned()),
-        Some(_) => ("User", input.to_owned()),
-        None => ("User", format!("user/{input}")),
-    };
-    // Only the entity knows its path. If it cannot be read, the review API reports a wrong ARN.
-    let (arn, parameter) = (ctx.arn(&resource), format!("{title}Name"));
-    let name = [(parameter.as_str(), humanize::short_name(input))];
-    let found = ctx.iam_if_permitted(&format!("Get{title}"), &arn, &name).await;
-    found.map_or(arn, |result| result.child(title).get("Arn").to_owned())
 }
 
 pub(super) fn time(timestamp: Option<prost_types::Timestamp>) -> UnixMillis {

@@ -14,6 +14,7 @@ use super::{
     table::{self, ROWS_MAX, RowActions},
 };
 use crate::{
+    command::Command,
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
@@ -49,12 +50,13 @@ impl Verb {
 }
 
 /// The properties that deserve a second look, in the order of [`Selection::add`].
-const WARNINGS: [&str; 6] = [
+const WARNINGS: [&str; 7] = [
     "Administrators",
     "Changed during the review",
     "Password without MFA",
     "Used in the last 90 days",
     "No known use in 90 days",
+    "Activity is not fully known",
     "Already decided",
 ];
 
@@ -117,6 +119,7 @@ impl Selection {
             item.access.as_ref().is_some_and(table::lacks_mfa),
             verb == Verb::Revoke && !is_unused,
             verb == Verb::Keep && is_unused,
+            verb == Verb::Revoke && is_unused && !item.usage.as_ref().is_some_and(|u| u.complete),
             item.decision() != ReviewDecision::Pending,
         ];
         for (number, applies) in self.warnings.iter_mut().zip(applies) {
@@ -161,7 +164,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         caption: String::new(),
         table: Html::default(),
     };
-    if ctx.request.query.has("all") {
+    let is_all = ctx.request.query.has("all");
+    if is_all {
         let filter = filter::for_all_matching(filter::parse(ctx)?);
         page.notes.push(format!("Filter: {}", filter::describe(ctx, &filter)));
     }
@@ -191,10 +195,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ),
     };
     let label = format!("{label} {subject}");
-    page.form = Form::new(verb.operation(), &format!("tidegate:{}", verb.operation()), &label)
+    let form = Form::new(verb.operation(), &format!("tidegate:{}", verb.operation()), &label)
         .hidden("digest", &selection.digest())
-        .field(field)
-        .into_html(ctx);
+        .field(field);
+    let form = if is_all { form } else { form.command(command(ctx, verb, &selection)) };
+    page.form = form.into_html(ctx);
     (page.heading, page.lead) = (format!("{label}?"), lead);
     let warnings = WARNINGS.iter().zip(selection.warnings).filter(|(_, number)| *number > 0);
     page.warnings =
@@ -208,6 +213,16 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     Ok(Page::new(&page.heading, &page))
 }
 
+fn command(ctx: &PageContext<'_>, verb: Verb, selection: &Selection) -> Command {
+    let command = Command::new("tidegate compliance review").value("", ctx.query("do"));
+    let names = selection.items.iter().map(|(arn, _)| api::short_form(arn));
+    let command = names.fold(command.value("", ctx.query("id")), |c, name| c.value("", &name));
+    match verb {
+        Verb::Assign => command.field("--to ", "reviewer", ""),
+        Verb::Keep | Verb::Revoke => command.field("--reason ", "reason", ""),
+    }
+}
+
 pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     let verb = Verb::parse(ctx)?;
     let selection = Selection::load(ctx, verb).await?;
@@ -219,10 +234,11 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     }
     let (mut items, mut reviewer) = (selection.items, String::new());
     if verb == Verb::Assign {
-        reviewer = api::reviewer_arn(ctx, ctx.posted("reviewer").trim()).await;
+        reviewer = api::reviewer(ctx.posted("reviewer").trim());
         // The API would reject the whole batch. For a single item, its error is the right response.
         if items.len() > 1 {
-            items.retain(|(arn, _)| *arn != reviewer);
+            let own = api::short_form(&reviewer);
+            items.retain(|(arn, _)| !api::short_form(arn).eq_ignore_ascii_case(&own));
         }
     }
     let (mut token, mut done) = (String::new(), 0);

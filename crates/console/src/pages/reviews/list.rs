@@ -8,7 +8,7 @@ use crate::{
     context::PageContext,
     form::{Field, Form},
     html::Html,
-    humanize::count,
+    humanize::{count, with_separators},
     layout::{DetailPage, Page},
     node::ConsoleError,
     outcome::Outcome,
@@ -19,10 +19,10 @@ use crate::{
 /// Each scope, under its name on the command line.
 const SCOPES: [(&str, ReviewScope); 3] =
     [("all", ReviewScope::All), ("users", ReviewScope::Users), ("services", ReviewScope::Services)];
-const REVIEWERS_MAX: usize = 20;
 const SCOPE_HELP: &str = "The scope “users” leaves out service users and roles, and “services” \
     covers only those. Identities are divided among the reviewers, and nobody reviews their own \
     access.";
+const SCHEDULE_COMMAND: &str = "tidegate compliance review schedule";
 const SCHEDULE: &str = "PutAccessReviewSchedule";
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -58,7 +58,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 fn review_row(ctx: &PageContext<'_>, review: &pb::AccessReview) -> Row {
     let is_signed_off = review.state() == ReviewState::SignedOff;
     let counts = review.counts.filter(|_| is_signed_off);
-    let result = counts.map(|counts| format!(" {} kept, {} revoked.", counts.keep, counts.revoke));
+    let result = counts.map(|counts| {
+        let [kept, revoked] = [counts.keep, counts.revoke].map(|n| with_separators(n.into()));
+        format!(" {kept} kept, {revoked} revoked.")
+    });
     Row::new(api::title(review), api::describe(review) + &result.unwrap_or_default())
         .linked(link(api::CAMPAIGN_PATH, &[("id", &review.review_id)]))
         .success_if(is_signed_off, "Complete.")
@@ -77,7 +80,7 @@ fn schedule_row(ctx: &PageContext<'_>, schedule: &pb::ReviewSchedule) -> Row {
         .hidden("scope", scope)
         .hidden("interval_days", "0")
         .dialog("Remove this schedule?", "Reviews that have already started stay open.")
-        .command(Command::new("tidegate compliance review unschedule").value("--scope ", scope));
+        .command(Command::new(SCHEDULE_COMMAND).value("--scope ", scope).literal("--every-days 0"));
     Row::new(api::describe_scope(schedule.scope()), text)
         .action(schedule_form(ctx, "Edit", schedule))
         .action(remove.into_html(ctx))
@@ -93,7 +96,7 @@ fn scope_field() -> Field {
 
 /// Adds the fields that starting and scheduling have in common.
 fn with_assignment(form: Form, command: Command, due_days: &str, reviewers: &str) -> Form {
-    let label = "Reviewers (optional), such as ada,role/auditor";
+    let label = "Reviewers (optional): user/NAME or role/NAME, separated by spaces";
     let command = command.field("--due-days ", "due_days", due_days);
     form.field(Field::text("due_days", "Days until due").value(due_days))
         .field(Field::text("reviewers", label).value(reviewers).optional())
@@ -122,10 +125,13 @@ fn schedule_form(ctx: &PageContext<'_>, label: &str, schedule: &pb::ReviewSchedu
         _ => form.hidden("scope", scope),
     };
     let form = form.field(Field::text("interval_days", "Days between reviews").value(&interval));
-    let command = Command::new("tidegate compliance review schedule")
-        .field("--scope ", "scope", scope)
-        .field("--every-days ", "interval_days", &interval);
-    let reviewers = schedule.reviewer_arns.join(",");
+    let command = Command::new(SCHEDULE_COMMAND).field("--scope ", "scope", scope).field(
+        "--every-days ",
+        "interval_days",
+        &interval,
+    );
+    let reviewers: Vec<_> = schedule.reviewer_arns.iter().map(|arn| api::short_form(arn)).collect();
+    let reviewers = reviewers.join(" ");
     with_assignment(form, command, &schedule.due_days.to_string(), &reviewers).into_html(ctx)
 }
 
@@ -145,17 +151,10 @@ fn posted_due_days(ctx: &PageContext<'_>) -> Result<u32, ConsoleError> {
     if ctx.request.form.has("due_days") { parse_days(ctx.posted("due_days")) } else { Ok(0) }
 }
 
-async fn posted_reviewers(ctx: &PageContext<'_>) -> Result<Vec<String>, ConsoleError> {
-    let names: Vec<_> =
-        ctx.posted("reviewers").split([',', ' ']).filter(|name| !name.is_empty()).collect();
-    if names.len() > REVIEWERS_MAX {
-        return Err(ConsoleError::invalid(format!("Enter at most {REVIEWERS_MAX} reviewers.")));
-    }
-    let mut arns = Vec::new();
-    for name in names {
-        arns.push(api::reviewer_arn(ctx, name).await);
-    }
-    Ok(arns)
+fn posted_reviewers(ctx: &PageContext<'_>) -> Vec<String> {
+    // A name can contain commas, but cannot contain spaces.
+    let names = ctx.posted("reviewers").split_whitespace();
+    names.map(|name| api::reviewer(name.strip_suffix(',').unwrap_or(name))).collect()
 }
 
 pub(crate) async fn start(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
@@ -163,7 +162,7 @@ pub(crate) async fn start(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError
         name: ctx.posted("name").trim().to_owned(),
         scope: posted_scope(ctx)?,
         due_days: posted_due_days(ctx)?,
-        reviewer_arns: posted_reviewers(ctx).await?,
+        reviewer_arns: posted_reviewers(ctx),
         ..Default::default()
     };
     let response: pb::StartAccessReviewResponse =
@@ -178,7 +177,7 @@ pub(crate) async fn schedule(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleEr
         scope: posted_scope(ctx)?,
         interval_days: parse_days(ctx.posted("interval_days"))?,
         due_days: posted_due_days(ctx)?,
-        reviewer_arns: posted_reviewers(ctx).await?,
+        reviewer_arns: posted_reviewers(ctx),
         ..Default::default()
     };
     let response: pb::PutAccessReviewScheduleResponse = api::call(ctx, SCHEDULE, &request).await?;
