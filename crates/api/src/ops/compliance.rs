@@ -1,3 +1,6 @@
 //! Compliance controls, user status, access reviews and the evidence report.
 
+pub(crate) mod controls;
+pub(crate) mod exceptions;
+pub(crate) mod inactivity;
 pub(crate) mod users;

@@ -1,0 +1,136 @@
+//! `tidegate compliance exception`: exempts users from controls for a limited time.
+
+use std::{
+    process::ExitCode,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use clap::{ArgGroup, Subcommand};
+use tidegate_model::compliance::Control;
+use tidegate_proto::compliance::v1 as pb;
+
+use super::controls::{format_time, to_json};
+use crate::commands::{
+    BoxError, GlobalOptions, connect,
+    human::{new_table, render_table},
+    output::{escape_control, print, print_structured},
+    service::{check_read_write_options, finish_write},
+};
+
+/// Subcommands of `tidegate compliance exception`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ExceptionCommand {
+    /// Exempt a user from a control, with you as the approver
+    ///
+    /// You cannot approve an exception for yourself, or for whoever created your user or your
+    /// credentials. To extend an exception, create one that ends later.
+    Create(CreateArgs),
+    /// List exceptions, including those that ended in the last 400 days
+    List,
+    /// End an exception early
+    ///
+    /// It stays listed as revoked.
+    Delete {
+        /// Exception ID
+        id: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group(ArgGroup::new("subject").required(true)),
+    group(ArgGroup::new("expiry").required(true))
+)]
+pub(crate) struct CreateArgs {
+    /// Control to exempt the user from
+    #[arg(value_parser = Control::ALL.map(Control::name))]
+    control: String,
+    /// User to exempt
+    #[arg(long, value_name = "NAME", group = "subject")]
+    user: Option<String>,
+    /// Exempt the root user
+    #[arg(long, group = "subject")]
+    root: bool,
+    /// Justification for an assessor
+    #[arg(long)]
+    reason: String,
+    /// Time until it expires, such as 30d; at most 366 days
+    #[arg(long = "for", value_name = "DURATION", group = "expiry")]
+    duration: Option<humantime::Duration>,
+    /// Date on which it expires, such as 2027-03-31
+    #[arg(long, value_name = "DATE", group = "expiry", value_parser = parse_date)]
+    until: Option<SystemTime>,
+}
+
+fn parse_date(text: &str) -> Result<SystemTime, String> {
+    let millis = tidegate_policy::parse_date(text).filter(|_| text.contains('-'));
+    let millis = millis.and_then(|millis| u64::try_from(millis).ok());
+    let millis = millis.ok_or("expected a date such as 2027-03-31 or 2027-03-31T18:00:00Z")?;
+    Ok(UNIX_EPOCH + Duration::from_millis(millis))
+}
+
+pub(crate) async fn run(
+    command: ExceptionCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    check_read_write_options(matches!(command, ExceptionCommand::List), globals)?;
+    let request_id = globals.request_id.clone().unwrap_or_default();
+    let (client, validate_only) = (connect(globals).await?, globals.dry_run);
+    match command {
+        ExceptionCommand::Create(args) => {
+            let request = pb::CreateControlExceptionRequest {
+                control: args.control,
+                user_name: args.user.unwrap_or_default(),
+                root: args.root,
+                reason: args.reason,
+                duration: args.duration.map(|duration| (*duration).try_into()).transpose()?,
+                expire_date: args.until.map(Into::into),
+                request_id,
+                validate_only,
+            };
+            let response = client.send(&request).await?;
+            let json = to_json("CreateControlExceptionResponse", &response)?;
+            let created = response.exception.unwrap_or_default();
+            let (id, expiry) = (created.exception_id, format_time(created.expire_date));
+            let summary = format!("created exception {id}, which expires at {expiry}");
+            finish_write(&client, &json, &summary, response.metadata, globals).await
+        }
+        ExceptionCommand::Delete { id: exception_id } => {
+            let summary = format!("revoked exception {exception_id}");
+            let request =
+                pb::DeleteControlExceptionRequest { exception_id, request_id, validate_only };
+            let response = client.send(&request).await?;
+            let json = to_json("DeleteControlExceptionResponse", &response)?;
+            finish_write(&client, &json, &summary, response.metadata, globals).await
+        }
+        ExceptionCommand::List => {
+            let consistency = globals.consistency.0.clone();
+            let response = client.send(&pb::ListControlExceptionsRequest { consistency }).await?;
+            let json = to_json("ListControlExceptionsResponse", &response)?;
+            if !print_structured(globals.output, &json)? {
+                print(&to_table(&response.exceptions))?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn to_table(exceptions: &[pb::ControlException]) -> String {
+    if exceptions.is_empty() {
+        return "no exceptions\n".to_owned();
+    }
+    let resource = |arn: &str| escape_control(arn.splitn(6, ':').nth(5).unwrap_or("the cluster"));
+    let mut table = new_table(&["id", "control", "subject", "state", "ends", "approver", "reason"]);
+    for exception in exceptions {
+        table.add_row([
+            exception.exception_id.clone(),
+            exception.control.clone(),
+            resource(&exception.subject),
+            exception.state.to_ascii_lowercase(),
+            format_time(exception.revoke_date.or(exception.expire_date)),
+            resource(&exception.approver),
+            escape_control(&exception.reason),
+        ]);
+    }
+    render_table(&table)
+}
