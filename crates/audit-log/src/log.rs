@@ -321,11 +321,26 @@ impl AuditLog {
             .chain(cause_time.map(|time| (alarms::CAUSE_TIME, time.to_string())))
             .chain((!sink.is_empty()).then_some((alarms::SINK, sink)));
         Event {
+            facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
+            ..self.service_event(alarms::EVENT_NAME, account)
+        }
+    }
+
+    /// Records an event of this node, such as its start, in the operator's log.
+    pub(crate) fn record_lifecycle(&self, name: &str) {
+        let mut event = self.service_event(name, self.operator());
+        event.set_fact("message", format!("{name} on {}", self.cluster.me));
+        self.backlog.lock().push(&event, true);
+    }
+
+    /// Returns an event that no request has caused.
+    fn service_event(&self, name: &str, account: u64) -> Event {
+        Event {
             id: self.random_id().to_vec().into(),
             time: self.now(),
             account,
             service: "tidegate".to_owned(),
-            name: alarms::EVENT_NAME.to_owned(),
+            name: name.to_owned(),
             region: self.cluster.region.to_string(),
             identity: Identity {
                 kind: "AWSService".to_owned(),
@@ -333,7 +348,6 @@ impl AuditLog {
                 ..Identity::default()
             },
             address: "tidegate.dev".to_owned(),
-            facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
             read_only: true,
             is_report: true,
             ..Event::default()

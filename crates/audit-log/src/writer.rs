@@ -196,6 +196,7 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
     while log.operator() == 0 {
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
+    log.record_lifecycle("LoggingStarted");
     if log.had_unclean_shutdown {
         let message = format!(
             "{} did not shut down cleanly: records of its most recent reads may be lost",
@@ -224,6 +225,7 @@ pub async fn shutdown(log: &Arc<AuditLog>, writer: Writer) {
     let result = log.with_archive(move |archive| {
         let (log, mut writer) = (&shared, writer.0.lock());
         if log.operator() != 0 {
+            log.record_lifecycle("LoggingStopped");
             writer.flush(log)?;
             State::write_periodic_report(log)?;
             // Both may have raised alarms.

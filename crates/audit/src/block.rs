@@ -100,6 +100,8 @@ crate::messages! {
         digested: u64 = (uint64, tag = "9");
         /// The current delivery error, if any.
         error: String = (string, tag = "10");
+        /// True if the sink receives only alarms.
+        alarms_only: bool = (bool, tag = "11");
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) mod simulator;
 pub(crate) mod compliance;
 pub(crate) mod reviews;
 
+pub(crate) mod report;
+
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod development;

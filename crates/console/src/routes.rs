@@ -11,7 +11,7 @@ use crate::{
     outcome::Outcome,
     pages::{
         audit, cluster, compliance, development, editor, entity, home, list, policy, propagation,
-        resources, reviews, services, simulator, suggestions,
+        report, resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -44,6 +44,7 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/compliance/reviews/confirm", "/compliance", |v| Box::pin(reviews::confirm::page(v))),
     ("/compliance/reviews/download", "/compliance", |v| Box::pin(reviews::campaign::download(v))),
     ("/compliance", "/compliance", |_| Box::pin(async { Ok(compliance::page()) })),
+    ("/compliance/report", "/compliance", |v| Box::pin(report::page(v))),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),
     ("/suggestions", "", |v| Box::pin(suggestions::page(v))),

@@ -105,7 +105,8 @@ pub(crate) struct GlobalOptions {
     version,
     after_help = "Exit codes:\n  \
         0 success or allowed, 1 error or failed policy check, 2 denied, 3 not yet propagated,\n  \
-        4 too stale, 5 guarantee violated or cluster unhealthy, 64 invalid usage"
+        4 too stale, 5 guarantee or requirement violated or cluster unhealthy,\n  \
+        6 compliance status unknown, 64 invalid usage"
 )]
 struct Cli {
     #[command(flatten)]

@@ -503,6 +503,7 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: S
         bucket,
         prefix,
         region: log.cluster.region.to_string(),
+        alarms_only: sink.target.alarms_only,
         ..SinkStatus::default()
     };
     let mut delivery = Delivery {

@@ -208,6 +208,10 @@ impl ApplyContext<'_> {
             self.set_timestamps(body, new.body.as_ref());
         }
         check_lists(body)?;
+        // An update replaces the whole policy, and the evidence report shows since when it applies.
+        if kind == ResourceKind::PasswordPolicy && resource.body != old.value.body {
+            resource.created = self.time;
+        }
         if matches!(
             change,
             ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret()

@@ -234,12 +234,7 @@ impl ApplyContext<'_> {
                     state.pending.clear();
                 }
             }
-            SignInChange::SetPci(is_pci) => {
-                self.put_body(
-                    account.id().as_str(),
-                    ResourceBody::SignInRules(SignInRules { is_pci: *is_pci }),
-                );
-            }
+            SignInChange::SetPci(is_pci) => self.set_rules(*is_pci),
             SignInChange::PutProvider(new) => self.put_provider(new)?,
             SignInChange::DeleteProvider(name) => self.delete_provider(name)?,
             SignInChange::CancelRecovery(_) if !state.recovery.is_open(self.time) => {

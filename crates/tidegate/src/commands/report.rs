@@ -18,8 +18,10 @@ pub(crate) mod exit_code {
     pub(crate) const NOT_PROPAGATED: u8 = 3;
     /// The node's data exceeds the staleness bound.
     pub(crate) const TOO_STALE: u8 = 4;
-    /// A guarantee was violated, or the cluster is unhealthy.
+    /// A guarantee or requirement was violated, or the cluster is unhealthy.
     pub(crate) const CHECK_FAILED: u8 = 5;
+    /// No check failed, but some lacked the data for a result.
+    pub(crate) const CHECK_UNKNOWN: u8 = 6;
     /// Invalid arguments (`EX_USAGE`).
     pub(crate) const USAGE: u8 = 64;
 }

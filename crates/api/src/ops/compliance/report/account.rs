@@ -1,0 +1,107 @@
+//! Gathers facts from an account's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_compliance::facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind};
+use tidegate_model::{
+    AccountState, EntityKind, ResourceKind,
+    compliance::{
+        Control,
+        reviews::{ReviewState, Scope},
+    },
+    node_local::ROOT_ENTITY,
+    resource::PasswordState,
+};
+use tidegate_service::{Reason, ServiceError, View};
+
+use crate::context::Context;
+
+pub(super) fn gather(
+    cx: &Context,
+    view: &View,
+    state: &AccountState,
+    now: u64,
+) -> Result<Account, ServiceError> {
+    let users = users(cx, state, now)?;
+    let changed = |kind| Some(state.resource(kind, state.id().as_str())?.value.created);
+    let since = |control| Some((control, state.control_since(control)?));
+    let (inactive, activity_gap) = inactive(cx, view, state, now)?;
+    Ok(Account {
+        created: state.account().map_or(0, |account| account.created),
+        controls: state.controls(),
+        control_since: Control::ALL.into_iter().filter_map(since).collect(),
+        exceptions: state.exceptions().filter(|e| e.is_active(now)).cloned().collect(),
+        pci_rules_since: changed(ResourceKind::SignInRules).filter(|_| state.is_pci()),
+        password_policy: state.password_policy().cloned().zip(changed(ResourceKind::PasswordPolicy)),
+        has_sign_in_provider: state.sign_in_providers().next().is_some(),
+        // `users` includes the root user.
+        disabled_users: (state.users().count() + 1).saturating_sub(users.len()),
+        users,
+        roles: state.roles().count(),
+        inactive,
+        activity_gap,
+        user_review: latest_review(state, Scope::Users),
+        service_review: latest_review(state, Scope::Services),
+    })
+}
+
+/// Returns the root user and the users that have access.
+fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, ServiceError> {
+    let mut keys = BTreeMap::<&str, Vec<_>>::new();
+    for key in state.all_access_keys().filter(|key| key.active) {
+        keys.entry(&key.user).or_default().push((key.id.clone(), key.created));
+    }
+    let device_owners: BTreeSet<&str> =
+        state.mfa_devices().filter_map(|(_, device)| device.user.as_deref()).collect();
+    let mut credentials = |name: &str| {
+        let lower = name.to_ascii_lowercase();
+        User {
+            password: state.password(name).map(|login| Password {
+                changed: login.changed,
+                must_change: state.password_state(name, now) != PasswordState::Valid,
+            }),
+            has_mfa: device_owners.contains(&*lower) || !state.passkeys(name).is_empty(),
+            keys: keys.remove(&*lower).unwrap_or_default(),
+            ..User::default()
+        }
+    };
+    let mut users = vec![User {
+        id: ROOT_ENTITY.to_owned(),
+        arn: state.root_arn(),
+        kind: UserKind::Root,
+        is_administrator: true,
+        ..credentials("")
+    }];
+    for user in state.users().map(|user| &user.value) {
+        if cx.is_cancelled() {
+            return Err(ServiceError::new(Reason::Overloaded, "the request was canceled"));
+        }
+        let status = state.user_status(&user.id);
+        if status.disabled.is_some() || status.has_ended(now) {
+            continue;
+        }
+        let arn = state.arn(EntityKind::User, &user.path, &user.name);
+        users.push(User {
+            id: user.id.clone(),
+            kind: if status.is_service { UserKind::Service } else { UserKind::Person },
+            is_administrator: state.is_administrator(&arn) || state.can_assume_administrator(&arn),
+            arn,
+            is_third_party: user.tags.iter().any(|t| t.key.eq_ignore_ascii_case(THIRD_PARTY_TAG)),
+            end_date: (status.end_date != 0).then_some(status.end_date),
+            ..credentials(&user.name)
+        });
+    }
+    Ok(users)
+}
+
+fn latest_review(state: &AccountState, scope: Scope) -> Option<Review> {
+    let reviews = state.reviews();
+    let latest = reviews
+        .filter(|review| review.state() == ReviewState::SignedOff && review.scope().covers(scope))
+        .max_by_key(|review| review.closed)?;
+    Some(Review {
+        id: latest.id.to_string(),
+        signed_off: latest.closed,
+        signed_off_by: latest.closed_by.clone(),
+    })
+}

@@ -1,0 +1,96 @@
+//! The evidence report, and its downloads.
+
+use askama::Template;
+use tidegate_compliance::{pci_dss, render};
+use tidegate_proto::compliance::v1::{self as pb, FindingStatus};
+
+use crate::{
+    command::Command,
+    context::PageContext,
+    html::Html,
+    layout::{DetailPage, Page},
+    node::ConsoleError,
+    request::link,
+    section::Section,
+};
+
+const PATH: &str = "/compliance/report";
+const GET: &str = "/tidegate.compliance.v1.ReportService/GetComplianceReport";
+
+#[derive(Template)]
+#[template(path = "parts/finding.html")]
+struct Finding<'a> {
+    finding: &'a pb::ComplianceFinding,
+    status: &'static str,
+    status_class: &'static str,
+    setting: String,
+    identities: Vec<String>,
+    exceptions: Vec<String>,
+    /// Pairs of URL and description.
+    records: Vec<(String, String)>,
+}
+
+fn render_finding(finding: &pb::ComplianceFinding) -> Html {
+    let status = render::status(finding);
+    let record = |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
+    Html::render(&Finding {
+        finding,
+        status: render::label(status),
+        status_class: match status {
+            FindingStatus::Pass => "status-ok",
+            FindingStatus::Fail => "status-error",
+            FindingStatus::Unknown | FindingStatus::Unspecified => "status-warning",
+            FindingStatus::OutOfScope => "soft",
+        },
+        setting: render::setting(finding),
+        identities: render::identities(finding),
+        exceptions: finding.exceptions.iter().map(render::exception).collect(),
+        records: finding.records.iter().map(record).collect(),
+    })
+}
+
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let request =
+        pb::GetComplianceReportRequest { standard: pci_dss::ID.to_owned(), ..Default::default() };
+    let response: pb::GetComplianceReportResponse = ctx.grpc(GET, &request).await?;
+    let report = response.report.unwrap_or_default();
+    let download = |extension: &str, content_type, body| {
+        let name = format!("{}-{}.{extension}", pci_dss::ID, report.account_id);
+        Page::download(name, content_type, body)
+    };
+    Ok(match ctx.query("format") {
+        "" => overview(&report).into(),
+        "html" => {
+            let html = render::html(&report)
+                .map_err(|error| ConsoleError::new("InternalFailure", error.to_string()))?;
+            download("html", "text/html; charset=utf-8", html)
+        }
+        "csv" => download("csv", "text/csv; charset=utf-8", render::csv(&report)),
+        "ocsf" => download("json", "application/json", render::ocsf(&report)),
+        _ => return Err(ConsoleError::invalid("The format must be html, csv or ocsf.")),
+    })
+}
+
+fn overview(report: &pb::ComplianceReport) -> DetailPage {
+    let mut about = Section::new("About this report");
+    about.notes.push(render::DISCLAIMER.to_owned());
+    about.notes.extend_from_slice(&report.limitations);
+    about.body = Html::render(&Command::new("tidegate compliance report --standard pci-dss"));
+    let mut sections = vec![about.into_html()];
+    for status in render::STATUSES {
+        let count = render::count(report, status);
+        let mut section = Section::new(&format!("{} ({count})", render::label(status)));
+        let findings = report.findings.iter().filter(|finding| render::status(finding) == status);
+        section.body = findings.map(render_finding).collect();
+        sections.extend((count > 0).then(|| section.into_html()));
+    }
+    let formats = [("html", "printable HTML"), ("csv", "CSV"), ("ocsf", "OCSF JSON")];
+    let download = |(format, name)| (link(PATH, &[("format", format)]), format!("Download {name}"));
+    DetailPage {
+        heading: format!("{} report", report.standard),
+        lead: format!("{}, as of {}.", render::totals(report), render::time(report.generate_time)),
+        links: formats.map(download).into(),
+        sections,
+        ..DetailPage::default()
+    }
+}
