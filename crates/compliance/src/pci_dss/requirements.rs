@@ -73,12 +73,12 @@ pub(super) const REQUIREMENTS: &[Requirement] = &[
     row("8.1.2", "Responsibilities for authentication are assigned", OutOfScope("Your organization assigns these responsibilities.")),
     row("8.2.1", "Every user has a unique ID", BuiltIn("Each user has a unique name and an ID that is never reused, and audit records have \
              both. Tidegate cannot detect people who share a user.")).citing(&[Event("CreateUser")]),
-    row("8.2.2", "Shared accounts are used only by exception", Account(identities::shared_accounts)).citing(&[Event("PutControls"), Event("RootUsed")]).except(Control::RootReason),
+    row("8.2.2", "Shared accounts are used only by exception", Account(identities::shared_accounts)).citing(&[Event("SetControls"), Event("RootUsed")]).except(Control::RootReason),
     row("8.2.3", "Service providers use unique factors per customer", OutOfScope("This concerns a service provider's access to its customers' premises.")),
     row("8.2.4", "Changes to users and factors are approved", OutOfScope("Approvals happen outside Tidegate, which records each change. Match the records \
              with your tickets.")).citing(&[Event("CreateUser"), Event("DeleteUser"), Event("EnableMFADevice")]),
     row("8.2.5", "Access of terminated users is revoked at once", Account(identities::leavers)).citing(&[Event("DisableUser"), Event("DeleteUser")]),
-    row("8.2.6", "Inactive users are disabled within 90 days", Account(identities::inactivity)).citing(&[Event("PutControls")]).except(Control::Inactivity),
+    row("8.2.6", "Inactive users are disabled within 90 days", Account(identities::inactivity)).citing(&[Event("SetControls")]).except(Control::Inactivity),
     row("8.2.7", "Third parties have access only while needed", Account(identities::third_parties)).citing(&[Event("UpdateUserStatus")]),
     row("8.2.8", "Idle sessions end after 15 minutes", BuiltIn("The server rejects a console session after 15 minutes without activity.")),
     row("8.3.1", "Access requires an authentication factor", BuiltIn("Users and administrators authenticate with a password, a passkey, an access key or \
@@ -100,7 +100,7 @@ pub(super) const REQUIREMENTS: &[Requirement] = &[
     row("8.3.11", "Tokens and certificates belong to one user", BuiltIn("An MFA device or passkey is registered to one user. Tidegate cannot observe who \
              holds it.")).citing(&[Event("EnableMFADevice")]),
     row("8.4.1", "Administrators use MFA", Account(identities::administrator_mfa)).citing(&[Event("EnableMFADevice")]).except(Control::Mfa),
-    row("8.4.2", "All users use MFA", Account(identities::required_mfa)).citing(&[Event("PutControls")]).except(Control::Mfa),
+    row("8.4.2", "All users use MFA", Account(identities::required_mfa)).citing(&[Event("SetControls")]).except(Control::Mfa),
     row("8.4.3", "Remote network access requires MFA", OutOfScope("Tidegate does not control access to your network. For sign-ins to Tidegate, 8.4.2 \
              applies from any network.")),
     row("8.5.1", "MFA cannot be replayed or bypassed", BuiltIn("Each code and passkey challenge is accepted once, and a session starts only after \
@@ -108,7 +108,7 @@ pub(super) const REQUIREMENTS: &[Requirement] = &[
     row("8.6.1", "Application accounts do not sign in interactively", Account(identities::service_sign_in)).citing(&[Event("UpdateUserStatus")]).except(Control::ServiceSignIn),
     row("8.6.2", "Application passwords are not hard-coded", OutOfScope("Tidegate cannot see your code or configuration. Workloads can use roles instead of \
              stored keys.")),
-    row("8.6.3", "Application credentials are changed periodically", Account(identities::key_age)).citing(&[Event("PutControls")]).except(Control::KeyAge),
+    row("8.6.3", "Application credentials are changed periodically", Account(identities::key_age)).citing(&[Event("SetControls")]).except(Control::KeyAge),
     row("10.1.1", "Logging policies are documented and known", OutOfScope("Policies and procedures are documents of your organization.")),
     row("10.1.2", "Responsibilities for logging are assigned", OutOfScope("Your organization assigns these responsibilities.")),
     row("10.2.1", "Audit logs are enabled", Logged("Every node records its requests. Logging cannot be turned off.")),

@@ -146,6 +146,19 @@ pub(super) fn clear_generated(c: &mut ChangeSignIn) {
 }
 
 impl ApplyContext<'_> {
+    /// Stores the rule set. The resource's creation time is when the value last changed.
+    fn set_rules(&mut self, is_pci: bool) {
+        if is_pci != self.account.is_pci() {
+            let rules = Resource {
+                name: self.account.id().to_string(),
+                created: self.time,
+                body: Some(ResourceBody::SignInRules(SignInRules { is_pci })),
+                ..Resource::default()
+            };
+            self.put_resource(ResourceKind::SignInRules, rules);
+        }
+    }
+
     /// Adds the creators of the user's password and MFA devices to this step's creators, because
     /// any of them could have signed in as the user.
     pub(super) fn inherit_creators(&mut self, user: &str) {
