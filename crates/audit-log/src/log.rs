@@ -322,6 +322,7 @@ impl AuditLog {
             .chain((!sink.is_empty()).then_some((alarms::SINK, sink)));
         Event {
             facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
+<<<<<<< HEAD
             ..self.service_event(alarms::EVENT_NAME, account)
         }
     }
@@ -335,6 +336,15 @@ impl AuditLog {
 
     /// Returns an event that no request has caused.
     fn service_event(&self, name: &str, account: u64) -> Event {
+=======
+            read_only: true,
+            ..self.service_event(account, alarms::EVENT_NAME)
+        }
+    }
+
+    /// Returns a new event for something that the cluster itself does in an account.
+    pub fn service_event(&self, account: u64, name: &str) -> Event {
+>>>>>>> ok
         Event {
             id: self.random_id().to_vec().into(),
             time: self.now(),
@@ -348,10 +358,18 @@ impl AuditLog {
                 ..Identity::default()
             },
             address: "tidegate.dev".to_owned(),
+<<<<<<< HEAD
             read_only: true,
+=======
+>>>>>>> ok
             is_report: true,
             ..Event::default()
         }
+    }
+
+    /// Queues a [service event](Self::service_event) for signing.
+    pub fn append_service_event(&self, event: &Event) {
+        self.backlog.lock().push(event, true);
     }
 }
 

@@ -3,10 +3,17 @@
 mod controls;
 mod enforcement;
 mod exceptions;
+mod inactivity;
+mod user_status;
 
 pub use controls::{
     CONTROL_HISTORY_MAX, Control, ControlChange, ControlMinimum, ControlSettings, Controls,
 };
 pub use exceptions::{
     EXCEPTION_DAYS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX, Exception, ExceptionRevocation,
+};
+pub use inactivity::{ExpireIdentity, ExpiryStep, InactivityWarning};
+pub use user_status::{
+    ChangeUserStatus, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled, StatusChange,
+    StatusDenial, StatusUpdate, UserStatus, lineage_user,
 };

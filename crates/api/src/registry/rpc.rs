@@ -16,7 +16,7 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources,
+        audit, compliance, decision, gateway, hardware_tokens, propagation, quarantine, resources,
         service_definitions, sign_in, workload,
     },
 };
@@ -137,6 +137,13 @@ operations! {
         Tidegate PutSignInProvider => unary sign_in::put_provider, Write;
         Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
     }
+    compliance.UserStatusService {
+        Tidegate DisableUser => unary compliance::users::disable, Write;
+        Tidegate EnableUser => unary compliance::users::enable, Write;
+        Tidegate UpdateUserStatus => unary compliance::users::update, Write;
+        Tidegate GetUserStatus => unary compliance::users::get, Read;
+        Tidegate ListUserStatuses => unary compliance::users::list, Read;
+    }
     audit.AuditService {
         CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;
         Tidegate FollowEvents => streaming audit::follow_events, Read, CustomAuthorization;
@@ -184,6 +191,9 @@ operations! {
         Tidegate GetServiceDefinition => unary service_definitions::get, Read;
         Tidegate ListServiceDefinitions => unary service_definitions::list, Read;
         Tidegate DeleteServiceDefinition => unary service_definitions::delete, Write;
+    }
+    compliance.ReportService {
+        Tidegate GetComplianceReport => unary compliance::report::get, Read, Expensive(Reports);
     }
     membership.MembershipService {
         Tidegate DescribeMembership => unary membership::describe, Read;

@@ -514,6 +514,7 @@ def only_grpc(e: Entities) -> dict:
         "DefinitionService/GetServiceDefinition": lambda: {"prefix": "docs"},
         "DefinitionService/ListServiceDefinitions": dict,
         "DefinitionService/DeleteServiceDefinition": lambda: {"prefix": "docs"},
+        "ReportService/GetComplianceReport": lambda: {"standard": "pci-dss"},
         "ResourceService/ClaimResource": e.bucket,
         "ResourceService/AdoptResource": e.bucket,
         "ResourceService/ConfirmResourceClaim": lambda: e.claim("ClaimResource"),

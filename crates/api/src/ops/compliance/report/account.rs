@@ -2,18 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_compliance::facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind};
+use tidegate_compliance::{facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind}, pci_dss::INACTIVE_DAYS_MAX};
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
     compliance::{
-        Control,
+        Control, Controls,
         reviews::{ReviewState, Scope},
     },
     node_local::ROOT_ENTITY,
     resource::PasswordState,
+    sign_in::DAY_MILLIS,
 };
-use tidegate_service::{Reason, ServiceError, View};
+use tidegate_policy::UnixMillis;
+use tidegate_proto::compliance::v1::FindingIdentity;
+use tidegate_service::{Reason, ServiceError, View, inactivity::{AccountActivity, Coverage, Inactive, Stage}};
 
+use super::audit::unsynchronized;
 use crate::context::Context;
 
 pub(super) fn gather(
@@ -25,9 +29,10 @@ pub(super) fn gather(
     let users = users(cx, state, now)?;
     let changed = |kind| Some(state.resource(kind, state.id().as_str())?.value.created);
     let since = |control| Some((control, state.control_since(control)?));
-    let (inactive, activity_gap) = inactive(cx, view, state, now)?;
+    let activity = AccountActivity::new(view, state, now);
+    let created = state.account().map_or(0, |account| account.created);
     Ok(Account {
-        created: state.account().map_or(0, |account| account.created),
+        created,
         controls: state.controls(),
         control_since: Control::ALL.into_iter().filter_map(since).collect(),
         exceptions: state.exceptions().filter(|e| e.is_active(now)).cloned().collect(),
@@ -38,8 +43,8 @@ pub(super) fn gather(
         disabled_users: (state.users().count() + 1).saturating_sub(users.len()),
         users,
         roles: state.roles().count(),
-        inactive,
-        activity_gap,
+        inactive: inactive(&activity, state),
+        activity_gap: unsynchronized(cx)?.or_else(|| activity_gap(activity.coverage(), created, now)),
         user_review: latest_review(state, Scope::Users),
         service_review: latest_review(state, Scope::Services),
     })
@@ -104,4 +109,30 @@ fn latest_review(state: &AccountState, scope: Scope) -> Option<Review> {
         signed_off: latest.closed,
         signed_off_by: latest.closed_by.clone(),
     })
+}
+
+/// Returns the users and keys that have been unused for longer than the standard allows, whatever
+/// the account's own limit is.
+fn inactive(activity: &AccountActivity<'_>, state: &AccountState) -> Vec<FindingIdentity> {
+    let limit = Controls { inactive_days: INACTIVE_DAYS_MAX, ..Controls::default() };
+    let describe = |Inactive { user, key, idle_since, .. }: Inactive<'_>| {
+        let key = key.map(|key| format!("key {} ", key.id)).unwrap_or_default();
+        FindingIdentity {
+            arn: state.arn(EntityKind::User, &user.path, &user.name),
+            detail: format!("{key}unused since {}", UnixMillis(idle_since)),
+        }
+    };
+    let all = activity.inactive(limit).into_iter();
+    all.filter(|entry| entry.stage != Stage::Excepted).map(describe).collect()
+}
+
+/// Returns a message if the last-used data cannot show who is inactive.
+fn activity_gap(coverage: &Coverage, created: u64, now: u64) -> Option<String> {
+    let nodes: Vec<_> = coverage.missing_nodes.iter().map(ToString::to_string).collect();
+    if !nodes.is_empty() {
+        return Some(format!("The last-used data of {} is overdue.", nodes.join(", ")));
+    }
+    let start = now.saturating_sub(u64::from(INACTIVE_DAYS_MAX) * DAY_MILLIS);
+    (created <= start && coverage.lost_until > start)
+        .then(|| format!("Last-used data from before {} is lost.", UnixMillis(coverage.lost_until)))
 }
