@@ -322,21 +322,6 @@ impl AuditLog {
             .chain((!sink.is_empty()).then_some((alarms::SINK, sink)));
         Event {
             facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
-<<<<<<< HEAD
-            ..self.service_event(alarms::EVENT_NAME, account)
-        }
-    }
-
-    /// Records an event of this node, such as its start, in the operator's log.
-    pub(crate) fn record_lifecycle(&self, name: &str) {
-        let mut event = self.service_event(name, self.operator());
-        event.set_fact("message", format!("{name} on {}", self.cluster.me));
-        self.backlog.lock().push(&event, true);
-    }
-
-    /// Returns an event that no request has caused.
-    fn service_event(&self, name: &str, account: u64) -> Event {
-=======
             read_only: true,
             ..self.service_event(account, alarms::EVENT_NAME)
         }
@@ -344,7 +329,6 @@ impl AuditLog {
 
     /// Returns a new event for something that the cluster itself does in an account.
     pub fn service_event(&self, account: u64, name: &str) -> Event {
->>>>>>> ok
         Event {
             id: self.random_id().to_vec().into(),
             time: self.now(),
@@ -358,10 +342,6 @@ impl AuditLog {
                 ..Identity::default()
             },
             address: "tidegate.dev".to_owned(),
-<<<<<<< HEAD
-            read_only: true,
-=======
->>>>>>> ok
             is_report: true,
             ..Event::default()
         }

@@ -196,7 +196,7 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
     while log.operator() == 0 {
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
-    log.record_lifecycle("LoggingStarted");
+    record_lifecycle(&log, "LoggingStarted");
     if log.had_unclean_shutdown {
         let message = format!(
             "{} did not shut down cleanly: records of its most recent reads may be lost",
@@ -219,13 +219,21 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
     }
 }
 
+/// Records the start or the end of logging on this node in the operator's log (PCI DSS 10.2.1.6).
+fn record_lifecycle(log: &AuditLog, name: &str) {
+    let mut event = log.service_event(log.operator(), name);
+    event.read_only = true;
+    event.set_fact("message", format!("{name} on {}", log.cluster.me));
+    log.append_service_event(&event);
+}
+
 /// Flushes the remaining events and records a clean shutdown.
 pub async fn shutdown(log: &Arc<AuditLog>, writer: Writer) {
     let shared = Arc::clone(log);
     let result = log.with_archive(move |archive| {
         let (log, mut writer) = (&shared, writer.0.lock());
         if log.operator() != 0 {
-            log.record_lifecycle("LoggingStopped");
+            record_lifecycle(log, "LoggingStopped");
             writer.flush(log)?;
             State::write_periodic_report(log)?;
             // Both may have raised alarms.

@@ -50,6 +50,7 @@ RELEASE_PAGES = {
     "docs/getting-started/protect-your-application.md",
     "docs/guides/aws-clients.md",
     "docs/guides/certificates.md",
+    "docs/guides/compliance-report.md",
     "docs/guides/decisions.md",
     "docs/guides/envoy.md",
     "docs/guides/federation.md",
