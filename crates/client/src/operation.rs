@@ -240,6 +240,10 @@ operations! {
         read ListResources ListResourcesRequest ListResourcesResponse;
     }
 
+    compliance "tidegate.compliance.v1.InactivityService" {
+        read ListInactiveIdentities ListInactiveIdentitiesRequest ListInactiveIdentitiesResponse;
+    }
+
     compliance "tidegate.compliance.v1.ReportService" {
         read GetComplianceReport GetComplianceReportRequest GetComplianceReportResponse;
     }

@@ -2,6 +2,7 @@
 //! records reproduces the state.
 
 mod administrator;
+mod inactivity;
 mod lifecycle;
 mod node_local;
 mod permissions;
@@ -11,6 +12,7 @@ mod secrets;
 mod sinks;
 mod time_reset;
 mod trusted;
+mod user_status;
 mod version;
 
 use proptest::prelude::*;

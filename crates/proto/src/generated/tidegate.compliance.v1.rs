@@ -1360,6 +1360,388 @@ pub mod control_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// An unused user or access key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InactiveIdentity {
+    /// The user, or the key's owner.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// The access key. Empty if this entry is about the user.
+    #[prost(string, tag = "2")]
+    pub access_key_id: ::prost::alloc::string::String,
+    /// `warning-due`, `warned`, `overdue`, `blocked` if the next step waits for a missing node, or one
+    /// of the exemptions `exception` and `last-administrator`.
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    /// The last known use. Absent if there was none in the last 400 days.
+    #[prost(message, optional, tag = "4")]
+    pub last_used: ::core::option::Option<::prost_types::Timestamp>,
+    /// The last use, or a later event that restarted the period.
+    #[prost(message, optional, tag = "5")]
+    pub idle_since: ::core::option::Option<::prost_types::Timestamp>,
+    /// When the warning was recorded. Absent if none is in effect.
+    #[prost(message, optional, tag = "6")]
+    pub warn_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// When it will be disabled unless it is used. Absent if it is exempt.
+    #[prost(message, optional, tag = "7")]
+    pub deadline: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// Request message for `ListInactiveIdentities`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListInactiveIdentitiesRequest {
+    /// Maximum number of entries, up to 1,000. Zero selects the default.
+    #[prost(uint32, tag = "1")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous page.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Required read consistency. Defaults to eventual. Last-used data is always eventual.
+    #[prost(message, optional, tag = "3")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Response message for `ListInactiveIdentities`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListInactiveIdentitiesResponse {
+    /// The users and keys.
+    #[prost(message, repeated, tag = "1")]
+    pub identities: ::prost::alloc::vec::Vec<InactiveIdentity>,
+    /// Token of the next page. Empty after the last.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// The effective number of days without use, or zero if the control is off.
+    #[prost(uint32, tag = "3")]
+    pub inactive_days: u32,
+    /// The nodes whose last-used data is overdue. Nothing is warned or disabled while there are any.
+    #[prost(string, repeated, tag = "4")]
+    pub missing_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time up to which the responding node has every node's last-used data.
+    #[prost(message, optional, tag = "5")]
+    pub reported_through: ::core::option::Option<::prost_types::Timestamp>,
+    /// Set if last-used data was lost within the last `inactive_days`. All periods restarted then.
+    #[prost(message, optional, tag = "6")]
+    pub data_lost_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// Consistency token and staleness bound of this response.
+    #[prost(message, optional, tag = "7")]
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
+}
+/// Generated client implementations.
+pub mod inactivity_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports on the inactivity control of the caller's account. Each method requires the `tidegate:`
+    /// action with the same name.
+    #[derive(Debug, Clone)]
+    pub struct InactivityServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl InactivityServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> InactivityServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InactivityServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            InactivityServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the enabled users and active keys that have been unused for long enough to be warned
+        /// about, sorted by user name. The list is empty while the control is off.
+        pub async fn list_inactive_identities(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListInactiveIdentitiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInactiveIdentitiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.InactivityService/ListInactiveIdentities",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.InactivityService",
+                        "ListInactiveIdentities",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod inactivity_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with InactivityServiceServer.
+    #[async_trait]
+    pub trait InactivityService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the enabled users and active keys that have been unused for long enough to be warned
+        /// about, sorted by user name. The list is empty while the control is off.
+        async fn list_inactive_identities(
+            &self,
+            request: tonic::Request<super::ListInactiveIdentitiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListInactiveIdentitiesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reports on the inactivity control of the caller's account. Each method requires the `tidegate:`
+    /// action with the same name.
+    #[derive(Debug)]
+    pub struct InactivityServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> InactivityServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for InactivityServiceServer<T>
+    where
+        T: InactivityService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tidegate.compliance.v1.InactivityService/ListInactiveIdentities" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListInactiveIdentitiesSvc<T: InactivityService>(pub Arc<T>);
+                    impl<
+                        T: InactivityService,
+                    > tonic::server::UnaryService<super::ListInactiveIdentitiesRequest>
+                    for ListInactiveIdentitiesSvc<T> {
+                        type Response = super::ListInactiveIdentitiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListInactiveIdentitiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as InactivityService>::list_inactive_identities(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListInactiveIdentitiesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for InactivityServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tidegate.compliance.v1.InactivityService";
+    impl<T> tonic::server::NamedService for InactivityServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A review campaign.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessReview {
