@@ -1,4 +1,5 @@
 //! Compliance controls, user status, access reviews and the evidence report.
 
 pub(crate) mod inactivity;
+pub(crate) mod report;
 pub(crate) mod users;

@@ -17,7 +17,8 @@ const SERVICE_REVIEW_DAYS: u64 = 365;
 
 const SET_CONTROL: &str = "Change the setting with `tidegate compliance controls set`.";
 const SET_RULES: &str = "Run `tidegate sign-in set-rules pci`.";
-const START_REVIEW: &str = "Start a review with `tidegate compliance review start`, and sign it off.";
+const START_REVIEW: &str =
+    "Start a review with `tidegate compliance review start`, and sign it off.";
 
 fn users(facts: &Facts, kind: UserKind) -> impl Iterator<Item = &User> {
     facts.account.users.iter().filter(move |user| user.kind == kind)
@@ -202,7 +203,9 @@ pub(super) fn first_passwords(facts: &Facts) -> Verdict {
 pub(super) fn password_strength(facts: &Facts) -> Verdict {
     let verdict = password_rule(
         facts,
-        |policy| policy.length_min >= 12 && policy.numbers && (policy.lowercase || policy.uppercase),
+        |policy| {
+            policy.length_min >= 12 && policy.numbers && (policy.lowercase || policy.uppercase)
+        },
         "Every usable password has at least 12 characters, with a letter and a digit.",
         "Passwords can be shorter than 12 characters, or lack a letter or a digit.",
     );

@@ -102,7 +102,8 @@ pub(super) fn retention(facts: &Facts) -> Verdict {
         let remediation = "Ask the operator to set `audit.search_days` to at least 92.";
         Verdict::fail("The search index covers less than three months.", remediation)
     } else {
-        let verdict = Verdict::pass("Records are kept for 12 months, and three months are indexed.");
+        let verdict =
+            Verdict::pass("Records are kept for 12 months, and three months are indexed.");
         let gap = facts.audit_log.as_ref().ok().and_then(|log| log.retention_gaps.first());
         unless_incomplete(verdict.unless(gap.map(String::as_str), EXPLAIN_GAP), facts)
     };

@@ -12,7 +12,8 @@ const HEADER: &str = "standard,account_id,generated,requirement,title,status,sum
 pub(super) fn cell(text: &str) -> String {
     let defuse = |line: &str| {
         let line = line.replace(char::is_control, " ").replace('"', "\"\"");
-        let is_formula = line.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        let is_formula =
+            line.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
         if is_formula { format!("'{line}") } else { line }
     };
     format!("\"{}\"", text.split('\n').map(defuse).collect::<Vec<_>>().join("\n"))

@@ -3,7 +3,9 @@
 use askama::Template;
 use tidegate_proto::compliance::v1::{ComplianceFinding, ComplianceReport, FindingStatus};
 
-use super::{DISCLAIMER, STATUSES, count, exception, identities, label, record, setting, status, time};
+use super::{
+    DISCLAIMER, STATUSES, count, exception, identities, label, record, setting, status, time,
+};
 
 #[derive(Template)]
 #[template(path = "report.html")]

@@ -32,7 +32,8 @@ struct Finding<'a> {
 
 fn render_finding(finding: &pb::ComplianceFinding) -> Html {
     let status = render::status(finding);
-    let record = |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
+    let record =
+        |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
     Html::render(&Finding {
         finding,
         status: render::label(status),

@@ -1742,6 +1742,501 @@ pub mod inactivity_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Evidence for an assessor. It is not a certification.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ComplianceReport {
+    /// The standard and its version, such as `PCI DSS 4.0.1`.
+    #[prost(string, tag = "1")]
+    pub standard: ::prost::alloc::string::String,
+    /// The 12-digit account ID.
+    #[prost(string, tag = "2")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The account's name.
+    #[prost(string, tag = "3")]
+    pub account_name: ::prost::alloc::string::String,
+    /// When the report was generated.
+    #[prost(message, optional, tag = "4")]
+    pub generate_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The ARN of the caller.
+    #[prost(string, tag = "5")]
+    pub generated_by: ::prost::alloc::string::String,
+    /// The node that generated it. Audit settings are those of this node.
+    #[prost(string, tag = "6")]
+    pub node: ::prost::alloc::string::String,
+    /// The start of the examined part of the audit log. Unset if the log was not read.
+    #[prost(message, optional, tag = "7")]
+    pub audit_start_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// Reasons why the evidence is incomplete, as messages for people.
+    #[prost(string, repeated, tag = "8")]
+    pub limitations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One finding per requirement, in the order of the standard.
+    #[prost(message, repeated, tag = "9")]
+    pub findings: ::prost::alloc::vec::Vec<ComplianceFinding>,
+}
+/// The status of one requirement, and the evidence for it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ComplianceFinding {
+    /// The requirement's number, such as `8.2.6`.
+    #[prost(string, tag = "1")]
+    pub requirement: ::prost::alloc::string::String,
+    /// A paraphrase of the requirement.
+    #[prost(string, tag = "2")]
+    pub title: ::prost::alloc::string::String,
+    /// The result.
+    #[prost(enumeration = "FindingStatus", tag = "3")]
+    pub status: i32,
+    /// The reason for the result.
+    #[prost(string, tag = "4")]
+    pub summary: ::prost::alloc::string::String,
+    /// The relevant setting and its value, if any.
+    #[prost(string, tag = "5")]
+    pub setting: ::prost::alloc::string::String,
+    /// Since when the setting has applied. Unset if it is off, or if that is not recorded.
+    #[prost(message, optional, tag = "6")]
+    pub since: ::core::option::Option<::prost_types::Timestamp>,
+    /// How to resolve a failed or unknown finding.
+    #[prost(string, tag = "7")]
+    pub remediation: ::prost::alloc::string::String,
+    /// The identities that the summary refers to. At most 200.
+    #[prost(message, repeated, tag = "8")]
+    pub identities: ::prost::alloc::vec::Vec<FindingIdentity>,
+    /// The number of those identities, including any that are not listed.
+    #[prost(uint32, tag = "9")]
+    pub identity_count: u32,
+    /// The open exceptions to the control.
+    #[prost(message, repeated, tag = "10")]
+    pub exceptions: ::prost::alloc::vec::Vec<FindingException>,
+    /// A sample of the latest supporting audit records, newest first.
+    #[prost(message, repeated, tag = "11")]
+    pub records: ::prost::alloc::vec::Vec<FindingRecord>,
+}
+/// An identity that a finding refers to.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindingIdentity {
+    /// The ARN of a user, a role or the root user.
+    #[prost(string, tag = "1")]
+    pub arn: ::prost::alloc::string::String,
+    /// Why it is listed.
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// An open exception to a control.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindingException {
+    /// The exception's ID.
+    #[prost(string, tag = "1")]
+    pub exception_id: ::prost::alloc::string::String,
+    /// The ARN of the exempt user.
+    #[prost(string, tag = "2")]
+    pub subject_arn: ::prost::alloc::string::String,
+    /// The justification.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// The ARN of the approver.
+    #[prost(string, tag = "4")]
+    pub approver_arn: ::prost::alloc::string::String,
+    /// When it expires.
+    #[prost(message, optional, tag = "5")]
+    pub expire_time: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// A reference to an audit record.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindingRecord {
+    /// The event ID, for `tidegate audit show`.
+    #[prost(string, tag = "1")]
+    pub event_id: ::prost::alloc::string::String,
+    /// The time of the event.
+    #[prost(message, optional, tag = "2")]
+    pub event_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The operation, or the rule of an alarm.
+    #[prost(string, tag = "3")]
+    pub event_name: ::prost::alloc::string::String,
+    /// The caller's ARN or, if it has none, its type.
+    #[prost(string, tag = "4")]
+    pub principal: ::prost::alloc::string::String,
+    /// The error code. Empty on success.
+    #[prost(string, tag = "5")]
+    pub error_code: ::prost::alloc::string::String,
+}
+/// Request message for `GetComplianceReport`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetComplianceReportRequest {
+    /// The standard. Only `pci-dss` is supported.
+    #[prost(string, tag = "1")]
+    pub standard: ::prost::alloc::string::String,
+    /// How many days of the audit log to examine, up to 366. Defaults to 90.
+    #[prost(uint32, tag = "2")]
+    pub audit_days: u32,
+    /// Required read consistency. Defaults to eventual.
+    #[prost(message, optional, tag = "3")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Response message for `GetComplianceReport`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetComplianceReportResponse {
+    /// The report.
+    #[prost(message, optional, tag = "1")]
+    pub report: ::core::option::Option<ComplianceReport>,
+    /// Consistency token and staleness bound of this response.
+    #[prost(message, optional, tag = "2")]
+    pub consistency_metadata: ::core::option::Option<
+        super::super::common::v1::ConsistencyMetadata,
+    >,
+}
+/// The result for one requirement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum FindingStatus {
+    /// Not set. Treat it as unknown.
+    Unspecified = 0,
+    /// The requirement is met for the identities and records that Tidegate manages.
+    Pass = 1,
+    /// The requirement is not met.
+    Fail = 2,
+    /// The data is missing or incomplete.
+    Unknown = 3,
+    /// Tidegate cannot observe the requirement. It needs evidence from another source.
+    OutOfScope = 4,
+}
+impl FindingStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FINDING_STATUS_UNSPECIFIED",
+            Self::Pass => "FINDING_STATUS_PASS",
+            Self::Fail => "FINDING_STATUS_FAIL",
+            Self::Unknown => "FINDING_STATUS_UNKNOWN",
+            Self::OutOfScope => "FINDING_STATUS_OUT_OF_SCOPE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FINDING_STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+            "FINDING_STATUS_PASS" => Some(Self::Pass),
+            "FINDING_STATUS_FAIL" => Some(Self::Fail),
+            "FINDING_STATUS_UNKNOWN" => Some(Self::Unknown),
+            "FINDING_STATUS_OUT_OF_SCOPE" => Some(Self::OutOfScope),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod report_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Evaluates the caller's account against a compliance standard.
+    #[derive(Debug, Clone)]
+    pub struct ReportServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ReportServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ReportServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ReportServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ReportServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns one finding per requirement. Requires `tidegate:GetComplianceReport`. Without
+        /// `cloudtrail:LookupEvents` and `cloudtrail:DescribeTrails`, the findings that depend on the
+        /// audit log or its sinks are unknown.
+        pub async fn get_compliance_report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetComplianceReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetComplianceReportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.ReportService/GetComplianceReport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.ReportService",
+                        "GetComplianceReport",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod report_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ReportServiceServer.
+    #[async_trait]
+    pub trait ReportService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns one finding per requirement. Requires `tidegate:GetComplianceReport`. Without
+        /// `cloudtrail:LookupEvents` and `cloudtrail:DescribeTrails`, the findings that depend on the
+        /// audit log or its sinks are unknown.
+        async fn get_compliance_report(
+            &self,
+            request: tonic::Request<super::GetComplianceReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetComplianceReportResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Evaluates the caller's account against a compliance standard.
+    #[derive(Debug)]
+    pub struct ReportServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ReportServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ReportServiceServer<T>
+    where
+        T: ReportService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tidegate.compliance.v1.ReportService/GetComplianceReport" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetComplianceReportSvc<T: ReportService>(pub Arc<T>);
+                    impl<
+                        T: ReportService,
+                    > tonic::server::UnaryService<super::GetComplianceReportRequest>
+                    for GetComplianceReportSvc<T> {
+                        type Response = super::GetComplianceReportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetComplianceReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReportService>::get_compliance_report(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetComplianceReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ReportServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tidegate.compliance.v1.ReportService";
+    impl<T> tonic::server::NamedService for ReportServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A review campaign.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessReview {

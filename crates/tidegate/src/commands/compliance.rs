@@ -1,6 +1,7 @@
 //! `tidegate compliance`: controls, exceptions, access reviews and the evidence report.
 
 mod inactive;
+mod report;
 
 use std::process::ExitCode;
 
@@ -13,6 +14,10 @@ use super::{BoxError, GlobalOptions};
 pub(crate) enum ComplianceCommand {
     /// List the unused users and access keys that are about to be disabled
     Inactive,
+    /// Evaluate the account against a standard, as evidence for an assessor
+    ///
+    /// Exits with 5 if a requirement fails, and otherwise with 6 if one is unknown.
+    Report(report::ReportArgs),
 }
 
 pub(crate) async fn run(
@@ -21,5 +26,6 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, BoxError> {
     match command {
         ComplianceCommand::Inactive => inactive::run(globals).await,
+        ComplianceCommand::Report(args) => report::run(args, globals).await,
     }
 }

@@ -44,9 +44,8 @@ pub(crate) async fn get(
     let account = account::gather(cx, &view, &state, now.0)?;
     let facts = Facts {
         now: now.0,
-        staleness: (!is_current).then(|| {
-            format!("The copy of the account on {} may be out of date.", cx.node())
-        }),
+        staleness: (!is_current)
+            .then(|| format!("The copy of the account on {} may be out of date.", cx.node())),
         audit_settings: AuditSettings {
             retention_days: settings.retention_days,
             search_days: settings.search_days,

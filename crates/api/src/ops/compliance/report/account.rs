@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_compliance::{facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind}, pci_dss::INACTIVE_DAYS_MAX};
+use tidegate_compliance::{
+    facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind},
+    pci_dss::INACTIVE_DAYS_MAX,
+};
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
     compliance::{
@@ -15,7 +18,10 @@ use tidegate_model::{
 };
 use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1::FindingIdentity;
-use tidegate_service::{Reason, ServiceError, View, inactivity::{AccountActivity, Coverage, Inactive, Stage}};
+use tidegate_service::{
+    Reason, ServiceError, View,
+    inactivity::{AccountActivity, Coverage, Inactive, Stage},
+};
 
 use super::audit::unsynchronized;
 use crate::context::Context;
@@ -37,14 +43,18 @@ pub(super) fn gather(
         control_since: Control::ALL.into_iter().filter_map(since).collect(),
         exceptions: state.exceptions().filter(|e| e.is_active(now)).cloned().collect(),
         pci_rules_since: changed(ResourceKind::SignInRules).filter(|_| state.is_pci()),
-        password_policy: state.password_policy().cloned().zip(changed(ResourceKind::PasswordPolicy)),
+        password_policy: state
+            .password_policy()
+            .cloned()
+            .zip(changed(ResourceKind::PasswordPolicy)),
         has_sign_in_provider: state.sign_in_providers().next().is_some(),
         // `users` includes the root user.
         disabled_users: (state.users().count() + 1).saturating_sub(users.len()),
         users,
         roles: state.roles().count(),
         inactive: inactive(&activity, state),
-        activity_gap: unsynchronized(cx)?.or_else(|| activity_gap(activity.coverage(), created, now)),
+        activity_gap: unsynchronized(cx)?
+            .or_else(|| activity_gap(activity.coverage(), created, now)),
         user_review: latest_review(state, Scope::Users),
         service_review: latest_review(state, Scope::Services),
     })

@@ -115,7 +115,8 @@ async fn coverage(
 fn to_record(LoggedEvent { event, .. }: &LoggedEvent) -> FindingRecord {
     let rule = event.facts.get(alarms::RULE).filter(|_| event.is_alarm());
     let caller = &event.identity;
-    let principal = [&caller.arn, &caller.provider, &caller.kind].into_iter().find(|s| !s.is_empty());
+    let principal =
+        [&caller.arn, &caller.provider, &caller.kind].into_iter().find(|s| !s.is_empty());
     FindingRecord {
         event_id: uuid(&event.id),
         event_time: Some(wire::timestamp(UnixMillis(event.time))),
