@@ -25,6 +25,7 @@ fn event(report: &ComplianceReport, finding: &ComplianceFinding) -> Value {
         json!({ "uid": identity.arn, "type": "Identity", "data": { "detail": identity.detail } })
     });
     let account = json!({ "uid": account_id, "name": report.account_name, "type": "Account" });
+    let resources: Value = [account].into_iter().chain(resources).collect();
     let mut event = json!({
         "category_uid": 2,
         "category_name": "Findings",
@@ -62,7 +63,7 @@ fn event(report: &ComplianceReport, finding: &ComplianceFinding) -> Value {
             "status": status,
             "status_detail": finding.summary,
         },
-        "resources": [account].into_iter().chain(resources).collect::<Value>(),
+        "resources": resources,
         "unmapped": {
             "notice": DISCLAIMER,
             "limitations": report.limitations,
