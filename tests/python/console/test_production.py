@@ -42,6 +42,7 @@ PAGES = {
     "/resources": "No resources",
     "/audit": "/event?",
     "/compliance/reviews": "No open reviews",
+    "/compliance/report": "not a certification",
     "/cluster": "up for",
     "/suggestions?kind=group&q=st": "staff",
     "/live": "n4: ",

@@ -3,6 +3,7 @@
 mod controls;
 mod exceptions;
 mod inactive;
+mod report;
 
 use std::process::ExitCode;
 
@@ -21,6 +22,10 @@ pub(crate) enum ComplianceCommand {
     Exception(exceptions::ExceptionCommand),
     /// List the unused users and access keys that are about to be disabled
     Inactive,
+    /// Evaluate the account against a standard, as evidence for an assessor
+    ///
+    /// Exits with 5 if a requirement fails, and otherwise with 6 if one is unknown.
+    Report(report::ReportArgs),
 }
 
 pub(crate) async fn run(
@@ -31,5 +36,6 @@ pub(crate) async fn run(
         ComplianceCommand::Controls(command) => controls::run(command, globals).await,
         ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
         ComplianceCommand::Inactive => inactive::run(globals).await,
+        ComplianceCommand::Report(args) => report::run(args, globals).await,
     }
 }

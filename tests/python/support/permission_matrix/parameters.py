@@ -523,6 +523,7 @@ def only_grpc(e: Entities) -> dict:
         "DefinitionService/ListServiceDefinitions": dict,
         "InactivityService/ListInactiveIdentities": dict,
         "DefinitionService/DeleteServiceDefinition": lambda: {"prefix": "docs"},
+        "ReportService/GetComplianceReport": lambda: {"standard": "pci-dss"},
         "ResourceService/ClaimResource": e.bucket,
         "ResourceService/AdoptResource": e.bucket,
         "ResourceService/ConfirmResourceClaim": lambda: e.claim("ClaimResource"),
