@@ -256,6 +256,10 @@ operations! {
         read ListInactiveIdentities ListInactiveIdentitiesRequest ListInactiveIdentitiesResponse;
     }
 
+    compliance "tidegate.compliance.v1.ReportService" {
+        read GetComplianceReport GetComplianceReportRequest GetComplianceReportResponse;
+    }
+
     compliance "tidegate.compliance.v1.AccessReviewService" {
         change StartAccessReview StartAccessReviewRequest StartAccessReviewResponse;
         read ListAccessReviews ListAccessReviewsRequest ListAccessReviewsResponse;

@@ -23,6 +23,8 @@ pub(crate) mod controls;
 pub(crate) mod exceptions;
 pub(crate) mod reviews;
 
+pub(crate) mod report;
+
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod development;

@@ -223,6 +223,9 @@ operations! {
         Tidegate ListServiceDefinitions => unary service_definitions::list, Read;
         Tidegate DeleteServiceDefinition => unary service_definitions::delete, Write;
     }
+    compliance.ReportService {
+        Tidegate GetComplianceReport => unary compliance::report::get, Read, Expensive(Reports);
+    }
     membership.MembershipService {
         Tidegate DescribeMembership => unary membership::describe, Read;
         Tidegate CreateJoinToken => unary membership::create_join_token, Session;

@@ -3,6 +3,7 @@
 mod controls;
 mod exceptions;
 mod inactive;
+mod report;
 mod review;
 
 use std::process::ExitCode;
@@ -25,6 +26,10 @@ pub(crate) enum ComplianceCommand {
     /// Review who has access, and revoke access that is no longer needed
     #[command(subcommand)]
     Review(review::ReviewCommand),
+    /// Evaluate the account against a standard, as evidence for an assessor
+    ///
+    /// Exits with 5 if a requirement fails, and otherwise with 6 if one is unknown.
+    Report(report::ReportArgs),
 }
 
 pub(crate) async fn run(
@@ -36,5 +41,6 @@ pub(crate) async fn run(
         ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
         ComplianceCommand::Review(command) => Box::pin(review::run(command, globals)).await,
         ComplianceCommand::Inactive => inactive::run(globals).await,
+        ComplianceCommand::Report(args) => report::run(args, globals).await,
     }
 }
