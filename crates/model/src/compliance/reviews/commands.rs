@@ -1,6 +1,6 @@
 //! The command that changes access reviews.
 
-use prost::Oneof;
+use prost::{Message, Oneof};
 
 use super::records::{Scope, Usage};
 use crate::{Command, resource::messages};
