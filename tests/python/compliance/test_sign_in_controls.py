@@ -1,0 +1,158 @@
+"""Required MFA and the root user's reason for signing in."""
+
+import pytest
+
+from support.aws import assert_error
+from support.chromium import launch_chromium
+from support.controlled_account import ENROLL, MFA_PROMPT, REASON, ControlledAccount
+from support.login_client import LoginClient, session_client
+from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, policy, totp
+from support.sign_in_window import SignInWindow
+from support.wait import wait_until
+
+EXPIRED = "The page has expired"
+NEW_PASSWORDS = {"new": NEW_PASSWORD, "again": NEW_PASSWORD}
+
+
+@pytest.fixture
+def account(cluster):
+    return ControlledAccount(cluster)
+
+
+def wait_for_record(account, event: str, text: str) -> dict:
+    def find():
+        return next((record for record in account.records(event) if text in str(record)), None)
+
+    return wait_until(find, f"a record of {event} with {text}")
+
+
+def test_a_user_without_a_device_can_only_enroll(account):
+    account.create_user("ada", PasswordResetRequired=True)
+    account.set_controls("--require-mfa", "true")
+    assert account.begin("ada", "wrong")[1].heading == MFA_PROMPT
+    browser, page = account.begin("ada")
+    assert page.heading == ENROLL
+    for path in ("/", "/me/app", LoginClient(browser).path()):
+        assert browser.send(path).location.startswith("/signin"), path
+    for path in ("/signin/password", "/signin/reason"):
+        assert EXPIRED in browser.send(path, page.hidden | NEW_PASSWORDS | {"reason": "x"}).text
+    code = totp(page.codes[0], account.cluster.now())
+    assert "is incorrect" in browser.send("/signin/code", page.hidden | {"code": code}).text
+
+    retry = browser.send("/signin/enroll", page.hidden | {"code": "12345"})
+    assert "Incorrect code" in retry.text and retry.codes == page.codes
+    change = account.enroll(browser, retry)
+    assert change.heading == "Set a new password"
+    assert browser.send("/signin/password", change.hidden | NEW_PASSWORDS).status == 303
+    assert browser.is_signed_in()
+    assert account.begin("ada", NEW_PASSWORD)[1].heading == MFA_PROMPT
+
+    serial = f"arn:aws:iam::{account.id}:mfa/ada"
+    assert wait_for_record(account, "EnableMFADevice", serial)["userIdentity"]["userName"] == "ada"
+    assert wait_for_record(account, "ConsoleLogin", "'Success'")["additionalEventData"][
+        "MFAIdentifier"
+    ] == serial
+
+
+def test_a_password_alone_cannot_add_a_second_device(account):
+    account.create_user("ada")
+    account.set_controls("--require-mfa", "true")
+    (owner, owner_page), (thief, thief_page) = account.begin("ada"), account.begin("ada")
+    # A ticket works only in the browser that it was issued to.
+    assert EXPIRED in account.enroll(thief, owner_page).text
+    assert account.enroll(owner, owner_page).status == 303
+    assert EXPIRED in account.enroll(thief, thief_page).text
+    ticket = thief.sign_in("ada", account=account.id).hidden["ticket"]
+    form = thief_page.hidden | {"ticket": ticket, "code": "123456"}
+    assert EXPIRED in thief.send("/signin/enroll", form).text
+    assert len(account.iam.list_mfa_devices(UserName="ada")["MFADevices"]) == 1
+
+
+def test_requiring_mfa_stops_single_factor_sessions(account):
+    cluster = account.cluster
+    browser = Browser(cluster).signed_in(account.create_user("ada"), account=account.id)
+    exempt = Browser(cluster).signed_in(account.create_user("bob"), account=account.id)
+    account.create_user("cy", PasswordResetRequired=True)
+    halfway, change = account.begin("cy")
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": account.id}})
+    role = account.iam.create_role(RoleName="r", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    login, unredeemed = LoginClient(browser).login(), LoginClient(browser).consent()
+    assumed = session_client(
+        cluster, login.client("sts").assume_role(RoleArn=role, RoleSessionName="ada")
+    )
+    key = cluster.client("sts", path="/strong", keys=account.create_key("ada"))
+    assumed.get_caller_identity()
+
+    account.grant_exception("mfa", "bob", days=1)
+    account.set_controls("--require-mfa", "true")
+    assert not browser.is_signed_in()
+    assert (login.refresh(), unredeemed.redeem()) == ("TOKEN_EXPIRED", "AUTHCODE_EXPIRED")
+    for client in (login.client("sts"), assumed):
+        assert_error("InvalidClientTokenId", 403, client.get_caller_identity)
+    assert halfway.send("/signin/password", change.hidden | NEW_PASSWORDS).heading == ENROLL
+    key.get_caller_identity()
+    assert exempt.is_signed_in() and account.begin("bob")[1].status == 303
+
+
+def test_only_an_administrator_removes_the_last_device(account):
+    account.create_user("ada")
+    account.set_controls("--require-mfa", "true")
+    browser, page = account.begin("ada")
+    assert account.enroll(browser, page).status == 303
+    serial = f"arn:aws:iam::{account.id}:mfa/ada"
+    device = {"UserName": "ada", "SerialNumber": serial}
+    assert "cannot remove" in browser.send(f"/me/remove?serial={serial}").heading
+    assert "Add another MFA device" in browser.send("/me/remove", {"serial": serial}).text
+    own = account.cluster.client("iam", path="/strong", keys=account.create_key("ada"))
+    assert "requires MFA" in assert_error(
+        "ValidationError", 400, own.deactivate_mfa_device, **device
+    )
+    account.iam.deactivate_mfa_device(**device)
+    assert not browser.is_signed_in()
+    assert account.begin("ada")[1].heading == ENROLL
+
+
+def test_the_root_user_gives_a_reason_after_authenticating(account):
+    keys = account.create_key(account.create_user("ada"))
+    assert account.begin(account.email)[1].status == 303
+    account.set_controls("--require-root-reason", "true")
+    assert account.begin("ada")[1].status == 303
+    stranger, prompt = account.begin(account.email, "wrong")
+    assert prompt.heading == MFA_PROMPT
+    assert EXPIRED in stranger.send("/signin/reason", prompt.hidden | {"reason": "guess"}).text
+
+    browser, page = account.begin(account.email)
+    assert page.heading == REASON and not browser.is_signed_in()
+    assert EXPIRED in browser.send("/signin/password", page.hidden | NEW_PASSWORDS).text
+    for reason in ("", " \u200b ", "two\nlines", "x" * 257):
+        assert browser.send("/signin/reason", page.hidden | {"reason": reason}).heading == REASON
+    form = page.hidden | {"reason": " Ada, <INC-4711> "}
+    assert browser.send("/signin/reason", form).status == 303 and browser.is_signed_in()
+    assert EXPIRED in browser.send("/signin/reason", form).text
+    record = wait_for_record(account, "ConsoleLogin", "INC-4711")
+    assert record["additionalEventData"]["signInReason"] == "Ada, <INC-4711>"
+    assert record["responseElements"] == {"ConsoleLogin": "Success"}
+
+    account.grant_exception("root-reason", "", days=1, keys=keys)
+    assert account.begin(account.email)[1].status == 303
+
+
+def test_the_root_user_enrolls_and_gives_a_reason_in_a_browser(account):
+    cluster = account.cluster
+    account.set_controls("--require-mfa", "true", "--require-root-reason", "true")
+    with launch_chromium() as chromium:
+        window = SignInWindow(cluster, chromium)
+        window.page.goto(cluster.console_url("n4") + "/signin?as=root")
+        window.press("Continue", email=account.email, password=PASSWORD)
+        window.expect_heading(ENROLL, "enroll")
+        seed = window.page.inner_text("code")
+        window.press("Add MFA device", code=totp(seed, cluster.now()))
+        window.expect_heading(REASON, "root-reason")
+        window.press("Continue", reason="Ada, CHG-12")
+        window.expect_heading("root")
+
+    # The password alone does not reach the reason step.
+    browser, prompt = account.begin(account.email)
+    assert EXPIRED in browser.send("/signin/reason", prompt.hidden | {"reason": "skip"}).text
+    code = totp(seed, cluster.now() + 30)
+    assert browser.send("/signin/code", prompt.hidden | {"code": code}).heading == REASON
