@@ -49,7 +49,7 @@ def errors(account: ControlledAccount, gateway, keys) -> dict[str, str]:
     """Uses a key on every path, and returns the error messages. A success has an empty one."""
     cluster, found = account.cluster, {}
     for node in ("n1", "n4"):
-        caller = Connection(cluster, node).caller(Key(*keys))
+        caller = account.connection.at(node).caller(Key(*keys))
         found[f"aws at {node}"] = caller.call("sts GetCallerIdentity").message
         found[f"grpc at {node}"] = caller.call("IamService/ListUsers").message
         found[f"write at {node}"] = caller.call(
@@ -73,7 +73,7 @@ def test_an_old_key_is_rejected_on_every_path(cluster):
     account = ControlledAccount(cluster)
     old, exempt = (account.create_key(account.create_user(name)) for name in ("old", "exempt"))
     account.grant_exception("key-age", "exempt", days=32)
-    account.set_controls("--key-age-days-max", "30")
+    account.set_controls(key_age_days_max=30)
     with running_store("moto") as store, running_gateway(cluster, store) as gateway:
         cluster.advance_clock(30 * DAY - HOUR)
         new = account.create_key("old")
@@ -100,7 +100,7 @@ def test_an_old_key_is_rejected_on_every_path(cluster):
 def test_a_single_factor_session_ends_with_its_exception(cluster):
     account = ControlledAccount(cluster)
     account.grant_exception("mfa", account.create_user("ada"), days=1)
-    account.set_controls("--require-mfa", "true")
+    account.set_controls(require_mfa=True)
     cluster.advance_clock(DAY - 300)
     browser = Browser(cluster).signed_in("ada", account=account.id)
     assert browser.is_signed_in()
@@ -110,10 +110,9 @@ def test_a_single_factor_session_ends_with_its_exception(cluster):
 
 
 def test_the_operator_recovers_after_every_key_has_expired(cluster):
-    controls = ["--require-mfa", "true", "--require-root-reason", "true"]
-    controls += ["--key-age-days-max", "365"]
     email = cluster.tidegate_json("account", "get", ACCOUNT)["account"]["email"]
-    cluster.tidegate_json("compliance", "controls", "set", *controls, "--yes", "--wait=all")
+    update = {"require_mfa": True, "require_root_reason": True, "key_age_days_max": 365}
+    Connection(cluster).operator.call_ok("ControlService/SetControls", update=update)
     elapsed = cluster.clock_offset
     cluster.advance_clock(365 * DAY - elapsed - HOUR)
     # Only the operator's account can move the clock, so it needs a key that outlives the root key.

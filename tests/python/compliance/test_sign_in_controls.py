@@ -28,7 +28,7 @@ def wait_for_record(account, event: str, text: str) -> dict:
 
 def test_a_user_without_a_device_can_only_enroll(account):
     account.create_user("ada", PasswordResetRequired=True)
-    account.set_controls("--require-mfa", "true")
+    account.set_controls(require_mfa=True)
     assert account.begin("ada", "wrong")[1].heading == MFA_PROMPT
     browser, page = account.begin("ada")
     assert page.heading == ENROLL
@@ -56,7 +56,7 @@ def test_a_user_without_a_device_can_only_enroll(account):
 
 def test_a_password_alone_cannot_add_a_second_device(account):
     account.create_user("ada")
-    account.set_controls("--require-mfa", "true")
+    account.set_controls(require_mfa=True)
     (owner, owner_page), (thief, thief_page) = account.begin("ada"), account.begin("ada")
     # A ticket works only in the browser that it was issued to.
     assert EXPIRED in account.enroll(thief, owner_page).text
@@ -84,7 +84,7 @@ def test_requiring_mfa_stops_single_factor_sessions(account):
     assumed.get_caller_identity()
 
     account.grant_exception("mfa", "bob", days=1)
-    account.set_controls("--require-mfa", "true")
+    account.set_controls(require_mfa=True)
     assert not browser.is_signed_in()
     assert (login.refresh(), unredeemed.redeem()) == ("TOKEN_EXPIRED", "AUTHCODE_EXPIRED")
     for client in (login.client("sts"), assumed):
@@ -96,7 +96,7 @@ def test_requiring_mfa_stops_single_factor_sessions(account):
 
 def test_only_an_administrator_removes_the_last_device(account):
     account.create_user("ada")
-    account.set_controls("--require-mfa", "true")
+    account.set_controls(require_mfa=True)
     browser, page = account.begin("ada")
     assert account.enroll(browser, page).status == 303
     serial = f"arn:aws:iam::{account.id}:mfa/ada"
@@ -115,7 +115,7 @@ def test_only_an_administrator_removes_the_last_device(account):
 def test_the_root_user_gives_a_reason_after_authenticating(account):
     keys = account.create_key(account.create_user("ada"))
     assert account.begin(account.email)[1].status == 303
-    account.set_controls("--require-root-reason", "true")
+    account.set_controls(require_root_reason=True)
     assert account.begin("ada")[1].status == 303
     stranger, prompt = account.begin(account.email, "wrong")
     assert prompt.heading == MFA_PROMPT
@@ -133,13 +133,13 @@ def test_the_root_user_gives_a_reason_after_authenticating(account):
     assert record["additionalEventData"]["signInReason"] == "Ada, <INC-4711>"
     assert record["responseElements"] == {"ConsoleLogin": "Success"}
 
-    account.grant_exception("root-reason", "", days=1, keys=keys)
+    account.grant_exception("root-reason", "", days=1, approver=keys)
     assert account.begin(account.email)[1].status == 303
 
 
 def test_the_root_user_enrolls_and_gives_a_reason_in_a_browser(account):
     cluster = account.cluster
-    account.set_controls("--require-mfa", "true", "--require-root-reason", "true")
+    account.set_controls(require_mfa=True, require_root_reason=True)
     with launch_chromium() as chromium:
         window = SignInWindow(cluster, chromium)
         window.page.goto(cluster.console_url("n4") + "/signin?as=root")

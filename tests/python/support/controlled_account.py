@@ -2,6 +2,7 @@
 
 import itertools
 
+from support.callers import Connection, Key
 from support.sign_in import PASSWORD, Browser, ConsoleCluster, Page, totp
 
 NUMBERS = itertools.count()
@@ -18,28 +19,36 @@ class ControlledAccount:
         name = f"controlled-{next(NUMBERS)}"
         self.cluster, self.email = cluster, f"{name}@example.com"
         self.id, self.keys = cluster.create_account(name)
+        self.connection = Connection(cluster)
         self.iam = cluster.client("iam", path="/read-your-writes", keys=self.keys)
         password = cluster.folder / "password"
         password.write_text(PASSWORD + "\n")
         self.tidegate("sign-in", "root-password", password)
 
-    def tidegate(self, *args, keys=None, **options):
-        """Runs the CLI as the root user, or with `keys`."""
-        profile, (key, secret) = self.cluster.folder / f"{self.id}.toml", keys or self.keys
-        text = self.cluster.profile_path.read_text()
-        profile.write_text(
-            text.replace(self.cluster.keys[0], key).replace(self.cluster.keys[1], secret)
+    def tidegate(self, *args):
+        """Runs the CLI as the root user."""
+        profile, text = self.cluster.folder / f"{self.id}.toml", self.cluster.profile_path.read_text()
+        for operator, own in zip(self.cluster.keys, self.keys):
+            text = text.replace(operator, own)
+        profile.touch(0o600)
+        profile.write_text(text)
+        return self.cluster.tidegate_json(*args, env={"TIDEGATE_PROFILE": str(profile)})
+
+    def set_controls(self, **update) -> None:
+        self.connection.caller(Key(*self.keys)).call_ok("ControlService/SetControls", update=update)
+        self.connection.sync()
+
+    def grant_exception(self, control: str, user: str, days: int, approver=None) -> None:
+        """An empty `user` is the root user. `approver` is a key, by default the root user's."""
+        self.connection.caller(Key(*(approver or self.keys))).call_ok(
+            "ControlService/CreateControlException",
+            control=control,
+            user_name=user,
+            root=not user,
+            duration=f"{days * 86400}s",
+            reason="migration",
         )
-        return self.cluster.tidegate_json(*args, env={"TIDEGATE_PROFILE": str(profile)}, **options)
-
-    def set_controls(self, *flags: str) -> None:
-        self.tidegate("compliance", "controls", "set", *flags, "--yes", "--wait=all")
-
-    def grant_exception(self, control: str, user: str, days: int, keys=None) -> None:
-        """An empty `user` is the root user."""
-        subject = ["--user", user] if user else ["--root"]
-        args = ["--control", control, *subject, "--expires", f"{days}d", "--reason", "migration"]
-        self.tidegate("compliance", "exception", "create", *args, "--wait=all", keys=keys)
+        self.connection.sync()
 
     def create_user(self, name: str, **login) -> str:
         """Creates an administrator who has `PASSWORD`, and returns the name."""
