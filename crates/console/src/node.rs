@@ -75,6 +75,8 @@ pub struct Viewer {
     pub is_development: bool,
     /// The account's own services, for checking the policies and requests that the user enters.
     pub services: ServiceDefinitions,
+    /// The account's maximum access key age in days, or 0 for no limit.
+    pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
 }

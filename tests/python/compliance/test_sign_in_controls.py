@@ -49,9 +49,12 @@ def test_a_user_without_a_device_can_only_enroll(account):
 
     serial = f"arn:aws:iam::{account.id}:mfa/ada"
     assert wait_for_record(account, "EnableMFADevice", serial)["userIdentity"]["userName"] == "ada"
-    assert wait_for_record(account, "ConsoleLogin", "'Success'")["additionalEventData"][
-        "MFAIdentifier"
-    ] == serial
+    assert (
+        wait_for_record(account, "ConsoleLogin", "'Success'")["additionalEventData"][
+            "MFAIdentifier"
+        ]
+        == serial
+    )
 
 
 def test_a_password_alone_cannot_add_a_second_device(account):

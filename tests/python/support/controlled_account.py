@@ -27,7 +27,10 @@ class ControlledAccount:
 
     def tidegate(self, *args):
         """Runs the CLI as the root user."""
-        profile, text = self.cluster.folder / f"{self.id}.toml", self.cluster.profile_path.read_text()
+        profile, text = (
+            self.cluster.folder / f"{self.id}.toml",
+            self.cluster.profile_path.read_text(),
+        )
         for operator, own in zip(self.cluster.keys, self.keys):
             text = text.replace(operator, own)
         profile.touch(0o600)

@@ -1,5 +1,7 @@
 //! The access key and password sections of a user's page.
 
+use tidegate_model::sign_in::DAY_MILLIS;
+use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use crate::{
@@ -59,7 +61,8 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     }
     let create = form("CreateAccessKey", "Create access key").dialog(
         "Create an access key?",
-        "The key works until it is deactivated or deleted. Its secret is shown only once.",
+        "The key works until it expires or is deactivated or deleted. Its secret is shown only \
+         once.",
     );
     section.actions.push(create.into_html(ctx));
     section.into_html_or("No access keys.")
@@ -100,12 +103,19 @@ async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&
             time => format!("Last used {} with {}.", ctx.ago(time), used.get("ServiceName")),
         });
     }
+    let age_max = u64::from(ctx.viewer.key_age_days_max) * DAY_MILLIS;
+    let expiration = created.filter(|_| age_max > 0).map(|time| UnixMillis(time.0 + age_max));
+    let is_too_old = expiration.is_some_and(|time| time.0 <= ctx.viewer.now.0);
+    if let Some(time) = expiration.filter(|_| !is_too_old) {
+        details.push(format!("Expires {}.", humanize::date(time)));
+    }
     Row::new(id, details.join(" "))
         .linked(creation.map(Event::page_url).unwrap_or_default())
         .warning_if(
             created.is_some_and(|time| humanize::is_old(time, ctx.viewer.now)),
             "Over 90 days old.",
         )
+        .error_if(is_too_old, "Expired, unless its owner has an exception.")
         .warning_if(key.get("Status") != "Active", "Inactive.")
 }
 

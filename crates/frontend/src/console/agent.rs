@@ -58,6 +58,7 @@ impl Node for ConsoleAgent<'_> {
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
             services: caller.state.service_definitions().clone(),
+            key_age_days_max: caller.state.controls().key_age_days_max,
             now: self.cluster.platform.wall(),
         }
     }
