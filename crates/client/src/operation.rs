@@ -3,8 +3,8 @@
 
 use prost::Message;
 use tidegate_proto::{
-    audit, cluster, decision, definition, gateway, iam, membership, propagation, region, resource,
-    sts, workload,
+    audit, cluster, compliance, decision, definition, gateway, iam, membership, propagation,
+    region, resource, sts, workload,
 };
 
 /// A request that can be passed to [`Client::send`](crate::Client::send).
@@ -84,6 +84,14 @@ operations! {
         change DeleteSignInProvider DeleteSignInProviderRequest DeleteSignInProviderResponse;
     }
 
+    compliance "tidegate.compliance.v1.UserStatusService" {
+        change DisableUser DisableUserRequest DisableUserResponse;
+        change EnableUser EnableUserRequest EnableUserResponse;
+        change UpdateUserStatus UpdateUserStatusRequest UpdateUserStatusResponse;
+        read GetUserStatus GetUserStatusRequest GetUserStatusResponse;
+        read ListUserStatuses ListUserStatusesRequest ListUserStatusesResponse;
+    }
+
     iam "tidegate.iam.v1.AccountService" {
         change CreateAccount CreateAccountRequest CreateAccountResponse;
         change DeleteAccount DeleteAccountRequest DeleteAccountResponse;
@@ -91,6 +99,18 @@ operations! {
         change SetQuota SetQuotaRequest SetQuotaResponse;
         read GetAccount GetAccountRequest GetAccountResponse;
         read ListAccounts ListAccountsRequest ListAccountsResponse;
+    }
+
+    compliance "tidegate.compliance.v1.ControlService" {
+        read GetControls GetControlsRequest GetControlsResponse;
+        read PreviewControls PreviewControlsRequest PreviewControlsResponse;
+        change SetControls SetControlsRequest SetControlsResponse;
+        read GetControlMinimum GetControlMinimumRequest GetControlMinimumResponse;
+        read PreviewControlMinimum PreviewControlMinimumRequest PreviewControlMinimumResponse;
+        change SetControlMinimum SetControlMinimumRequest SetControlMinimumResponse;
+        change CreateControlException CreateControlExceptionRequest CreateControlExceptionResponse;
+        read ListControlExceptions ListControlExceptionsRequest ListControlExceptionsResponse;
+        change DeleteControlException DeleteControlExceptionRequest DeleteControlExceptionResponse;
     }
 
     workload "tidegate.workload.v1.InstanceService" {
@@ -230,6 +250,10 @@ operations! {
         change PutPublicAccessBlock PutPublicAccessBlockRequest PutPublicAccessBlockResponse;
         read GetResource GetResourceRequest GetResourceResponse;
         read ListResources ListResourcesRequest ListResourcesResponse;
+    }
+
+    compliance "tidegate.compliance.v1.InactivityService" {
+        read ListInactiveIdentities ListInactiveIdentitiesRequest ListInactiveIdentitiesResponse;
     }
 
     definition "tidegate.definition.v1.DefinitionService" {

@@ -10,6 +10,7 @@ pub(crate) mod list;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 pub(crate) mod user_security;
+pub(crate) mod user_status;
 
 pub(crate) mod editor;
 pub(crate) mod policy;
@@ -18,6 +19,8 @@ pub(crate) mod services;
 pub(crate) mod simulator;
 
 pub(crate) mod compliance;
+pub(crate) mod controls;
+pub(crate) mod exceptions;
 pub(crate) mod reviews;
 
 pub(crate) mod audit;

@@ -3,11 +3,13 @@
 
 mod authentication;
 mod batch;
+mod controls;
 mod credentials;
 mod entities;
 mod erase;
 mod federation;
 mod fingerprint;
+mod inactivity;
 mod mfa;
 mod migration;
 mod node_local;
@@ -22,6 +24,7 @@ mod tags;
 pub(crate) mod time_reset;
 mod trusted;
 mod user_credentials;
+mod user_status;
 
 pub(crate) use batch::{check_batch, merge};
 pub use resources::no_such_resource;
@@ -212,6 +215,9 @@ fn check_caller(
     }
     let resolved = account.resolve(caller, time)?;
     node_local::check_not_quarantined_or_revoked(account, caller, &resolved, time)?;
+    account
+        .check_caller_user(caller, &resolved.principal.entity_id, time)
+        .map_err(|d| Rejection::new(RejectionKind::InvalidClientTokenId, d.to_string()))?;
     if let Command::LiftQuarantine(lift) = command {
         node_local::check_lift(lift, caller, &resolved)?;
     }
@@ -340,6 +346,7 @@ impl GroupState {
             changes: Changes::default(),
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
+        context.check_service_password(command)?;
         context.prepare_sign_in(command);
         let reply = context.run(command, access_key)?;
         context.apply_sign_in_effects(command, access_key);
@@ -366,9 +373,13 @@ impl GroupState {
     fn creators(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
         let caller = envelope.caller.as_ref();
         let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
-        resolved.map_or_else(Vec::new, |(c, resolved)| {
+        let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
             QuarantineSubject::from_caller(c, &resolved).child_lineage()
-        })
+        });
+        if let Some(Command::CreateAccessKey(_) | Command::ChangeResource(_)) = &envelope.command {
+            creators.extend(account.inherited_creators(&creators));
+        }
+        creators
     }
 
     fn init_account(
@@ -395,6 +406,13 @@ impl GroupState {
         };
         let mut changes = Changes::default();
         changes.put(Key::Account(account_number), &account);
+        if let Some(minimum) = c.control_minimum.clone() {
+            let empty = crate::compliance::ControlSettings::default();
+            let settings: crate::resource::Resource =
+                empty.changed(empty.own, minimum, time, String::new()).into();
+            let kind = crate::ResourceKind::ControlSettings;
+            changes.put(Key::Resource(account_number, kind, settings.name.clone()), &settings);
+        }
         if let Some(key) = &c.root_key {
             let key = record::AccessKey {
                 user: String::new(),
@@ -414,6 +432,7 @@ impl ApplyContext<'_> {
         match command {
             Command::CreateUser(c) => self.create_user(c),
             Command::UpdateUser(c) => self.update_user(c),
+            Command::ChangeUserStatus(c) => self.change_user_status(c),
             Command::Delete(c) => self.delete(c),
             Command::CreateGroup(c) => self.create_group(c),
             Command::Membership(c) => self.membership(c),
@@ -439,10 +458,12 @@ impl ApplyContext<'_> {
             Command::UseMfaCode(c) => self.use_mfa_code(c),
             Command::ChangePassword(c) => self.change_password(c),
             Command::ImportLocalRecords(c) => Ok(self.import_local_records(c)),
+            Command::ExpireIdentity(c) => self.expire_identity(c),
             Command::LiftQuarantine(c) => self.lift_quarantine(c, access_key),
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),
             Command::SetQuota(c) => self.set_quota(c),
+            Command::ChangeControls(c) => self.change_controls(c),
             Command::SignIn(c) => self.sign_in(c),
             Command::ChangeSignIn(c) => self.change_sign_in(c, access_key),
             Command::InitAccount(_)
@@ -463,6 +484,7 @@ impl ApplyContext<'_> {
             | Command::ReserveAlias(_)
             | Command::ReleaseAlias(_)
             | Command::ChangeFeatures(_)
+            | Command::SetControlMinimum(_)
             | Command::RecordBackup(_)
             | Command::ResumeSinks(_)
             | Command::ChangeRegistration(_)

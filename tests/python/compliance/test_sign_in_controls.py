@@ -4,7 +4,7 @@ import pytest
 
 from support.aws import assert_error
 from support.chromium import launch_chromium
-from support.controlled_account import ENROLL, MFA_PROMPT, REASON, ControlledAccount
+from support.controlled_account import ADMINISTRATOR, ENROLL, MFA_PROMPT, REASON, ControlledAccount
 from support.login_client import LoginClient, session_client
 from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, policy, totp
 from support.sign_in_window import SignInWindow
@@ -24,6 +24,17 @@ def wait_for_record(account, event: str, text: str) -> dict:
         return next((record for record in account.records(event) if text in str(record)), None)
 
     return wait_until(find, f"a record of {event} with {text}")
+
+
+def outside_approver(account) -> tuple[str, str, str]:
+    """Returns a session of a user in another account, who can approve exceptions for root."""
+    other = ControlledAccount(account.cluster)
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": other.id}})
+    role = account.iam.create_role(RoleName="approver", AssumeRolePolicyDocument=trust)["Role"]
+    account.iam.attach_role_policy(RoleName="approver", PolicyArn=ADMINISTRATOR)
+    sts = account.cluster.client("sts", keys=other.create_key(other.create_user("eve")))
+    session = sts.assume_role(RoleArn=role["Arn"], RoleSessionName="eve")["Credentials"]
+    return session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"]
 
 
 def test_a_user_without_a_device_can_only_enroll(account):
@@ -116,7 +127,7 @@ def test_only_an_administrator_removes_the_last_device(account):
 
 
 def test_the_root_user_gives_a_reason_after_authenticating(account):
-    keys = account.create_key(account.create_user("ada"))
+    account.create_user("ada")
     assert account.begin(account.email)[1].status == 303
     account.set_controls(require_root_reason=True)
     assert account.begin("ada")[1].status == 303
@@ -136,7 +147,7 @@ def test_the_root_user_gives_a_reason_after_authenticating(account):
     assert record["additionalEventData"]["signInReason"] == "Ada, <INC-4711>"
     assert record["responseElements"] == {"ConsoleLogin": "Success"}
 
-    account.grant_exception("root-reason", "", days=1, approver=keys)
+    account.grant_exception("root-reason", "", days=1, approver=outside_approver(account))
     assert account.begin(account.email)[1].status == 303
 
 

@@ -16,7 +16,7 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, decision, gateway, hardware_tokens, propagation, quarantine, resources,
+        audit, compliance, decision, gateway, hardware_tokens, propagation, quarantine, resources,
         service_definitions, sign_in, workload,
     },
 };
@@ -137,6 +137,13 @@ operations! {
         Tidegate PutSignInProvider => unary sign_in::put_provider, Write;
         Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
     }
+    compliance.UserStatusService {
+        Tidegate DisableUser => unary compliance::users::disable, Write;
+        Tidegate EnableUser => unary compliance::users::enable, Write;
+        Tidegate UpdateUserStatus => unary compliance::users::update, Write;
+        Tidegate GetUserStatus => unary compliance::users::get, Read;
+        Tidegate ListUserStatuses => unary compliance::users::list, Read;
+    }
     audit.AuditService {
         CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;
         Tidegate FollowEvents => streaming audit::follow_events, Read, CustomAuthorization;
@@ -158,6 +165,18 @@ operations! {
         Tidegate RevokeSessionsBefore =>
             unary quarantine::revoke_sessions_before, Write, CustomAuthorization;
     }
+    compliance.ControlService {
+        Tidegate GetControls => unary compliance::controls::get, Read;
+        Tidegate PreviewControls => unary compliance::controls::preview, Read, Expensive(Reports);
+        Tidegate SetControls => unary compliance::controls::set, Write;
+        Tidegate GetControlMinimum => unary compliance::controls::get_minimum, Read;
+        Tidegate PreviewControlMinimum =>
+            unary compliance::controls::preview_minimum, Read, Expensive(Reports);
+        Tidegate SetControlMinimum => unary compliance::controls::set_minimum, Write;
+        Tidegate CreateControlException => unary compliance::exceptions::create, Write;
+        Tidegate ListControlExceptions => unary compliance::exceptions::list, Read;
+        Tidegate DeleteControlException => unary compliance::exceptions::delete, Write;
+    }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;
@@ -178,6 +197,10 @@ operations! {
         Tidegate PutPublicAccessBlock => unary resources::put_public_access_block, Write, Delegated;
         Tidegate GetResource => unary resources::get, Read, Delegated;
         Tidegate ListResources => unary resources::list, Read, Delegated;
+    }
+    compliance.InactivityService {
+        Tidegate ListInactiveIdentities => unary compliance::inactivity::list,
+            Read, Expensive(Reports);
     }
     definition.DefinitionService {
         Tidegate PutServiceDefinition => unary service_definitions::put, Write;

@@ -1,6 +1,5 @@
 //! The access key and password sections of a user's page.
 
-use tidegate_model::sign_in::DAY_MILLIS;
 use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
@@ -103,7 +102,7 @@ async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&
             time => format!("Last used {} with {}.", ctx.ago(time), used.get("ServiceName")),
         });
     }
-    let age_max = u64::from(ctx.viewer.key_age_days_max) * DAY_MILLIS;
+    let age_max = u64::from(ctx.viewer.key_age_days_max) * humanize::DAY_MILLIS;
     let expiration = created.filter(|_| age_max > 0).map(|time| UnixMillis(time.0 + age_max));
     let is_too_old = expiration.is_some_and(|time| time.0 <= ctx.viewer.now.0);
     if let Some(time) = expiration.filter(|_| !is_too_old) {

@@ -97,9 +97,27 @@ impl AccountState {
         let is_listed = self.time_resets().iter().any(|listed| listed.started == reset.started);
         let pending = self.account.as_ref().filter(|_| reset.moves_time || !is_listed);
         let Some(account) = pending else { return changes };
-        for key in self.all_access_keys().filter(|key| key.created > limit) {
-            let key = AccessKey { created: limit, ..(**key).clone() };
-            changes.put(Key::AccessKey(id, key.id.clone()), &key);
+        for old in self.all_access_keys() {
+            let key = AccessKey {
+                created: old.created.min(limit),
+                reactivated: old.reactivated.min(limit),
+                ..(**old).clone()
+            };
+            if key != **old {
+                changes.put(Key::AccessKey(id, key.id.clone()), &key);
+            }
+        }
+        for (name, user) in &self.users {
+            let mut repaired = user.value.clone();
+            if let Some(status) = &mut repaired.status {
+                clamp(&mut status.enabled, limit);
+                if let Some(disabled) = &mut status.disabled {
+                    clamp(&mut disabled.time, limit);
+                }
+            }
+            if repaired != user.value {
+                changes.put(Key::User(id, name.to_string()), &repaired);
+            }
         }
         for ((kind, name), resource) in &self.resources {
             let key = || Key::Resource(id, *kind, name.to_string());
@@ -157,6 +175,15 @@ fn repair_resource(mut resource: Resource, limit: u64, time: u64) -> Option<Reso
             clamp(&mut used.expires, limit.saturating_add(4 * FRESH_MILLIS));
         }
         Some(ResourceBody::CredentialReport(report)) => clamp(&mut report.generated, limit),
+        Some(ResourceBody::ControlSettings(settings)) => {
+            settings.since.iter_mut().for_each(|since| clamp(since, limit));
+            settings.history.iter_mut().for_each(|change| clamp(&mut change.time, limit));
+        }
+        Some(ResourceBody::ControlException(exception)) => {
+            exception.expires -= exception.created.saturating_sub(limit);
+            clamp(&mut exception.created, limit);
+            exception.revoked.iter_mut().for_each(|revoked| clamp(&mut revoked.time, limit));
+        }
         // The expiry moves back as far as the creation time, so the lifetime never grows.
         Some(ResourceBody::ServiceCredential(credential)) if credential.expires > created => {
             credential.expires -= created.saturating_sub(limit);

@@ -6,6 +6,7 @@ use crate::{
     command::{
         Attach, CreateAccessKey, Delete, PutBoundary, PutInline, UpdateAccessKey, UpdateRole,
     },
+    compliance::StatusChange,
     federation,
     mfa::hardware_serial,
     node_local::Quarantine,
@@ -99,6 +100,14 @@ pub(super) fn required_permissions(
             let new = renamed_target(account, EntityKind::User, old.unwrap_or((&c.name, "/")), new);
             rename_permissions("UpdateUser", TargetResource::user(account, &c.name), new)
         }
+        Command::ChangeUserStatus(c) => {
+            let action = match c.change {
+                Some(StatusChange::Disable(_)) => "tidegate:DisableUser",
+                Some(StatusChange::Enable(_)) => "tidegate:EnableUser",
+                Some(StatusChange::Update(_)) | None => "tidegate:UpdateUserStatus",
+            };
+            vec![RequiredPermission::new(action, TargetResource::user(account, &c.user))]
+        }
         Command::UpdateGroup(c) => update_group(account, c),
         Command::Delete(c) => delete(account, c).into_iter().collect(),
         Command::CreateGroup(c) => {
@@ -173,12 +182,14 @@ pub(super) fn required_permissions(
         }
         Command::LiftQuarantine(c) => c.quarantines.iter().map(lift).collect(),
         Command::SetQuota(_) => vec![set_quota(account)],
+        Command::ChangeControls(c) => super::controls::required(account, c).into_iter().collect(),
         Command::ChangeSignIn(c) => sign_in(account, c),
         // Only the cluster can propose these, except `UseMfaCode`, which is limited to the device's
         // owner.
         Command::UseMfaCode(_)
         | Command::SignIn(_)
         | Command::ImportLocalRecords(_)
+        | Command::ExpireIdentity(_)
         | Command::InitAccount(_)
         | Command::CreateCluster(_)
         | Command::RegisterNode(_)
@@ -198,6 +209,7 @@ pub(super) fn required_permissions(
         | Command::ReserveAlias(_)
         | Command::ReleaseAlias(_)
         | Command::ChangeFeatures(_)
+        | Command::SetControlMinimum(_)
         | Command::RecordBackup(_)
         | Command::ResumeSinks(_)
         | Command::ChangeRegistration(_)
