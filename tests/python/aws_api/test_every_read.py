@@ -51,6 +51,8 @@ FEATURES = (
     "SignInService/PutSignInProvider",
     "SignInService/RevokeSessions",
     "InstanceService/RegisterInstance",
+    "ControlService/SetControls",
+    "ControlService/CreateControlException",
     "DefinitionService/PutServiceDefinition",
     "QuarantineService/Quarantine",
     "QuarantineService/RevokeSessionsBefore",

@@ -44,6 +44,7 @@ def test_backup_and_restore(tidegate, tmp_path):
         old.start()
         old.wait_healthy()
         old.tidegate("user", "create", "ada")
+        old.tidegate("compliance", "controls", "minimum", "--key-age-days-max", "777", "--yes")
         wait_until(
             lambda: old.tidegate("audit", "verify", trail, code=None).returncode == 0, "logs"
         )
@@ -79,6 +80,8 @@ def test_backup_and_restore(tidegate, tmp_path):
         new.start()
         new.wait_healthy()
 
+        for shown in ("minimum", "show"):
+            assert "777" in new.tidegate("compliance", "controls", shown).stdout
         report = new.tidegate("doctor").stdout
         assert "a single voter" in report and "paused since the restore" in report
         assert "paused since the restore" in new.tidegate("sink", "list").stdout

@@ -262,6 +262,13 @@ class Entities:
         )
         return {"serial_number": serial}
 
+    def exception(self) -> dict:
+        return {"control": "mfa", "user_name": self.user(), "reason": "a test", "duration": "3600s"}
+
+    def active_exception(self) -> dict:
+        created = self.root.call_ok("ControlService/CreateControlException", **self.exception())
+        return {"exception_id": created["exception"]["exception_id"]}
+
     def linked_role(self) -> str:
         created = self.root.call_ok(
             "iam CreateServiceLinkedRole", AWSServiceName=AUTOSCALING, CustomSuffix=numbered("Blue")
