@@ -52,6 +52,8 @@ FEATURES = (
     "SignInService/RevokeSessions",
     "UserStatusService/DisableUser",
     "InstanceService/RegisterInstance",
+    "ControlService/SetControls",
+    "ControlService/CreateControlException",
     "DefinitionService/PutServiceDefinition",
     "QuarantineService/Quarantine",
     "QuarantineService/RevokeSessionsBefore",
