@@ -32,7 +32,7 @@ use crate::{
 };
 
 const ROUND_INTERVAL: Duration = Duration::from_mins(1);
-/// The interval in development mode, where the clock can be advanced.
+/// The interval in development mode, where the clock can be advanced, and until the mode is known.
 const DEVELOPMENT_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay between the passes of a round.
 const PASS_INTERVAL: Duration = Duration::from_millis(20);
@@ -95,7 +95,7 @@ impl Controller for Inactivity {
         cluster.metrics.inactivity_blocked.set(gauge_value(blocked));
         let missing = coverage.map_or(0, |coverage| coverage.missing_nodes.len());
         cluster.metrics.inactivity_missing_nodes.set(gauge_value(missing));
-        let is_fast = Cluster::is_development(&view);
+        let is_fast = view.directory.cluster().is_none_or(|cluster| cluster.development);
         Ok(Requeue::After(if is_fast { DEVELOPMENT_ROUND_INTERVAL } else { ROUND_INTERVAL }))
     }
 }
