@@ -256,6 +256,10 @@ operations! {
         read ListInactiveIdentities ListInactiveIdentitiesRequest ListInactiveIdentitiesResponse;
     }
 
+    compliance "tidegate.compliance.v1.ReportService" {
+        read GetComplianceReport GetComplianceReportRequest GetComplianceReportResponse;
+    }
+
     definition "tidegate.definition.v1.DefinitionService" {
         change PutServiceDefinition PutServiceDefinitionRequest PutServiceDefinitionResponse;
         read GetServiceDefinition GetServiceDefinitionRequest GetServiceDefinitionResponse;

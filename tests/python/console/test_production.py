@@ -41,6 +41,8 @@ PAGES = {
     "/simulator?principal=ada&action=s3:GetObject": "ada is allowed to",
     "/resources": "No resources",
     "/audit": "/event?",
+    "/compliance/reviews": "No open reviews",
+    "/compliance/report": "not a certification",
     "/cluster": "up for",
     "/suggestions?kind=group&q=st": "staff",
     "/live": "n4: ",
