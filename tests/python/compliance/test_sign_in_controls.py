@@ -50,6 +50,7 @@ def test_a_user_without_a_device_can_only_enroll(account):
     code = totp(page.codes[0], account.cluster.now())
     assert "is incorrect" in browser.send("/signin/code", page.hidden | {"code": code}).text
 
+    browser, page = account.begin("ada")
     retry = browser.send("/signin/enroll", page.hidden | {"code": "12345"})
     assert "Incorrect code" in retry.text and retry.codes == page.codes
     change = account.enroll(browser, retry)
