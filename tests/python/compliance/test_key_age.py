@@ -82,7 +82,7 @@ def test_an_old_key_is_rejected_on_every_path(cluster):
         for path, message in errors(account, gateway, old).items():
             assert TOO_OLD in message, (path, message)
 
-    shown = Browser(cluster).signed_in("old", account=account.id).send("/users/old")
+    shown = Browser(cluster).signed_in("old", account=account.id).send("/")
     assert "Expired, unless" in shown.text and "Expires 20" in shown.text
 
     def sts(keys):
