@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
-    CallerRef, Envelope, command::caller_kind, compliance::reviews::ReviewChange,
+    CallerRef, Envelope, Outcome, command::caller_kind, compliance::reviews::ReviewChange,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
@@ -44,10 +45,11 @@ impl Controller for ReviewSchedule {
                 ..Envelope::default()
             };
             let proposed = cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await;
-            match proposed.map(|(_, outcome)| outcome.into_result()) {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => tracing::warn!(account, %error, "cannot start an access review"),
-                Err(_) => tracing::debug!(account, "failed to start an access review; will retry"),
+            let outcome = proposed.ok().and_then(|(_, response)| Outcome::decode(response).ok());
+            match outcome.map(Outcome::into_result) {
+                Some(Ok(_)) => {}
+                Some(Err(error)) => tracing::warn!(account, %error, "cannot start a review"),
+                None => tracing::debug!(account, "failed to start an access review; will retry"),
             }
         }
         Ok(Requeue::After(INTERVAL))

@@ -162,7 +162,6 @@ messages! {
         change: i32 = (enumeration = "Change", tag = "8");
     }
     /// A bounded summary of an identity's permissions and credentials.
-    #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
     Access {
         /// The first policies: an ARN or `inline:NAME`, and the group if it is inherited.
         policies: Vec<String> = (string, repeated, tag = "1");
