@@ -130,7 +130,7 @@ fn faults_do_not_grant_extra_sign_in_attempts() {
 #[ignore = "integration tier"]
 fn only_inactive_users_are_disabled() {
     let scenario = "scenarios/inactivity.toml";
-    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..1"]]);
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
     let stdout = stdout_text(&output);
     assert!(output.status.success(), "{stdout}");
     for outcome in ["users disabled", "warned users seen only by an isolated node"] {
