@@ -491,21 +491,25 @@ impl Delivery<'_> {
     }
 }
 
-/// Delivers to the sink until the task is aborted, or the sink is deleted and has received
-/// everything.
-pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: Sink) {
-    let (name, kind, account) = (sink.target.name.clone(), sink.target.kind.clone(), sink.account);
+fn initial_status(log: &AuditLog, sink: &Sink) -> SinkStatus {
     let (bucket, prefix) = sink.target.bucket().unwrap_or_default();
-    let status = SinkStatus {
-        account,
-        name: name.clone(),
-        kind,
+    SinkStatus {
+        account: sink.account,
+        name: sink.target.name.clone(),
+        kind: sink.target.kind.clone(),
         bucket,
         prefix,
         region: log.cluster.region.to_string(),
         alarms_only: sink.target.alarms_only,
         ..SinkStatus::default()
-    };
+    }
+}
+
+/// Delivers to the sink until the task is aborted, or the sink is deleted and has received
+/// everything.
+pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<DeliveryShared>, sink: Sink) {
+    let (name, account) = (sink.target.name.clone(), sink.account);
+    let status = initial_status(&log, &sink);
     let mut delivery = Delivery {
         log: &log,
         shared: &shared,

@@ -19,7 +19,7 @@ const GET: &str = "/tidegate.compliance.v1.ReportService/GetComplianceReport";
 
 #[derive(Template)]
 #[template(path = "parts/finding.html")]
-struct Finding<'a> {
+struct Entry<'a> {
     finding: &'a pb::ComplianceFinding,
     status: &'static str,
     status_class: &'static str,
@@ -34,7 +34,7 @@ fn render_finding(finding: &pb::ComplianceFinding) -> Html {
     let status = render::status(finding);
     let record =
         |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
-    Html::render(&Finding {
+    Html::render(&Entry {
         finding,
         status: render::label(status),
         status_class: match status {
