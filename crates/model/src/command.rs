@@ -358,7 +358,7 @@ commands! {
              310, 311, \
              81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, \
              140, 141, 150, 180, 181, 182, 183, 200, 210, 211, 220, 230, 250, 251, \
-             320");
+             320, 330");
     }
     /// The result of applying a command.
     Outcome {
@@ -500,6 +500,8 @@ pub enum Command {
     SignIn(Box<sign_in::SignIn>),
     #[prost(message, tag = "211")]
     ChangeSignIn(sign_in::ChangeSignIn),
+    #[prost(message, tag = "330")]
+    ChangeReview(crate::compliance::reviews::ChangeReview),
     #[prost(message, tag = "220")]
     ResetTime(ResetTime),
     #[prost(message, tag = "230")]

@@ -6,6 +6,7 @@ mod enforcement;
 mod exceptions;
 mod inactivity;
 mod lockout;
+pub mod reviews;
 mod user_status;
 
 pub use control_commands::{

@@ -6,6 +6,7 @@
 
 mod commands;
 mod controls;
+mod reviews;
 mod target;
 
 use tidegate_policy::{

@@ -10,7 +10,7 @@ use tidegate_model::{
     AccountState,
     compliance::{Control, Controls, InactivityWarning},
     node_local::UNTRACKED_USE,
-    record::{AccessKey, User},
+    record::{AccessKey, Role, User},
 };
 
 pub use self::{
@@ -109,6 +109,11 @@ impl<'a> AccountActivity<'a> {
     pub fn user(&self, user: &User) -> Activity {
         let signed_in = Some(self.account.last_sign_in(user)).filter(|time| *time != 0);
         self.activity(self.recorded_use(&user.id).max(signed_in), user.created)
+    }
+
+    /// Returns the last request that a session of a role made.
+    pub fn role(&self, role: &Role) -> Activity {
+        self.activity(self.recorded_use(&role.id), role.created)
     }
 
     /// Returns the last request that was signed with a key.

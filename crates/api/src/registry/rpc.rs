@@ -177,6 +177,21 @@ operations! {
         Tidegate ListControlExceptions => unary compliance::exceptions::list, Read;
         Tidegate DeleteControlException => unary compliance::exceptions::delete, Write;
     }
+    compliance.AccessReviewService {
+        Tidegate StartAccessReview => unary compliance::reviews::start, Write;
+        Tidegate ListAccessReviews => unary compliance::reviews::list, Read;
+        Tidegate GetAccessReview => unary compliance::reviews::get,
+            Read, Expensive(Reports);
+        Tidegate ListAccessReviewItems => unary compliance::reviews::list_items,
+            Read, Expensive(Reports);
+        Tidegate AssignAccessReviewItems => unary compliance::reviews::assign, Write;
+        Tidegate DecideAccessReviewItems => unary compliance::reviews::decide, Write;
+        Tidegate SignOffAccessReview => unary compliance::reviews::sign_off, Write;
+        Tidegate CancelAccessReview => unary compliance::reviews::cancel, Write;
+        Tidegate ExportAccessReview => unary compliance::reviews::export,
+            Read, Expensive(Reports);
+        Tidegate PutAccessReviewSchedule => unary compliance::reviews::put_schedule, Write;
+    }
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;

@@ -4,6 +4,7 @@ mod controls;
 mod exceptions;
 mod inactive;
 mod report;
+mod review;
 
 use std::process::ExitCode;
 
@@ -22,6 +23,9 @@ pub(crate) enum ComplianceCommand {
     Exception(exceptions::ExceptionCommand),
     /// List the unused users and access keys that are about to be disabled
     Inactive,
+    /// Review who has access, and revoke access that is no longer needed
+    #[command(subcommand)]
+    Review(review::ReviewCommand),
     /// Evaluate the account against a standard, as evidence for an assessor
     ///
     /// Exits with 5 if a requirement fails, and otherwise with 6 if one is unknown.
@@ -35,6 +39,7 @@ pub(crate) async fn run(
     match command {
         ComplianceCommand::Controls(command) => controls::run(command, globals).await,
         ComplianceCommand::Exception(command) => exceptions::run(command, globals).await,
+        ComplianceCommand::Review(command) => Box::pin(review::run(command, globals)).await,
         ComplianceCommand::Inactive => inactive::run(globals).await,
         ComplianceCommand::Report(args) => report::run(args, globals).await,
     }

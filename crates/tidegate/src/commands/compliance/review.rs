@@ -1,0 +1,322 @@
+//! `tidegate compliance review`: runs access reviews.
+
+mod items;
+mod render;
+mod verify;
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand, ValueEnum};
+use tidegate_client::Client;
+use tidegate_proto::compliance::v1 as pb;
+
+use self::{
+    items::{Action, Filters, Selection},
+    render::{emit, finish_write},
+};
+use crate::commands::{BoxError, GlobalOptions, connect, output::print, report::UsageError};
+
+/// Subcommands of `tidegate compliance review`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReviewCommand {
+    /// Start a review
+    Start {
+        /// Label for the review
+        #[arg(long, default_value = "", hide_default_value = true)]
+        name: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Start reviews automatically
+    Schedule {
+        /// Days between reviews, or 0 to remove the schedule
+        #[arg(long, value_name = "DAYS")]
+        every_days: u32,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List reviews and schedules
+    List,
+    /// Show a review and its progress
+    Show {
+        /// Review ID
+        review: String,
+    },
+    /// List the identities in a review
+    ///
+    /// Name identities to see their full details.
+    Items {
+        /// Review ID
+        review: String,
+        /// Identities: user/NAME, role/NAME, an ARN or a unique ID
+        identities: Vec<String>,
+        #[command(flatten)]
+        filters: Filters,
+    },
+    /// Assign items to a reviewer
+    Assign {
+        #[command(flatten)]
+        selection: Selection,
+        /// New reviewer: user/NAME, role/NAME, root or an ARN
+        #[arg(long, value_name = "REVIEWER")]
+        to: String,
+    },
+    /// Decide to keep access
+    Keep(DecideArgs),
+    /// Decide to revoke access at sign-off
+    Revoke(DecideArgs),
+    /// Close a review and apply its revocations
+    ///
+    /// Disables the revoked users and cuts off the revoked roles.
+    SignOff {
+        /// Review ID
+        review: String,
+        /// Fail unless the result has this digest, as printed by `show`
+        #[arg(long)]
+        digest: Option<String>,
+        /// Comment for the audit log
+        #[arg(long, default_value = "", hide_default_value = true)]
+        comment: String,
+    },
+    /// Close a review and discard its decisions
+    Cancel {
+        /// Review ID
+        review: String,
+        /// Comment for the audit log
+        #[arg(long, default_value = "", hide_default_value = true)]
+        comment: String,
+    },
+    /// Print the result of a signed-off review as JSON Lines
+    Export {
+        /// Review ID
+        review: String,
+    },
+    /// Verify an exported result against the audit log
+    ///
+    /// Exits with 5 unless the audit log has a sign-off of exactly this file.
+    Verify(verify::VerifyArgs),
+}
+
+/// Arguments of `keep` and `revoke`.
+#[derive(Debug, Args)]
+pub(crate) struct DecideArgs {
+    #[command(flatten)]
+    selection: Selection,
+    /// Reason for the decision
+    #[arg(long)]
+    reason: String,
+}
+
+/// The settings that a review and a schedule share.
+#[derive(Debug, Args)]
+pub(crate) struct Settings {
+    /// Identities to review
+    #[arg(long, value_enum, default_value = "all")]
+    scope: Scope,
+    /// Reviewer: user/NAME, role/NAME, root or an ARN (repeatable)
+    #[arg(long = "reviewer", value_name = "REVIEWER")]
+    reviewers: Vec<String>,
+    /// Days until a review is due
+    #[arg(long, value_name = "DAYS", default_value_t = 30)]
+    due_days: u32,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Scope {
+    /// All users and roles
+    All,
+    /// Users other than service users
+    Users,
+    /// Service users and roles
+    Services,
+}
+
+impl Scope {
+    fn number(self) -> i32 {
+        i32::from(match self {
+            Self::All => pb::ReviewScope::All,
+            Self::Users => pb::ReviewScope::Users,
+            Self::Services => pb::ReviewScope::Services,
+        })
+    }
+}
+
+fn check_options(command: &ReviewCommand, globals: &GlobalOptions) -> Result<(), UsageError> {
+    use ReviewCommand::{Assign, Export, Items, Keep, List, Revoke, Show, Verify};
+    let is_read = matches!(command, List | Show { .. } | Items { .. } | Export { .. } | Verify(_));
+    // These send several requests, and repeating them is harmless.
+    let is_bulk = matches!(command, Assign { .. } | Keep(_) | Revoke(_));
+    for (is_unsupported, option) in [
+        (globals.consistency.0.is_some() && !is_read, "--consistency"),
+        (globals.wait.is_some() && is_read, "--wait"),
+        (globals.dry_run && is_read, "--dry-run"),
+        (globals.request_id.is_some() && (is_read || is_bulk), "--request-id"),
+        (globals.save_profile.is_some(), "--save-profile"),
+    ] {
+        if is_unsupported {
+            return Err(UsageError(format!("this command does not support {option}")));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn run(
+    command: ReviewCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    check_options(&command, globals)?;
+    match command {
+        ReviewCommand::Start { name, settings } => start(name, settings, globals).await,
+        ReviewCommand::Schedule { every_days, settings } => {
+            schedule(every_days, settings, globals).await
+        }
+        ReviewCommand::List => {
+            let consistency = globals.consistency.0.clone();
+            let request = pb::ListAccessReviewsRequest { consistency };
+            let response = connect(globals).await?.send(&request).await?;
+            emit("ListAccessReviewsResponse", &response, &render::reviews(&response), globals)
+        }
+        ReviewCommand::Show { review } => {
+            let review = get(&connect(globals).await?, &review, globals).await?;
+            emit("AccessReview", &review, &render::review(&review), globals)
+        }
+        ReviewCommand::Items { review, identities, filters } => {
+            items::list(&review, &identities, &filters, globals).await
+        }
+        ReviewCommand::Assign { selection, to } => {
+            items::change(&selection, &Action::Assign(to), globals).await
+        }
+        ReviewCommand::Keep(DecideArgs { selection, reason }) => {
+            let action = Action::Decide(pb::ReviewDecision::Keep, reason);
+            items::change(&selection, &action, globals).await
+        }
+        ReviewCommand::Revoke(DecideArgs { selection, reason }) => {
+            let action = Action::Decide(pb::ReviewDecision::Revoke, reason);
+            items::change(&selection, &action, globals).await
+        }
+        ReviewCommand::SignOff { review, digest, comment } => {
+            sign_off(review, digest, comment, globals).await
+        }
+        ReviewCommand::Cancel { review, comment } => cancel(review, comment, globals).await,
+        ReviewCommand::Export { review } => export(review, globals).await,
+        ReviewCommand::Verify(args) => verify::run(args, globals).await,
+    }
+}
+
+async fn get(
+    client: &Client,
+    review: &str,
+    globals: &GlobalOptions,
+) -> Result<pb::AccessReview, BoxError> {
+    let consistency = globals.consistency.0.clone();
+    let request = pb::GetAccessReviewRequest { review_id: review.to_owned(), consistency };
+    Ok(client.send(&request).await?.review.unwrap_or_default())
+}
+
+async fn start(
+    name: String,
+    settings: Settings,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let request = pb::StartAccessReviewRequest {
+        name,
+        scope: settings.scope.number(),
+        reviewer_arns: settings.reviewers,
+        due_days: settings.due_days,
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let client = connect(globals).await?;
+    let response = client.send(&request).await?;
+    let json = render::to_json("StartAccessReviewResponse", &response)?;
+    let summary = format!("started review {}", response.review.unwrap_or_default().review_id);
+    finish_write(&client, &json, &summary, response.metadata, globals).await
+}
+
+async fn schedule(
+    interval_days: u32,
+    settings: Settings,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let request = pb::PutAccessReviewScheduleRequest {
+        scope: settings.scope.number(),
+        interval_days,
+        reviewer_arns: settings.reviewers,
+        due_days: settings.due_days,
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let client = connect(globals).await?;
+    let response = client.send(&request).await?;
+    let json = render::to_json("PutAccessReviewScheduleResponse", &response)?;
+    let summary = match interval_days {
+        0 => "removed the schedule".to_owned(),
+        days => format!("a review starts every {days} days"),
+    };
+    finish_write(&client, &json, &summary, response.metadata, globals).await
+}
+
+async fn sign_off(
+    review_id: String,
+    digest: Option<String>,
+    comment: String,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let client = connect(globals).await?;
+    let result_digest = match digest {
+        Some(digest) => digest,
+        None => get(&client, &review_id, globals).await?.result_digest,
+    };
+    let request = pb::SignOffAccessReviewRequest {
+        review_id,
+        result_digest,
+        comment,
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let response = client.send(&request).await?;
+    let json = render::to_json("SignOffAccessReviewResponse", &response)?;
+    let review = response.review.unwrap_or_default();
+    let counts = review.counts.unwrap_or_default();
+    let summary = format!(
+        "signed off review {}: {} kept, {} revoked\nresult digest {}",
+        review.review_id, counts.keep, counts.revoke, review.result_digest
+    );
+    finish_write(&client, &json, &summary, response.metadata, globals).await
+}
+
+async fn cancel(
+    review_id: String,
+    comment: String,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let summary = format!("canceled review {review_id}");
+    let request = pb::CancelAccessReviewRequest {
+        review_id,
+        comment,
+        request_id: globals.request_id.clone().unwrap_or_default(),
+        validate_only: globals.dry_run,
+    };
+    let client = connect(globals).await?;
+    let response = client.send(&request).await?;
+    let json = render::to_json("CancelAccessReviewResponse", &response)?;
+    finish_write(&client, &json, &summary, response.metadata, globals).await
+}
+
+async fn export(review_id: String, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let (client, mut result) = (connect(globals).await?, String::new());
+    let mut request = pb::ExportAccessReviewRequest {
+        review_id,
+        page_token: String::new(),
+        consistency: globals.consistency.0.clone(),
+    };
+    loop {
+        let page = client.send(&request).await?;
+        result.push_str(&page.data);
+        if page.next_page_token.is_empty() {
+            print(&result)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        request.page_token = page.next_page_token;
+    }
+}

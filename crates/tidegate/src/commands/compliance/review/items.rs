@@ -1,0 +1,271 @@
+//! Selects the items of a review, and assigns or decides them in batches.
+
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+use serde_json::json;
+use tidegate_client::Client;
+use tidegate_model::compliance::reviews::BATCH_MAX;
+use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
+
+use super::render::{self, emit, finish_write};
+use crate::commands::{BoxError, GlobalOptions, connect, report::UsageError};
+
+/// Conditions on items, all of which must hold.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
+pub(crate) struct Filters {
+    /// Only items with this outcome
+    #[arg(long, value_enum)]
+    decision: Option<Decision>,
+    /// Only this kind of identity
+    #[arg(long, value_enum)]
+    kind: Option<Kind>,
+    /// Only items with this text in their ARN, groups or policies
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only items assigned to this reviewer
+    #[arg(long, value_name = "ARN")]
+    assigned_to: Option<String>,
+    /// Only items that you can decide
+    #[arg(long)]
+    mine: bool,
+    /// Only items that changed during the review
+    #[arg(long)]
+    changed: bool,
+    /// Only administrators
+    #[arg(long)]
+    administrator: bool,
+    /// Only identities with no known activity in this many days
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
+    unused_days: Option<u32>,
+    /// Only users that have a password and no MFA
+    #[arg(long)]
+    without_mfa: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Decision {
+    Pending,
+    Keep,
+    Revoke,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Kind {
+    User,
+    ServiceUser,
+    Role,
+}
+
+impl Filters {
+    fn to_proto(&self) -> pb::ReviewFilter {
+        let decision = match self.decision {
+            None => pb::ReviewDecision::Unspecified,
+            Some(Decision::Pending) => pb::ReviewDecision::Pending,
+            Some(Decision::Keep) => pb::ReviewDecision::Keep,
+            Some(Decision::Revoke) => pb::ReviewDecision::Revoke,
+        };
+        let kind = match self.kind {
+            None => pb::ReviewIdentityKind::Unspecified,
+            Some(Kind::User) => pb::ReviewIdentityKind::User,
+            Some(Kind::ServiceUser) => pb::ReviewIdentityKind::ServiceUser,
+            Some(Kind::Role) => pb::ReviewIdentityKind::Role,
+        };
+        pb::ReviewFilter {
+            decision: decision.into(),
+            kind: kind.into(),
+            search: self.search.clone().unwrap_or_default(),
+            reviewer_arn: self.assigned_to.clone().unwrap_or_default(),
+            decidable: self.mine,
+            changed: self.changed,
+            administrator: self.administrator,
+            unused_days: self.unused_days.unwrap_or(0),
+            without_mfa: self.without_mfa,
+            identity_ids: Vec::new(),
+        }
+    }
+}
+
+/// The items that a command changes.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Review ID
+    review: String,
+    /// Identities: user/NAME, role/NAME, an ARN or a unique ID
+    #[arg(required_unless_present = "all")]
+    identities: Vec<String>,
+    /// Select all pending items that match the filters
+    ///
+    /// A decision skips the items that you cannot decide, changed items unless --changed is set,
+    /// and, with --unused-days, items whose activity is unknown. Use --decision to select items
+    /// that are already decided.
+    #[arg(long, conflicts_with = "identities")]
+    all: bool,
+    #[command(flatten)]
+    filters: Filters,
+}
+
+/// A change to items.
+pub(super) enum Action {
+    /// Assigns them to a reviewer.
+    Assign(String),
+    /// Decides them, for a reason.
+    Decide(pb::ReviewDecision, String),
+}
+
+fn is_named(item: &pb::ReviewItem, name: &str) -> bool {
+    [item.identity_id.as_str(), &item.arn, &render::short_name(&item.arn)]
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Fetches all matching items. If `names` is not empty, returns only those, and requires each.
+async fn fetch(
+    client: &Client,
+    review: &str,
+    names: &[String],
+    mut filter: pb::ReviewFilter,
+    globals: &GlobalOptions,
+) -> Result<pb::ListAccessReviewItemsResponse, BoxError> {
+    // For a single name, a search avoids fetching the whole review.
+    if let ([name], "") = (names, filter.search.as_str())
+        && let Some((_, last)) = name.rsplit_once('/')
+    {
+        last.clone_into(&mut filter.search);
+    }
+    let mut request = pb::ListAccessReviewItemsRequest {
+        review_id: review.to_owned(),
+        filter: Some(filter),
+        page_size: u32::try_from(BATCH_MAX)?,
+        page_token: String::new(),
+        consistency: globals.consistency.0.clone(),
+    };
+    let mut all = client.send(&request).await?;
+    while !all.next_page_token.is_empty() {
+        request.page_token = all.next_page_token;
+        let page = client.send(&request).await?;
+        all.items.extend(page.items);
+        all.next_page_token = page.next_page_token;
+    }
+    if let Some(missing) = names.iter().find(|n| !all.items.iter().any(|item| is_named(item, n))) {
+        return Err(UsageError(format!(
+            "no item of review {review} matches `{missing}`: use user/NAME, role/NAME, an ARN or \
+             a unique ID"
+        ))
+        .into());
+    }
+    if !names.is_empty() {
+        all.items.retain(|item| names.iter().any(|name| is_named(item, name)));
+        all.matching = None;
+    }
+    Ok(all)
+}
+
+pub(super) async fn list(
+    review: &str,
+    names: &[String],
+    filters: &Filters,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let found = fetch(&connect(globals).await?, review, names, filters.to_proto(), globals).await?;
+    let text = if names.is_empty() {
+        render::items(&found)
+    } else {
+        Vec::from_iter(found.items.iter().map(render::item)).join("\n")
+    };
+    emit("ListAccessReviewItemsResponse", &found, &text, globals)
+}
+
+/// Removes the items that a bulk change must not include, and reports them. Returns their number.
+fn skip_items(items: &mut Vec<pb::ReviewItem>, filters: &Filters, action: &Action) -> usize {
+    let before = items.len();
+    let mut skip = |reason: &str, is_skipped: &dyn Fn(&pb::ReviewItem) -> bool| {
+        let count = items.iter().filter(|item| is_skipped(item)).count();
+        items.retain(|item| !is_skipped(item));
+        if count > 0 {
+            eprintln!("skipped {count}: {reason}");
+        }
+    };
+    if let Action::Assign(reviewer) = action {
+        skip("the reviewer's own access", &|item| is_named(item, reviewer));
+    } else {
+        skip("your own access, or assigned to someone else", &|i| !i.blocked_reason.is_empty());
+        skip("changed during the review; name them or use --changed", &|item| {
+            !filters.changed && item.change() != pb::ReviewChange::Unspecified
+        });
+        skip("recent activity is unknown", &|item| {
+            filters.unused_days.is_some() && !item.usage.as_ref().is_some_and(|u| u.complete)
+        });
+    }
+    before - items.len()
+}
+
+async fn send(
+    client: &Client,
+    review: &str,
+    batch: &[pb::ReviewItem],
+    action: &Action,
+    validate_only: bool,
+) -> Result<Option<ResponseMetadata>, BoxError> {
+    let (review_id, request_id) = (review.to_owned(), String::new());
+    Ok(match action {
+        Action::Assign(reviewer) => {
+            let request = pb::AssignAccessReviewItemsRequest {
+                review_id,
+                identity_ids: batch.iter().map(|item| item.identity_id.clone()).collect(),
+                reviewer_arn: reviewer.clone(),
+                request_id,
+                validate_only,
+            };
+            client.send(&request).await?.metadata
+        }
+        Action::Decide(decision, reason) => {
+            let seen = |item: &pb::ReviewItem| pb::ReviewItemRef {
+                identity_id: item.identity_id.clone(),
+                fingerprint: item.fingerprint.clone(),
+            };
+            let request = pb::DecideAccessReviewItemsRequest {
+                review_id,
+                items: batch.iter().map(seen).collect(),
+                decision: (*decision).into(),
+                reason: reason.clone(),
+                request_id,
+                validate_only,
+            };
+            client.send(&request).await?.metadata
+        }
+    })
+}
+
+pub(super) async fn change(
+    selection: &Selection,
+    action: &Action,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let Selection { review, identities, all, filters } = selection;
+    let mut filter = filters.to_proto();
+    if *all && filters.decision.is_none() {
+        filter.set_decision(pb::ReviewDecision::Pending);
+    }
+    let client = connect(globals).await?;
+    let mut items = fetch(&client, review, identities, filter, globals).await?.items;
+    let skipped = if *all { skip_items(&mut items, filters, action) } else { 0 };
+    let (mut done, mut metadata) = (0, None);
+    for batch in items.chunks(BATCH_MAX) {
+        let sent = send(&client, review, batch, action, globals.dry_run).await;
+        if sent.is_err() && done > 0 && !globals.dry_run {
+            eprintln!("{done} of {} items were recorded before the error", items.len());
+        }
+        metadata = sent?;
+        done += batch.len();
+    }
+    let count = if done == 1 { "1 item".to_owned() } else { format!("{done} items") };
+    let summary = match action {
+        Action::Assign(reviewer) => format!("assigned {count} to {reviewer}"),
+        Action::Decide(pb::ReviewDecision::Revoke, _) => format!("{count} to revoke at sign-off"),
+        Action::Decide(..) => format!("{count} to keep"),
+    };
+    let json = json!({ "items": done, "skipped": skipped });
+    finish_write(&client, &json, &summary, metadata, globals).await
+}

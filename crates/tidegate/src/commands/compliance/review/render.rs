@@ -1,0 +1,207 @@
+//! Output of the review commands.
+
+use std::{fmt::Write as _, process::ExitCode};
+
+use prost_types::Timestamp;
+use serde_json::Value;
+use tidegate_client::Client;
+use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
+
+use crate::commands::{
+    BoxError, GlobalOptions, client,
+    human::{new_table, render_table},
+    output::{escape_control, print, print_structured, proto_to_json},
+};
+
+pub(super) fn to_json(name: &str, message: &impl prost::Message) -> Result<Value, BoxError> {
+    proto_to_json(&format!("tidegate.compliance.v1.{name}"), message)
+}
+
+/// Prints a message in the requested format. `text` is its human-readable form.
+pub(super) fn emit(
+    name: &str,
+    message: &impl prost::Message,
+    text: &str,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    if !print_structured(globals.output, &to_json(name, message)?)? {
+        print(&escape_control(text))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the result of a write, and waits for it to propagate if `--wait` is set.
+pub(super) async fn finish_write(
+    client: &Client,
+    json: &Value,
+    summary: &str,
+    metadata: Option<ResponseMetadata>,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    if !print_structured(globals.output, json)? {
+        let prefix = if globals.dry_run { "dry run, nothing changed: " } else { "" };
+        print(&format!("{prefix}{summary}\n"))?;
+    }
+    match globals.wait.as_ref().zip(metadata) {
+        Some((scope, metadata)) => client::wait(client, &metadata.token, scope, globals).await,
+        None => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// Shortens the ARN of a user or role to its type and name, such as `user/ada`.
+pub(super) fn short_name(arn: &str) -> String {
+    let resource = arn.splitn(6, ':').last().unwrap_or_default();
+    match resource.split_once('/').zip(resource.rsplit_once('/')) {
+        Some(((kind @ ("user" | "role"), _), (_, name))) => format!("{kind}/{name}"),
+        _ => resource.to_owned(),
+    }
+}
+
+fn short_names(arns: &[String]) -> String {
+    Vec::from_iter(arns.iter().map(|arn| short_name(arn))).join(", ")
+}
+
+/// Converts an enum value's name, such as `REVIEW_STATE_SIGNED_OFF`, to `signed off`.
+fn label(name: &str) -> String {
+    let words = name.split('_').skip(2).filter(|word| !matches!(*word, "KIND" | "UNSPECIFIED"));
+    Vec::from_iter(words).join(" ").to_lowercase()
+}
+
+fn date(time: Option<Timestamp>) -> String {
+    time.map(|time| format!("{:.10}", time.to_string())).unwrap_or_default()
+}
+
+fn progress(counts: pb::ReviewCounts) -> String {
+    let pb::ReviewCounts { total, pending, keep, revoke, changed } = counts;
+    format!("{total} items: {pending} pending, {keep} keep, {revoke} revoke; {changed} changed")
+}
+
+fn last_used(usage: &pb::ReviewUsage) -> String {
+    match (usage.last_used, usage.complete) {
+        (None, true) => "never".to_owned(),
+        (None, false) => "unknown".to_owned(),
+        (time, true) => date(time),
+        (time, false) => format!("{} or later", date(time)),
+    }
+}
+
+fn flags(access: &pb::ReviewAccess) -> String {
+    let flags = [
+        (access.administrator, "administrator"),
+        (access.disabled, "disabled"),
+        (access.has_password, "password"),
+        (access.has_mfa, "MFA"),
+        (!access.access_key_ids.is_empty(), "keys"),
+    ];
+    Vec::from_iter(flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name))).join(", ")
+}
+
+/// Formats the fields that are not empty, one per line.
+fn fields(fields: &[(&str, String)]) -> String {
+    let mut text = String::new();
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        let _ = writeln!(text, "{name:<14}{}", value.replace('\n', "\n              "));
+    }
+    text
+}
+
+pub(super) fn reviews(list: &pb::ListAccessReviewsResponse) -> String {
+    let mut table = new_table(&["id", "name", "scope", "state", "started", "due", "closed"]);
+    for review in &list.reviews {
+        table.add_row([
+            review.review_id.clone(),
+            review.name.clone(),
+            label(review.scope().as_str_name()),
+            label(review.state().as_str_name()),
+            date(review.start_time),
+            date(review.due_time),
+            date(review.close_time),
+        ]);
+    }
+    let mut text =
+        if list.reviews.is_empty() { "no reviews\n".to_owned() } else { render_table(&table) };
+    for schedule in &list.schedules {
+        let _ = writeln!(
+            text,
+            "scheduled: {} every {} days, next on {}",
+            label(schedule.scope().as_str_name()),
+            schedule.interval_days,
+            date(schedule.next_start_time)
+        );
+    }
+    text
+}
+
+pub(super) fn review(review: &pb::AccessReview) -> String {
+    let started_by = if review.started_by.is_empty() { "a schedule" } else { &review.started_by };
+    fields(&[
+        ("review", review.review_id.clone()),
+        ("name", review.name.clone()),
+        ("scope", label(review.scope().as_str_name())),
+        ("state", label(review.state().as_str_name())),
+        ("started", format!("{} by {started_by}", date(review.start_time))),
+        ("due", date(review.due_time)),
+        ("reviewers", short_names(&review.reviewer_arns)),
+        ("progress", progress(review.counts.unwrap_or_default())),
+        ("closed", date(review.close_time)),
+        ("closed by", review.closed_by.clone()),
+        ("comment", review.comment.clone()),
+        ("digest", review.result_digest.clone()),
+    ])
+}
+
+pub(super) fn items(list: &pb::ListAccessReviewItemsResponse) -> String {
+    let mut table = new_table(&[
+        "identity",
+        "groups",
+        "policies",
+        "access",
+        "last used",
+        "reviewer",
+        "decision",
+        "change",
+    ]);
+    for item in &list.items {
+        let access = item.access.clone().unwrap_or_default();
+        table.add_row([
+            short_name(&item.arn),
+            access.groups.join(", "),
+            access.policy_count.to_string(),
+            flags(&access),
+            item.usage.as_ref().map(last_used).unwrap_or_default(),
+            short_name(&item.reviewer_arn),
+            label(item.decision().as_str_name()),
+            label(item.change().as_str_name()),
+        ]);
+    }
+    let table = if list.items.is_empty() { String::new() } else { render_table(&table) };
+    format!("{table}{}\n", progress(list.matching.unwrap_or_default()))
+}
+
+pub(super) fn item(item: &pb::ReviewItem) -> String {
+    let access = item.access.clone().unwrap_or_default();
+    let usage = item.usage.clone().unwrap_or_default();
+    let mut policies = access.policies.join("\n");
+    if access.policy_count as usize > access.policies.len() {
+        let _ = write!(policies, "\n({} in total)", access.policy_count);
+    }
+    fields(&[
+        ("identity", item.arn.clone()),
+        ("unique ID", item.identity_id.clone()),
+        ("kind", label(item.kind().as_str_name())),
+        ("access", flags(&access)),
+        ("groups", access.groups.join(", ")),
+        ("policies", policies),
+        ("boundary", access.permissions_boundary),
+        ("trust policy", access.trust_policy),
+        ("access keys", access.access_key_ids.join(", ")),
+        ("last used", last_used(&usage)),
+        ("services used", usage.services.join(", ")),
+        ("change", label(item.change().as_str_name())),
+        ("reviewer", item.reviewer_arn.clone()),
+        ("decision", label(item.decision().as_str_name())),
+        ("reason", item.reason.clone()),
+        ("decided by", item.decided_by.clone()),
+        ("cannot decide", item.blocked_reason.clone()),
+    ])
+}
