@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_compliance::{
-    facts::{Account, Password, THIRD_PARTY_TAG, User, UserKind},
+    facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind},
     pci_dss::INACTIVE_DAYS_MAX,
 };
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
-    compliance::{Control, Controls},
+    compliance::{
+        Control, Controls,
+        reviews::{ReviewState, Scope},
+    },
     node_local::ROOT_ENTITY,
     resource::PasswordState,
     sign_in::DAY_MILLIS,
@@ -52,8 +55,8 @@ pub(super) fn gather(
         inactive: inactive(&activity, state),
         activity_gap: unsynchronized(cx)?
             .or_else(|| activity_gap(activity.coverage(), created, now)),
-        user_review: None,
-        service_review: None,
+        user_review: latest_review(state, Scope::Users),
+        service_review: latest_review(state, Scope::Services),
     })
 }
 
@@ -104,6 +107,18 @@ fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, Serv
         });
     }
     Ok(users)
+}
+
+fn latest_review(state: &AccountState, scope: Scope) -> Option<Review> {
+    let reviews = state.reviews();
+    let latest = reviews
+        .filter(|review| review.state() == ReviewState::SignedOff && review.scope().covers(scope))
+        .max_by_key(|review| review.closed)?;
+    Some(Review {
+        id: latest.id.to_string(),
+        signed_off: latest.closed,
+        signed_off_by: latest.closed_by.clone(),
+    })
 }
 
 /// Returns the users and keys that have been unused for longer than the standard allows, whatever
