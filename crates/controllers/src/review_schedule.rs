@@ -61,7 +61,9 @@ fn due_accounts(cluster: &Cluster) -> Vec<(u64, GroupId)> {
     let due = |number: u64| {
         let account = AccountId::from_u64(number).ok()?;
         let group = view.group_of(account).ok()?;
-        cluster.group(group).filter(|group| group.is_leading())?;
+        if !cluster.group(group)?.is_leading() {
+            return None;
+        }
         view.account(account).ok()?.due_review_schedule(now).map(|_| (number, group))
     };
     view.directory.accounts().filter_map(|placement| due(placement.account)).collect()

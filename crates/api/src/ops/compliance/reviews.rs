@@ -156,19 +156,18 @@ pub(crate) async fn export(
         return Err(ApiError::invalid(message));
     }
     // The result never changes, so the token can be a plain line number.
-    let mut next: usize = match request.page_token.as_str() {
+    let first: usize = match request.page_token.as_str() {
         "" => 0,
         token => token.parse().map_err(|_| ApiError::invalid("the page token is not valid"))?,
     };
     let (entries, mut data) = (account.review_entries(review), String::new());
     let mut next_page_token = String::new();
-    for line in result_lines(account.id(), review, &entries).skip(next) {
+    for (number, line) in result_lines(account.id(), review, &entries).enumerate().skip(first) {
         if data.len() >= EXPORT_PAGE_BYTES {
-            next_page_token = next.to_string();
+            next_page_token = number.to_string();
             break;
         }
         data.push_str(&line);
-        next += 1;
     }
     let consistency_metadata = wire::read_metadata(cx)?;
     Ok(pb::ExportAccessReviewResponse { data, next_page_token, consistency_metadata })

@@ -172,7 +172,7 @@ pub(super) async fn list(
     let text = if names.is_empty() {
         render::items(&found)
     } else {
-        Vec::from_iter(found.items.iter().map(render::item)).join("\n")
+        found.items.iter().map(render::item).collect::<Vec<_>>().join("\n")
     };
     emit("ListAccessReviewItemsResponse", &found, &text, globals)
 }

@@ -58,13 +58,13 @@ pub(super) fn short_name(arn: &str) -> String {
 }
 
 fn short_names(arns: &[String]) -> String {
-    Vec::from_iter(arns.iter().map(|arn| short_name(arn))).join(", ")
+    arns.iter().map(|arn| short_name(arn)).collect::<Vec<_>>().join(", ")
 }
 
 /// Converts an enum value's name, such as `REVIEW_STATE_SIGNED_OFF`, to `signed off`.
 fn label(name: &str) -> String {
     let words = name.split('_').skip(2).filter(|word| !matches!(*word, "KIND" | "UNSPECIFIED"));
-    Vec::from_iter(words).join(" ").to_lowercase()
+    words.collect::<Vec<_>>().join(" ").to_lowercase()
 }
 
 fn date(time: Option<Timestamp>) -> String {
@@ -93,7 +93,11 @@ fn flags(access: &pb::ReviewAccess) -> String {
         (access.has_mfa, "MFA"),
         (!access.access_key_ids.is_empty(), "keys"),
     ];
-    Vec::from_iter(flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name))).join(", ")
+    flags
+        .into_iter()
+        .filter_map(|(is_set, name)| is_set.then_some(name))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Formats the fields that are not empty, one per line.
