@@ -114,7 +114,7 @@ pub(crate) struct Settings {
     #[arg(long, value_enum, default_value = "all")]
     scope: Scope,
     /// Reviewer: user/NAME, role/NAME, root or an ARN (repeatable)
-    #[arg(long = "reviewer", value_name = "REVIEWER")]
+    #[arg(long = "reviewer", value_name = "REVIEWER", value_delimiter = ' ')]
     reviewers: Vec<String>,
     /// Days until a review is due
     #[arg(long, value_name = "DAYS", default_value_t = 30)]
