@@ -146,8 +146,8 @@ def test_console_shows_and_downloads_the_report(cluster):
     for format, start in (("html", "<!doctype"), ("csv", "standard,"), ("ocsf", "[")):
         page = browser.send(f"/compliance/report?format={format}")
         assert page.text.startswith(start) and "attachment" in page.headers["content-disposition"]
-    stranger = Browser(cluster).signed_in(cluster.create_user("sam", "iam:*"))
-    assert stranger.send("/compliance/report?format=csv").status == 403
+    outsider = Browser(cluster).signed_in(cluster.create_user("sam", "iam:*"))
+    assert outsider.send("/compliance/report?format=csv").status == 403
 
 
 def test_reading_the_log_is_recorded(cluster):

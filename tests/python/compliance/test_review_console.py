@@ -167,7 +167,7 @@ def test_each_page_and_form_requires_its_permission(account):
     account.grant("mia", EVERYTHING)
     check("DecideAccessReviewItems", url, mia.send(url).hidden | {"reason": "Checked"}, items)
 
-    # Changing mia's permissions reopens her item, so sign off a review that has no users.
+    # Changing mia's permissions reopens that item, so sign off a review that has no users.
     submit(tom, REVIEWS, {"Action": "CancelAccessReview", "id": review})
     page = submit(tom, REVIEWS, START | {"scope": "services"})
     form = {name: page.hidden[name] for name in ("id", "digest")}

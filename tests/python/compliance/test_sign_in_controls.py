@@ -132,9 +132,9 @@ def test_the_root_user_gives_a_reason_after_authenticating(account):
     assert account.begin(account.email)[1].status == 303
     account.set_controls(require_root_reason=True)
     assert account.begin("ada")[1].status == 303
-    stranger, prompt = account.begin(account.email, "wrong")
+    outsider, prompt = account.begin(account.email, "wrong")
     assert prompt.heading == MFA_PROMPT
-    assert EXPIRED in stranger.send("/signin/reason", prompt.hidden | {"reason": "guess"}).text
+    assert EXPIRED in outsider.send("/signin/reason", prompt.hidden | {"reason": "guess"}).text
 
     browser, page = account.begin(account.email)
     assert page.heading == REASON and not browser.is_signed_in()

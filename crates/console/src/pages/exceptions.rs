@@ -65,7 +65,7 @@ pub(super) async fn section(ctx: &PageContext<'_>) -> Html {
         .dialog(
             "Create an exception",
             "You are recorded as the approver. You cannot approve an exception for yourself, or \
-             for whoever created your user or your credentials.",
+             for the creator of your user or your credentials.",
         )
         .field(Field::choice("control", "Control", &CONTROLS))
         .field(Field::text("user", "User name, or <root> for the root user"))

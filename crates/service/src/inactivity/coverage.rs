@@ -13,8 +13,8 @@ pub struct Coverage {
     pub missing_nodes: Vec<NodeId>,
     /// The time up to which every node has reported.
     pub reported_through: u64,
-    /// The end of the last period whose data is lost for good, or 0. Anyone may have been active
-    /// then, so no inactivity period starts earlier.
+    /// The end of the last period whose data is permanently lost, or 0. Anyone may have been
+    /// active then, so no inactivity period starts earlier.
     pub lost_until: u64,
 }
 

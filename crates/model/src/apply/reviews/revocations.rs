@@ -54,8 +54,8 @@ impl ApplyContext<'_> {
         self.check_account_stays_administered()
     }
 
-    /// Prevents new sessions, and ends the existing ones for good. The role keeps its policies, so
-    /// an administrator can restore it.
+    /// Prevents new sessions, and ends the existing ones permanently. The role keeps its policies,
+    /// so an administrator can restore it.
     fn cut_off_role(&mut self, role: &Role, signer: &str) {
         let (account, name) = (self.account_id, role.name.to_ascii_lowercase());
         let trust_policy = CUT_OFF_TRUST_POLICY.to_owned();

@@ -22,7 +22,7 @@ use crate::commands::{
 pub(crate) enum ExceptionCommand {
     /// Exempt a user from a control, with you as the approver
     ///
-    /// You cannot approve an exception for yourself, or for whoever created your user or your
+    /// You cannot approve an exception for yourself, or for the creator of your user or your
     /// credentials. To extend an exception, create one that ends later.
     Create(CreateArgs),
     /// List exceptions, including those that ended in the last 400 days
