@@ -377,7 +377,13 @@ impl GroupState {
         let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
             QuarantineSubject::from_caller(c, &resolved).child_lineage()
         });
-        if let Some(Command::CreateAccessKey(_) | Command::ChangeResource(_)) = &envelope.command {
+        if let Some(
+            Command::CreateAccessKey(_)
+            | Command::ChangeResource(_)
+            | Command::ChangePassword(_)
+            | Command::ChangeSignIn(_),
+        ) = &envelope.command
+        {
             creators.extend(account.inherited_creators(&creators));
         }
         creators

@@ -3,7 +3,7 @@
 import pytest
 
 from support.callers import Connection, Key
-from support.cluster import dev_cluster
+from support.cluster import ACCOUNT, dev_cluster
 from support.escalation import Environment
 from support.sign_in import PASSWORD, ConsoleCluster
 from support.wait import wait_until
@@ -68,3 +68,25 @@ def test_a_maximum_key_age_cannot_lock_out_the_last_administrator(cluster):
     renewed = connection.caller(Key.of(root.call_ok("iam CreateAccessKey")["AccessKey"]))
     renewed.call_ok(SET, **update)
     assert renewed.call(GET).ok and not root.call(GET).ok
+
+
+def test_the_operator_can_force_a_minimum_on_other_accounts(tidegate):
+    with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
+        connection = Connection(cluster)
+        root, account = connection.create_account("stubborn")
+        cluster.advance_clock(40 * DAY)
+        request = {"update": {"key_age_days_max": 30}, "force": True}
+        refused = connection.operator.call(MINIMUM, request)
+        assert ACCOUNT in refused.message and account not in refused.message
+
+        key = connection.operator.call_ok("iam CreateAccessKey")["AccessKey"]
+        command = ("compliance", "controls", "minimum", "--key-age-days-max", "30", "--yes")
+        assert "--force" in cluster.tidegate(*command, code=None).stderr
+        assert account in cluster.tidegate(*command, "--force", "--dry-run").stderr
+        operator = connection.caller(Key.of(key))
+        operator.call_ok(MINIMUM, **request)
+        assert root.call_ok(GET)["effective"]["key_age_days_max"] == 30
+        (grace,) = root.call_ok("ControlService/ListControlExceptions")["exceptions"]
+        assert (grace["control"], grace["state"]) == ("key-age", "ACTIVE")
+        cluster.advance_clock(8 * DAY)
+        assert root.call(GET).code == "EXPIRED_TOKEN"

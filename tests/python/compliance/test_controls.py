@@ -6,7 +6,10 @@ import pytest
 
 from support.callers import Key, policy_document, trust_policy
 from support.cluster import ACCOUNT
-from support.sign_in import PASSWORD, Browser
+from support.login_client import LoginClient
+from support.sign_in import NEW_PASSWORD, PASSWORD, Browser
+from support.user_status import assume as assume_role
+from support.user_status import create_role, works
 from support.wait import wait_until
 
 GET, SET = "ControlService/GetControls", "ControlService/SetControls"
@@ -123,6 +126,36 @@ def test_nobody_approves_their_own_exception(tenant):
         assert "You cannot approve" in response.message, response
     created = bob.call_ok(CREATE, user_name="eve", **EXCEPTION)["exception"]
     assert created["approver"] == f"arn:aws:iam::{account}:user/bob"
+
+
+def test_deleting_a_key_does_not_hide_who_created_a_credential(tenant):
+    root, account = tenant
+    eve, _ = create_user(root, "eve"), create_user(root, "bob")
+    root.call_ok("iam CreateUser", UserName="cy")
+    root.call_ok("iam AttachUserPolicy", UserName="cy", PolicyArn=MANAGED + "AdministratorAccess")
+    borrowed = create_key(eve, "cy")
+    session = assume_role(borrowed, create_role(root, "administrator", account))
+    eve.call_ok("iam DeleteAccessKey", UserName="cy", AccessKeyId=borrowed.key.id)
+    response = create_key(session, "bob").call(CREATE, EXCEPTION | {"user_name": "eve"})
+    assert "cannot be traced" in response.message, response
+
+
+def test_changing_a_password_does_not_hide_who_set_it(cluster, tenant):
+    root, account = tenant
+    eve, _ = create_user(root, "eve"), create_user(root, "bob")
+    eve.call_ok("iam CreateLoginProfile", UserName="bob", Password=NEW_PASSWORD)
+    borrowed = create_key(eve, "bob")
+    borrowed.call_ok("iam ChangePassword", OldPassword=NEW_PASSWORD, NewPassword=PASSWORD)
+    eve.call_ok("iam DeleteAccessKey", UserName="bob", AccessKeyId=borrowed.key.id)
+    root.connection.sync()
+    token = LoginClient(Browser(cluster).signed_in("bob", account=account)).login()
+    token = token.tokens["accessToken"]
+    bob = root.connection.caller(
+        Key(token["accessKeyId"], token["secretAccessKey"], token["sessionToken"])
+    )
+    wait_until(lambda: works(bob), "n1 has the sign-in")
+    response = bob.call(CREATE, EXCEPTION | {"user_name": "eve"})
+    assert "its subject created" in response.message, response
 
 
 def test_another_account_approves_for_the_root_user(tenant):

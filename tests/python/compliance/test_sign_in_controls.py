@@ -118,10 +118,21 @@ def test_only_an_administrator_removes_the_last_device(account):
     device = {"UserName": "ada", "SerialNumber": serial}
     assert "cannot remove" in browser.send(f"/me/remove?serial={serial}").heading
     assert "Add another MFA device" in browser.send("/me/remove", {"serial": serial}).text
-    own = account.cluster.client("iam", path="/strong", keys=account.create_key("ada"))
-    assert "requires MFA" in assert_error(
-        "ValidationError", 400, own.deactivate_mfa_device, **device
-    )
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": account.id}})
+    role = account.iam.create_role(RoleName="helpdesk", AssumeRolePolicyDocument=trust)["Role"]
+    account.iam.attach_role_policy(RoleName="helpdesk", PolicyArn=ADMINISTRATOR)
+    key = account.create_key("ada")
+    account.connection.sync()
+    sts = account.cluster.client("sts", keys=key)
+    session = sts.assume_role(RoleArn=role["Arn"], RoleSessionName="ada")["Credentials"]
+    for keys in (
+        key,
+        (session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"]),
+    ):
+        own = account.cluster.client("iam", path="/strong", keys=keys)
+        assert "requires MFA" in assert_error(
+            "ValidationError", 400, own.deactivate_mfa_device, **device
+        )
     account.iam.deactivate_mfa_device(**device)
     assert not browser.is_signed_in()
     assert account.begin("ada")[1].heading == ENROLL

@@ -96,7 +96,7 @@ impl ApplyContext<'_> {
             return Reply::Done(true);
         }
         let new = old.changed(old.own, minimum.clone(), now, String::new());
-        // The operator's request was checked for lockouts, but the account may have changed since.
+        // The operator forced the change, or the account has changed since it was checked.
         if account.would_lock_out(new.effective(), now)
             && let Some(entity) = account.usable_administrator(old.effective(), now, "")
         {

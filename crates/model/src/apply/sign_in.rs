@@ -9,6 +9,7 @@ use crate::{
     AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResolvedCaller,
     ResourceKind,
     command::caller_kind,
+    compliance::lineage_user,
     mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
     node_local::{Quarantine, QuarantineSubject, ROOT_ENTITY},
     resource::{ChangeResource, Resource, ResourceBody, ResourceChange, split_owned_name},
@@ -19,7 +20,8 @@ use crate::{
     validate,
 };
 
-/// Maximum number of creators that a password or MFA device inherits. The oldest are kept.
+/// Maximum number of creators that a password or MFA device inherits as they are. Of the newer
+/// ones, only the users are kept.
 const INHERITED_MAX: usize = 32;
 
 /// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
@@ -108,6 +110,7 @@ pub(super) fn check_keeps_required_mfa(
     };
     let Some(entity) = account.user_id(user) else { return Ok(()) };
     let is_own = *resolved.principal.entity_id == *entity
+        || lineage_user(&caller.lineage) == Some(entity)
         || sign_in_session_name(&caller.lineage)
             .and_then(|name| account.sign_in_session(&name, now))
             .is_some_and(|session| session.entity == entity);
@@ -169,12 +172,17 @@ impl ApplyContext<'_> {
             .chain(account.sign_in_state(user).map(|state| &state.password_creators))
             .chain(account.passkeys(user).iter().map(|passkey| &passkey.creators))
             .chain(account.mfa_devices_of(user).map(|(device, _)| &device.creators));
-        let mut all = Vec::new();
+        let (mut all, mut excess) = (Vec::new(), Vec::new());
         for creator in inherited.flatten() {
-            if all.len() < INHERITED_MAX && !all.contains(creator) {
+            if all.len() >= INHERITED_MAX {
+                excess.push(creator.clone());
+            } else if !all.contains(creator) {
                 all.push(creator.clone());
             }
         }
+        let mut condensed = account.condensed_creators(&excess);
+        condensed.retain(|creator| !all.contains(creator));
+        all.append(&mut condensed);
         self.creators.retain(|creator| !all.contains(creator));
         self.creators.splice(..0, all);
     }

@@ -21,19 +21,35 @@ fn is_user(entry: &str) -> bool {
     entry == ROOT_ENTITY || entry.starts_with("AIDA")
 }
 
+fn to_inherited(origins: &BTreeSet<String>) -> Vec<String> {
+    let all = origins.iter().map(String::as_str);
+    let mut inherited: Vec<_> =
+        all.filter(|origin| is_user(origin) || *origin == UNKNOWN).collect();
+    if inherited.len() > INHERITED_MAX {
+        inherited = vec![UNKNOWN];
+    }
+    inherited.into_iter().map(|origin| format!("{INHERITED_PREFIX}{origin}")).collect()
+}
+
 impl AccountState {
     /// Returns the creators that a credential inherits if a caller with `lineage` creates it.
     pub(crate) fn inherited_creators(&self, lineage: &[String]) -> Vec<String> {
-        let origins = self.origins(lineage);
-        let mut inherited: Vec<&str> = origins
-            .iter()
-            .filter(|origin| (is_user(origin) || *origin == UNKNOWN) && !lineage.contains(origin))
-            .map(String::as_str)
-            .collect();
-        if inherited.len() > INHERITED_MAX {
-            inherited = vec![UNKNOWN];
+        let mut origins = self.origins(lineage);
+        origins.retain(|origin| !lineage.contains(origin));
+        if self.has_deleted_key(lineage) {
+            origins.insert(UNKNOWN.to_owned());
         }
-        inherited.into_iter().map(|origin| format!("{INHERITED_PREFIX}{origin}")).collect()
+        to_inherited(&origins)
+    }
+
+    /// Returns a bounded replacement for `creators` that still names the users behind them.
+    pub(crate) fn condensed_creators(&self, creators: &[String]) -> Vec<String> {
+        to_inherited(&self.origins(creators))
+    }
+
+    /// A session outlives its access key, which is the only record of who created that key.
+    fn has_deleted_key(&self, lineage: &[String]) -> bool {
+        lineage.iter().any(|entry| entry.starts_with("AKIA") && self.access_key(entry).is_none())
     }
 
     /// Returns the reason why a caller with `lineage` cannot approve anything for `subject`, a
@@ -55,9 +71,7 @@ impl AccountState {
         if !has_user && sign_in_session_name(lineage).is_none() {
             return Some("your session was not started by a user or a sign-in");
         }
-        let is_deleted_key =
-            |entry: &String| entry.starts_with("AKIA") && self.access_key(entry).is_none();
-        (origins.contains(UNKNOWN) || lineage.iter().any(is_deleted_key))
+        (origins.contains(UNKNOWN) || self.has_deleted_key(lineage))
             .then_some("the origin of your credentials cannot be traced")
     }
 

@@ -95,7 +95,7 @@ pub struct ControlPreview {
     #[prost(uint32, tag = "4")]
     pub impact_count: u32,
     /// The first 100 accounts that would lose their last administrator. The change is refused unless
-    /// this is empty.
+    /// this is empty or a new minimum is forced.
     #[prost(string, repeated, tag = "5")]
     pub locked_out_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Caveats, such as incomplete last-used data.
@@ -271,6 +271,10 @@ pub struct SetControlMinimumRequest {
     /// Validate the request without applying it.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
+    /// Proceed even if this would lock out the last administrator of an account other than the
+    /// operator's. That administrator gets a `key-age` exception for seven days.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
 }
 /// Response message for `SetControlMinimum`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -604,7 +608,8 @@ pub mod control_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Changes the cluster-wide minimum, and waits until every account has it. Fails with
-        /// `UNMODIFIABLE_ENTITY` if it would lock out the last administrator of any account.
+        /// `UNMODIFIABLE_ENTITY` if it would lock out the last administrator of any account, unless
+        /// `force` is set.
         pub async fn set_control_minimum(
             &mut self,
             request: impl tonic::IntoRequest<super::SetControlMinimumRequest>,
@@ -783,7 +788,8 @@ pub mod control_service_server {
             tonic::Status,
         >;
         /// Changes the cluster-wide minimum, and waits until every account has it. Fails with
-        /// `UNMODIFIABLE_ENTITY` if it would lock out the last administrator of any account.
+        /// `UNMODIFIABLE_ENTITY` if it would lock out the last administrator of any account, unless
+        /// `force` is set.
         async fn set_control_minimum(
             &self,
             request: tonic::Request<super::SetControlMinimumRequest>,

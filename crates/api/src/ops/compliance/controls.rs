@@ -22,6 +22,8 @@ use crate::{
 const IMPACTS_MAX: usize = 1_000;
 /// Maximum number of locked-out accounts that a preview or an error lists.
 const LOCKOUTS_MAX: usize = 100;
+/// The audit fact that lists the accounts whose lockout check was overridden.
+const FORCED_ACCOUNTS: &str = "forcedAccounts";
 
 pub(crate) async fn get(
     cx: &Context,
@@ -129,7 +131,10 @@ pub(crate) async fn set_minimum(
     let groups = all_groups(&view);
     if new.stricter_than(old.controls).any(|control| control == Control::KeyAge) {
         let view = strong_view(cx, &groups).await?;
-        check_lockouts(&view, new, cx.now().0)?;
+        let forced = check_lockouts(&view, new, request.force, cx.now().0)?;
+        if !forced.is_empty() {
+            cx.audit().note(FORCED_ACCOUNTS, list_accounts(&forced));
+        }
     }
     let minimum = Some(to_values(new));
     if request.validate_only {
@@ -171,25 +176,45 @@ fn pending_accounts(view: &View, version: u64) -> impl Iterator<Item = AccountId
     })
 }
 
-fn check_lockouts(view: &View, minimum: Controls, now: u64) -> Result<(), ServiceError> {
-    let mut locked_out = Vec::new();
+/// Returns the accounts that would be locked out, if `force` allows that. It never does for the
+/// operator's account, without which the change could not be undone.
+fn check_lockouts(
+    view: &View,
+    minimum: Controls,
+    force: bool,
+    now: u64,
+) -> Result<Vec<AccountId>, ServiceError> {
+    let operator = view.directory.cluster().map(|cluster| cluster.operator);
+    let (mut forced, mut refused) = (Vec::new(), Vec::new());
     for id in active_accounts(view) {
         let account = view.account(id)?;
-        if locked_out.len() < LOCKOUTS_MAX
-            && account.would_lock_out(account.own_controls().stricter(minimum), now)
-        {
-            locked_out.push(id.to_string());
+        if !account.would_lock_out(account.own_controls().stricter(minimum), now) {
+            continue;
+        }
+        if force && operator != Some(id.as_u64()) {
+            forced.push(id);
+        } else {
+            refused.push(id);
         }
     }
-    if locked_out.is_empty() {
-        return Ok(());
+    if refused.is_empty() {
+        return Ok(forced);
     }
     let message = format!(
         "This would lock out the last administrator of: {}. An administrator or the root user of \
-         each account needs a new access key or a password first.",
-        locked_out.join(", ")
+         each account needs a new access key or a password first. The change can be forced on any \
+         account except the operator's.",
+        list_accounts(&refused)
     );
     Err(Rejection::new(RejectionKind::UnmodifiableEntity, message).into())
+}
+
+fn list_accounts(accounts: &[AccountId]) -> String {
+    let mut names: Vec<_> = accounts.iter().take(LOCKOUTS_MAX).map(ToString::to_string).collect();
+    if accounts.len() > LOCKOUTS_MAX {
+        names.push(format!("and {} more", accounts.len() - LOCKOUTS_MAX));
+    }
+    names.join(", ")
 }
 
 fn new_preview(view: &View, before: Controls, after: Controls, now: u64) -> pb::ControlPreview {

@@ -46,7 +46,14 @@ pub(crate) enum ControlsCommand {
     /// Show or change the minimum for all accounts (operators only)
     ///
     /// Accounts can only tighten the minimum. A change is previewed and confirmed as with `set`.
-    Minimum(UpdateArgs),
+    Minimum {
+        #[command(flatten)]
+        args: UpdateArgs,
+        /// Proceed even if another account would lose its last administrator, who then has seven
+        /// days to replace their access key
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -98,8 +105,10 @@ pub(crate) async fn run(
             Err(UsageError("specify --preset or at least one value".to_owned()).into())
         }
         ControlsCommand::Set(args) => set(&args, globals).await,
-        ControlsCommand::Minimum(args) if args.update().is_none() => show_minimum(globals).await,
-        ControlsCommand::Minimum(args) => set_minimum(&args, globals).await,
+        ControlsCommand::Minimum { args, .. } if args.update().is_none() => {
+            show_minimum(globals).await
+        }
+        ControlsCommand::Minimum { args, force } => set_minimum(&args, force, globals).await,
     }
 }
 
@@ -165,7 +174,9 @@ async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     let (client, consistency) = (connect(globals).await?, preview_consistency()?);
     let request = pb::PreviewControlsRequest { update: args.update(), consistency };
     let preview = client.send(&request).await?.preview.unwrap_or_default();
-    confirm(&preview, args, globals)?;
+    show_preview(&preview, globals)?;
+    check_lockouts(&preview, "")?;
+    confirm(args, globals)?;
     let request = pb::SetControlsRequest {
         update: args.update(),
         request_id: globals.request_id.clone().unwrap_or_default(),
@@ -176,14 +187,28 @@ async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     finish_write(&client, &json, "updated the controls", response.metadata, globals).await
 }
 
-async fn set_minimum(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+async fn set_minimum(
+    args: &UpdateArgs,
+    force: bool,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
     check_read_write_options(false, globals)?;
     let (client, consistency) = (connect(globals).await?, preview_consistency()?);
     let request = pb::PreviewControlMinimumRequest { update: args.update(), consistency };
     let preview = client.send(&request).await?.preview.unwrap_or_default();
-    confirm(&preview, args, globals)?;
+    show_preview(&preview, globals)?;
+    if !force {
+        check_lockouts(&preview, ", or add --force")?;
+    } else if !preview.locked_out_accounts.is_empty() {
+        eprintln!(
+            "warning: the last administrator of {} has seven days to replace their access key",
+            preview.locked_out_accounts.join(", ")
+        );
+    }
+    confirm(args, globals)?;
     let request = pb::SetControlMinimumRequest {
         update: args.update(),
+        force,
         request_id: globals.request_id.clone().unwrap_or_default(),
         validate_only: globals.dry_run,
     };
@@ -193,25 +218,30 @@ async fn set_minimum(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitC
         .await
 }
 
-/// Shows the preview, and fails unless the user confirms the change.
-fn confirm(
-    preview: &pb::ControlPreview,
-    args: &UpdateArgs,
-    globals: &GlobalOptions,
-) -> Result<(), BoxError> {
+fn show_preview(preview: &pb::ControlPreview, globals: &GlobalOptions) -> Result<(), BoxError> {
     if matches!(globals.output, OutputFormat::Table) {
         print(&render_preview(preview))?;
     } else {
         eprint!("{}", render_preview(preview));
     }
-    if !preview.locked_out_accounts.is_empty() {
-        return Err(format!(
-            "this would lock out the last administrator of {}; first give an administrator or the \
-             root user a new access key or a password",
-            preview.locked_out_accounts.join(", ")
-        )
-        .into());
+    Ok(())
+}
+
+/// Fails if the change would lock out an account. `hint` is appended to the error.
+fn check_lockouts(preview: &pb::ControlPreview, hint: &str) -> Result<(), BoxError> {
+    if preview.locked_out_accounts.is_empty() {
+        return Ok(());
     }
+    Err(format!(
+        "this would lock out the last administrator of {}; first give an administrator or the \
+         root user a new access key or a password{hint}",
+        preview.locked_out_accounts.join(", ")
+    )
+    .into())
+}
+
+/// Fails unless the user confirms the change.
+fn confirm(args: &UpdateArgs, globals: &GlobalOptions) -> Result<(), BoxError> {
     if args.yes || globals.dry_run {
         return Ok(());
     }
