@@ -2,12 +2,18 @@
 //! unrecorded event for one that did not occur.
 
 use tidegate_archive::{Archive, ArchiveError};
-use tidegate_audit::{Attribute, Filter, alarms::Rule};
+use tidegate_audit::{Attribute, Filter, LoggedEvent, alarms::Rule};
 use tidegate_model::record::AuditGap;
 use tidegate_policy::UnixMillis;
 use tidegate_service::ServiceError;
 
 use crate::log::AuditLog;
+
+/// The message of the `RecordsLost` alarm that follows a crash, after the node's name.
+pub(crate) const UNCLEAN_SHUTDOWN: &str =
+    "did not shut down cleanly: records of its most recent reads may be lost";
+/// Maximum number of `RecordsLost` alarms per account that are examined for their cause.
+const LOSS_ALARMS_MAX: usize = 32;
 
 /// A reason why events may be missing from a search. Its `Display` is a user-facing message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +33,12 @@ pub enum Caveat {
     /// A node has dropped or lost records since the start of the searched period.
     #[error("records from this period may have been lost: see the RecordsLost alarms")]
     RecordsLost,
+    /// Like [`Self::RecordsLost`], if the only cause is a crash. No stored record is affected.
+    #[error(
+        "records from this period may have been lost: see the RecordsLost alarms about an unclean \
+         shutdown"
+    )]
+    UncleanShutdown,
     /// The search skipped blocks.
     #[error("the search reached a limit and skipped records: narrow the time range")]
     SearchLimit,
@@ -81,20 +93,25 @@ pub(crate) async fn for_period(
     Ok(evicted.into_iter().chain(restored).collect())
 }
 
-/// Returns true unless it is known that no `RecordsLost` alarm was raised for the accounts after
-/// `start`.
-pub(crate) fn may_have_loss_alarm(
+/// Returns a caveat unless it is known that no `RecordsLost` alarm was raised for the accounts
+/// after `start`.
+pub(crate) fn for_loss_alarms(
     archive: &Archive,
     accounts: [u64; 2],
     start: u64,
-) -> Result<bool, ArchiveError> {
+) -> Result<Option<Caveat>, ArchiveError> {
+    let is_crash = |alarm: &LoggedEvent| {
+        alarm.event.facts.get("message").is_some_and(|text| text.ends_with(UNCLEAN_SHUTDOWN))
+    };
+    let mut has_crashed = false;
     for account in accounts {
         let attributes = vec![(Attribute::EventName, format!("{:?}", Rule::RecordsLost))];
         let filter = Filter { account, times: start..=u64::MAX, attributes };
-        let page = archive.search(&filter, None, 1, |_| true)?;
-        if !page.events.is_empty() || page.next.is_some() || page.is_truncated {
-            return Ok(true);
+        let page = archive.search(&filter, None, LOSS_ALARMS_MAX, |_| true)?;
+        if !page.events.iter().all(is_crash) || page.next.is_some() || page.is_truncated {
+            return Ok(Some(Caveat::RecordsLost));
         }
+        has_crashed |= !page.events.is_empty();
     }
-    Ok(false)
+    Ok(has_crashed.then_some(Caveat::UncleanShutdown))
 }

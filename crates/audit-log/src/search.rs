@@ -198,23 +198,24 @@ impl AuditReader {
             })
         });
         caveats.extend(page.is_truncated.then_some(Caveat::SearchLimit));
-        if token.is_none() && self.may_have_lost_records(log, covered_since).await? {
-            caveats.push(Caveat::RecordsLost);
+        if token.is_none() {
+            caveats.extend(self.loss_caveat(log, covered_since).await?);
         }
         let next_token = token.unwrap_or_default();
         Ok(SearchResults { events: page.events, next_token, covered_since, caveats })
     }
 
-    /// Returns true if records of the account may have been lost after `start`.
-    async fn may_have_lost_records(self, log: &AuditLog, start: u64) -> Result<bool, ServiceError> {
+    /// Returns a caveat if records of the account may have been lost after `start`.
+    async fn loss_caveat(self, log: &AuditLog, start: u64) -> Result<Option<Caveat>, ServiceError> {
         let account = self.account.as_u64();
         // Dropped records are reported only once a minute.
-        let has_dropped = log.backlog.lock().dropped.contains_key(&account);
+        if log.backlog.lock().dropped.contains_key(&account) {
+            return Ok(Some(Caveat::RecordsLost));
+        }
         // A crash or a full disk affects every account, but is reported to the operator.
         let accounts = [account, log.operator()];
-        let search =
-            move |archive: &Archive| coverage::may_have_loss_alarm(archive, accounts, start);
-        Ok(has_dropped || self.run_queued(log, search).await?)
+        let search = move |archive: &Archive| coverage::for_loss_alarms(archive, accounts, start);
+        self.run_queued(log, search).await
     }
 
     /// Returns the sinks that receive the account's events, each with the node that delivers to it.

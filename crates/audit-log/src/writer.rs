@@ -14,6 +14,7 @@ use crate::{
     backlog::DAY_MILLIS,
     blocks::{prepare, write, write_now},
     capacity::Window,
+    coverage::UNCLEAN_SHUTDOWN,
     log::AuditLog,
     outbox::Drainer,
     retention::RETENTION_CLOCK_FACT,
@@ -198,10 +199,7 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
     }
     record_lifecycle(&log, "LoggingStarted");
     if log.had_unclean_shutdown {
-        let message = format!(
-            "{} did not shut down cleanly: records of its most recent reads may be lost",
-            log.cluster.me
-        );
+        let message = format!("{} {UNCLEAN_SHUTDOWN}", log.cluster.me);
         log.report(Rule::RecordsLost, log.operator(), message);
     }
     loop {

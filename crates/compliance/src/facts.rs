@@ -91,6 +91,8 @@ pub struct User {
     pub is_third_party: bool,
     /// The end date.
     pub end_date: Option<u64>,
+    /// The latest sign-off of a review that included the user, or else the creation time.
+    pub unreviewed_since: u64,
     /// The console password.
     pub password: Option<Password>,
     /// True if the user has an MFA device or a passkey.

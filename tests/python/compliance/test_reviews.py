@@ -39,6 +39,34 @@ def test_sign_off_applies_revocations_and_fixes_the_result(account):
     assert (user["access"]["policies"], user["access"]["administrator"]) == (["inline:own"], True)
 
 
+def test_sessions_derived_from_a_revoked_role_cannot_be_renewed(account):
+    root, ada = account.root, account.user("ada", "*")
+    first, second = account.role("first"), account.role("second")
+    derived = account.assume(account.assume(ada, first), second)
+    direct = account.assume(ada, second)
+    account.start()
+    assert account.decide(root, "first", decision="REVOKE").ok
+    assert account.decide(root, "ada", "second").ok
+    assert account.sign_off(root).ok
+    assume = {"RoleArn": second, "RoleSessionName": "again"}
+    assert direct.call("sts AssumeRole", assume).ok
+    assert not derived.call("sts AssumeRole", assume).ok
+    assert "access review" in derived.call("iam ListUsers").message
+
+
+def test_an_item_lists_a_bounded_number_of_bytes(account):
+    root, group = account.root, "g" * 128
+    root.call_ok("iam CreateUser", UserName="ada")
+    root.call_ok("iam CreateGroup", GroupName=group)
+    root.call_ok("iam AddUserToGroup", GroupName=group, UserName="ada")
+    for number in range(20):
+        policy = {"PolicyName": f"{number:0128}", "PolicyDocument": document("s3:Get*")}
+        root.call_ok("iam PutGroupPolicy", GroupName=group, **policy)
+    account.start()
+    access = account.items()["ada"]["access"]
+    assert (len(access["policies"]), access["policy_count"]) == (16, 20)
+
+
 def test_nobody_decides_on_their_own_access(account):
     ada, bob = account.user("ada", "*"), account.user("bob", "*")
     session = account.assume(ada, account.role("reviewer"))

@@ -51,7 +51,15 @@ pub(super) fn least_privilege(facts: &Facts) -> Verdict {
     .listing(administrators.map(|user| identity(user, "administrator")).collect())
 }
 
-fn review(facts: &Facts, review: Option<&Review>, subjects: &str, days_max: u64) -> Verdict {
+/// Checks the latest review, and that no user of this `kind` has gone without one. A user whose
+/// type changes between two reviews can be missing from both.
+fn review(facts: &Facts, review: Option<&Review>, subjects: &str, kind: UserKind) -> Verdict {
+    let days_max = if kind == UserKind::Person { USER_REVIEW_DAYS } else { SERVICE_REVIEW_DAYS };
+    let is_overdue = |since: u64| facts.now.saturating_sub(since) > days_max * DAY_MILLIS;
+    let omitted: Vec<_> = users(facts, kind)
+        .filter(|user| is_overdue(user.unreviewed_since))
+        .map(|u| identity(u, format!("not reviewed since {}", UnixMillis(u.unreviewed_since))))
+        .collect();
     let verdict = match review {
         None => Verdict::fail(format!("No review of the {subjects} is signed off."), START_REVIEW),
         Some(Review { id, signed_off, signed_off_by }) => {
@@ -60,10 +68,13 @@ fn review(facts: &Facts, review: Option<&Review>, subjects: &str, days_max: u64)
                  {signed_off_by} at {}.",
                 UnixMillis(*signed_off)
             );
-            if facts.now.saturating_sub(*signed_off) > days_max * DAY_MILLIS {
+            if is_overdue(*signed_off) {
                 Verdict::fail(format!("{summary} The next one is overdue."), START_REVIEW)
-            } else {
+            } else if omitted.is_empty() {
                 Verdict::pass(summary)
+            } else {
+                let summary = format!("{summary} It omitted the listed users, who are overdue.");
+                Verdict::fail(summary, START_REVIEW).listing(omitted)
             }
         }
     };
@@ -78,7 +89,7 @@ pub(super) fn user_review(facts: &Facts) -> Verdict {
     let of_users = has_people.then_some((&account.user_review, "users"));
     let required = of_users.into_iter().chain(of_roles);
     match required.min_by_key(|(latest, _)| latest.as_ref().map(|latest| latest.signed_off)) {
-        Some((oldest, subjects)) => review(facts, oldest.as_ref(), subjects, USER_REVIEW_DAYS),
+        Some((oldest, subjects)) => review(facts, oldest.as_ref(), subjects, UserKind::Person),
         None => Verdict::out_of_scope("The account has no enabled users to review."),
     }
 }
@@ -88,7 +99,7 @@ pub(super) fn service_review(facts: &Facts) -> Verdict {
         return Verdict::out_of_scope("The account has no service users or roles to review.");
     }
     let latest = facts.account.service_review.as_ref();
-    review(facts, latest, "service users and roles", SERVICE_REVIEW_DAYS)
+    review(facts, latest, "service users and roles", UserKind::Service)
 }
 
 pub(super) fn shared_accounts(facts: &Facts) -> Verdict {
@@ -240,9 +251,11 @@ pub(super) fn password_age(facts: &Facts) -> Verdict {
     )
 }
 
-/// Returns the root user and the users who are people, unless they are exempt from MFA.
+/// Returns everyone who is allowed to sign in, unless they are exempt from MFA.
 fn subject_to_mfa(facts: &Facts) -> impl Iterator<Item = &User> {
-    let people = facts.account.users.iter().filter(|user| user.kind != UserKind::Service);
+    let people = facts.account.users.iter().filter(|user| {
+        user.kind != UserKind::Service || is_exempt(facts, Control::ServiceSignIn, user)
+    });
     people.filter(|user| !is_exempt(facts, Control::Mfa, user))
 }
 

@@ -20,7 +20,13 @@ const LOGGED: &str = "10.2.1 10.2.1.2 10.2.1.3 10.2.1.4 10.2.1.5 10.2.1.6 10.2.1
     10.5.1";
 
 fn compliant() -> Facts {
-    let user = |id: &str, kind| User { id: id.into(), arn: id.into(), kind, ..User::default() };
+    let user = |id: &str, kind| User {
+        id: id.into(),
+        arn: id.into(),
+        kind,
+        unreviewed_since: START,
+        ..User::default()
+    };
     let password = Some(Password { changed: START, must_change: false });
     let review = Review { signed_off: START, ..Review::default() };
     let policy = PasswordPolicy {
@@ -115,6 +121,8 @@ fn a_compliant_account_passes() {
 fn each_account_control_fails_one_requirement() {
     check("7.2.4", Fail, |f| f.account.user_review = None);
     check("7.2.5.1", Fail, |f| f.account.service_review = None);
+    check("7.2.4", Fail, |f| f.account.users[ADMIN].unreviewed_since = START - 185 * DAY);
+    check("7.2.5.1", Fail, |f| f.account.users[ROBOT].unreviewed_since = START - 366 * DAY);
     check("8.2.2", Fail, |f| f.account.controls.require_root_reason = false);
     check("8.2.2", Fail, |f| add_key(f, ROOT));
     check("8.2.6", Fail, |f| f.account.controls.inactive_days = 0);
@@ -123,6 +131,11 @@ fn each_account_control_fails_one_requirement() {
     check("8.2.7", Fail, |f| f.account.users[VENDOR].end_date = None);
     check("8.3.5", Fail, |f| f.account.pci_rules_since = None);
     check("8.4.1", Fail, |f| f.account.users[ADMIN].has_mfa = false);
+    check("8.4.1", Fail, |f| {
+        let admin = &mut f.account.users[ADMIN];
+        (admin.kind, admin.has_mfa) = (UserKind::Service, false);
+        except(f, Control::ServiceSignIn, ADMIN);
+    });
     check("8.4.2", Fail, |f| f.account.controls.require_mfa = false);
     check("8.6.3", Fail, |f| f.account.controls.key_age_days_max = 0);
 }

@@ -125,6 +125,8 @@ pub enum StatusDenial {
          propagated to this node yet"
     )]
     StaleEpoch,
+    #[error("the session derives from a role that an access review has revoked")]
+    RevokedRole,
 }
 
 impl UserStatus {
@@ -224,9 +226,13 @@ impl AccountState {
         }
     }
 
-    /// Checks the status of the user that a session derives from. The lineage must be relative to
-    /// this account.
+    /// Checks the status of the user and the roles that a session derives from. The lineage must be
+    /// relative to this account.
     pub fn check_lineage_user(&self, lineage: &[String], now: u64) -> Result<(), StatusDenial> {
+        // Roles that trust each other could otherwise renew such a session indefinitely.
+        if lineage.iter().any(|entry| self.is_revoked_role(entry)) {
+            return Err(StatusDenial::RevokedRole);
+        }
         let Some(user_id) = lineage_user(lineage) else { return Ok(()) };
         if !self.user_ids.contains_key(user_id) {
             let tombstone = self.resource(ResourceKind::DeletedUser, user_id);

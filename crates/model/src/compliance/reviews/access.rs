@@ -1,7 +1,10 @@
 //! Summarizes and fingerprints the current access of users and roles.
 
 use core::fmt::Write as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use sha2::{Digest as _, Sha256};
 
@@ -23,8 +26,16 @@ pub(crate) const CUT_OFF_TRUST_POLICY: &str = concat!(
     r#""Action":"sts:AssumeRole"}]}"#,
 );
 
+impl AccountState {
+    /// Returns `true` if `id` is a role that still has the trust policy that a revocation gave it.
+    pub(crate) fn is_revoked_role(&self, id: &str) -> bool {
+        self.reviewed_role(id).is_some_and(|role| role.trust_policy == CUT_OFF_TRUST_POLICY)
+    }
+}
+
 /// Limits of the summary. The fingerprint covers everything.
 const POLICIES_LISTED_MAX: usize = 50;
+const POLICY_LIST_BYTES_MAX: usize = 4_096;
 const TRUST_POLICY_CHARS_MAX: usize = 8_192;
 /// The length of a fingerprint in bytes, before it is hex-encoded.
 const FINGERPRINT_BYTES: usize = 16;
@@ -42,7 +53,7 @@ pub(crate) struct Identity {
 /// The policies of one user, group or role.
 #[derive(Clone)]
 struct Policies {
-    names: Vec<String>,
+    names: Arc<[String]>,
     hash: [u8; 32],
     can_grant: bool,
 }
@@ -59,6 +70,22 @@ fn add(hasher: &mut Sha256, label: &str, value: impl AsRef<[u8]>) {
     for part in [label.as_bytes(), value.as_ref()] {
         hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
+    }
+}
+
+/// Counts policies in a summary, and lists those that fit. A group's policies are repeated for each
+/// member, so the rest must cost neither time nor space.
+fn list_policies(access: &mut Access, names: &[String], group: Option<&str>) {
+    let count = u32::try_from(names.len()).unwrap_or(u32::MAX);
+    access.policy_count = access.policy_count.saturating_add(count);
+    let mut bytes: usize = access.policies.iter().map(String::len).sum();
+    for name in names {
+        if access.policies.len() >= POLICIES_LISTED_MAX || bytes >= POLICY_LIST_BYTES_MAX {
+            break;
+        }
+        let text = group.map_or_else(|| name.clone(), |group| format!("{name} (group {group})"));
+        bytes += text.len();
+        access.policies.push(text);
     }
 }
 
@@ -130,7 +157,8 @@ impl<'a> Inspector<'a> {
             add(&mut hasher, "document", &inline.document);
             names.push(format!("inline:{}", inline.name));
         }
-        Policies { names, hash: hasher.finalize().into(), can_grant: account.can_grant(kind, name) }
+        let can_grant = account.can_grant(kind, name);
+        Policies { names: names.into(), hash: hasher.finalize().into(), can_grant }
     }
 
     fn group_policies(&mut self, name: &'a str) -> Policies {
@@ -145,7 +173,7 @@ impl<'a> Inspector<'a> {
     /// Begins the summary and the hash with the parts that users and roles have in common.
     fn begin(
         &mut self,
-        own: Policies,
+        own: &Policies,
         arn: &str,
         boundary: &'a str,
         tags: &[Tag],
@@ -161,12 +189,12 @@ impl<'a> Inspector<'a> {
         if !boundary.is_empty() {
             add(&mut hasher, "boundary", self.managed_hash(boundary));
         }
-        let access = Access {
-            policies: own.names,
+        let mut access = Access {
             boundary: boundary.to_owned(),
             is_administrator: own.can_grant,
             ..Access::default()
         };
+        list_policies(&mut access, &own.names, None);
         (access, hasher)
     }
 
@@ -174,14 +202,14 @@ impl<'a> Inspector<'a> {
         let (account, name) = (self.account, user.name.to_ascii_lowercase());
         let arn = account.arn(EntityKind::User, &user.path, &user.name);
         let own = self.policies(EntityKind::User, &name);
-        let (mut access, mut hasher) = self.begin(own, &arn, &user.boundary, &user.tags);
+        let (mut access, mut hasher) = self.begin(&own, &arn, &user.boundary, &user.tags);
         for key in account.groups_of(&name) {
             let group = account.group(key).map_or(&**key, |group| group.value.name.as_str());
             let inherited = self.group_policies(key);
             add(&mut hasher, "group", group);
             add(&mut hasher, "policies", inherited.hash);
             access.groups.push(group.to_owned());
-            access.policies.extend(inherited.names.iter().map(|p| format!("{p} (group {group})")));
+            list_policies(&mut access, &inherited.names, Some(group));
         }
         access.access_keys = self.keys.get(name.as_str()).cloned().unwrap_or_default();
         add(&mut hasher, "keys", access.access_keys.join(" "));
@@ -206,7 +234,7 @@ impl<'a> Inspector<'a> {
         let account = self.account;
         let arn = account.arn(EntityKind::Role, &role.path, &role.name);
         let own = self.policies(EntityKind::Role, &role.name);
-        let (mut access, mut hasher) = self.begin(own, &arn, &role.boundary, &role.tags);
+        let (mut access, mut hasher) = self.begin(&own, &arn, &role.boundary, &role.tags);
         add(&mut hasher, "trust", &role.trust_policy);
         for principal in &role.trusted {
             add(&mut hasher, "trusted", &principal.id);
@@ -219,9 +247,7 @@ impl<'a> Inspector<'a> {
     }
 }
 
-fn finish(id: &str, arn: String, kind: IdentityKind, mut access: Access, hash: Sha256) -> Identity {
-    access.policy_count = u32::try_from(access.policies.len()).unwrap_or(u32::MAX);
-    access.policies.truncate(POLICIES_LISTED_MAX);
+fn finish(id: &str, arn: String, kind: IdentityKind, access: Access, hash: Sha256) -> Identity {
     let fingerprint = to_hex(hash.finalize().into_iter().take(FINGERPRINT_BYTES));
     Identity { id: id.to_owned(), arn, kind, access, fingerprint }
 }

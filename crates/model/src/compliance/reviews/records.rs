@@ -236,6 +236,12 @@ impl AccountState {
         Some(&self.role(self.role_ids.get(id)?)?.value)
     }
 
+    /// Returns the latest sign-off of a retained review that has an item for the identity `id`.
+    pub fn last_reviewed(&self, id: &str) -> Option<u64> {
+        let reviews = self.reviews().filter(|review| self.review_item(review, id).is_some());
+        reviews.filter_map(Review::signed_off).max()
+    }
+
     pub(crate) fn review_item(&self, review: &Review, id: &str) -> Option<&Item> {
         let stored = self.resource(ResourceKind::ReviewItem, &review.item_name(id))?;
         as_item(stored.value.body.as_ref()).filter(|item| item.id == id)

@@ -103,6 +103,7 @@ fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, Serv
             arn,
             is_third_party: user.tags.iter().any(|t| t.key.eq_ignore_ascii_case(THIRD_PARTY_TAG)),
             end_date: (status.end_date != 0).then_some(status.end_date),
+            unreviewed_since: state.last_reviewed(&user.id).unwrap_or(user.created),
             ..credentials(&user.name)
         });
     }

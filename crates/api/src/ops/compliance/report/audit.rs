@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use tidegate_audit::{LoggedEvent, SinkStatus, alarms, uuid};
 use tidegate_audit_log::{
-    AuditLog, DAY_MILLIS, pull,
+    AuditLog, DAY_MILLIS,
+    coverage::Caveat,
+    pull,
     search::{AuditReader, Search, SearchResults},
 };
 use tidegate_compliance::{
@@ -53,9 +55,11 @@ pub(super) async fn search(
     let log = &cx.api()?.audit_log;
     let start = log.days_ago(days);
     let mut gaps = Vec::from_iter(unsynchronized(cx)?);
-    let (covered_since, missing) = coverage(log, reader, start, created).await?;
+    let (covered_since, missing) = coverage(log, reader, start, created, None).await?;
     gaps.extend(missing);
-    let (_, retention_gaps) = coverage(log, reader, log.days_ago(RETENTION_DAYS), created).await?;
+    // A crash can keep the last reads from being recorded, but removes nothing from the log.
+    let (year, ignored) = (log.days_ago(RETENTION_DAYS), Some(Caveat::UncleanShutdown));
+    let (_, retention_gaps) = coverage(log, reader, year, created, ignored).await?;
     let mut records = BTreeMap::new();
     for evidence in pci_dss::searches() {
         if cx.is_cancelled() {
@@ -90,18 +94,20 @@ async fn find(
 }
 
 /// Returns the time from which the log covers the period after `start`, and the reasons why records
-/// of that period may be missing.
+/// of that period may be missing, other than `ignored`.
 async fn coverage(
     log: &AuditLog,
     reader: AuditReader,
     start: u64,
     created: u64,
+    ignored: Option<Caveat>,
 ) -> Result<(u64, Vec<String>), ServiceError> {
     // Only the last page of a search reports lost records. This search usually has no other.
     let found = find(log, reader, ("EventName", "RecordsLost"), start).await?;
     let since = UnixMillis(start.max(created));
     let describe = |reason: String| format!("The audit log since {since} is incomplete: {reason}.");
-    let mut gaps: Vec<_> = found.caveats.iter().map(ToString::to_string).map(describe).collect();
+    let caveats = found.caveats.iter().filter(|caveat| Some(**caveat) != ignored);
+    let mut gaps: Vec<_> = caveats.map(ToString::to_string).map(describe).collect();
     if !found.next_token.is_empty() {
         gaps.push(describe("the search for RecordsLost alarms reached a limit".to_owned()));
     }
