@@ -47,8 +47,9 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
         | ErrorReason::IncompleteSignature
         | ErrorReason::SignatureDoesNotMatch => "check the access key ID and secret in the profile",
         ErrorReason::InvalidClientTokenId => {
-            "a new key takes a moment to propagate; if a new session has already expired, check \
-             the clocks with `tidegate doctor`"
+            "a new key takes a moment to propagate; an administrator can restore a disabled user \
+             with `tidegate user enable`; if a new session has already expired, check the clocks \
+             with `tidegate doctor`"
         }
         ErrorReason::RequestTimeTooSkewed => {
             "check the clocks of this machine and of the node, or try another node with --at"
