@@ -266,6 +266,18 @@ tests:
           - { labels: '{alertname="TidegateControllerFailing"}', value: 1 }
           - { labels: '{alertname="TidegateTlsReloadFailing"}', value: 1 }
 
+  - name: inactivity enforcement stays blocked
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_inactivity_blocked{instance="n1"}', values: 3x130 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 59m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 61m
+        exp_samples:
+          - { labels: '{alertname="TidegateInactivityBlocked"}', value: 1 }
+      - { expr: *firing, eval_time: 68m, exp_samples: [] }
+
   - name: a gateway neither enforces nor logs
     interval: 30s
     input_series:

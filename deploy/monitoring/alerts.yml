@@ -257,6 +257,14 @@ groups:
           summary: "Controller {{ $labels.controller }} keeps failing on {{ $labels.instance }}"
           runbook_url: docs/guides/monitoring.md#tidegatecontrollerfailing
 
+      - alert: TidegateInactivityBlocked
+        expr: tidegate_inactivity_blocked > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot warn or disable inactive users and keys"
+          runbook_url: docs/guides/monitoring.md#tidegateinactivityblocked
+
       - alert: TidegateGatewayInstanceDown
         expr: up{job="tidegate-gateway"} == 0 or tidegate_gateway_ready == 0
         for: 10m
