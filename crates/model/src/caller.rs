@@ -22,8 +22,6 @@ use crate::{
     resource::ResourceBody,
 };
 
-pub(crate) use creators::CREATORS_MAX;
-
 /// A caller's identity and all policies that apply to it.
 #[derive(Debug)]
 pub struct ResolvedCaller {

@@ -63,6 +63,21 @@ def test_nobody_decides_on_their_own_access(account):
     assert account.decide(bob, "ada").ok and account.decide(session, "bob").ok
 
 
+def test_deleting_an_intermediate_key_does_not_hide_its_creator(account):
+    ada, bob, eve = (account.user(name, "*") for name in ("ada", "bob", "eve"))
+
+    def issue(caller, name):
+        key = Key.of(caller.call_ok("iam CreateAccessKey", UserName=name)["AccessKey"])
+        return caller.connection.caller(key)
+
+    as_bob = issue(ada, "bob")
+    as_eve = issue(as_bob, "eve")
+    bob.call_ok("iam DeleteAccessKey", UserName="bob", AccessKeyId=as_bob.key.id)
+    account.start()
+    assert "created your user or credentials" in account.decide(as_eve, "ada").message
+    assert account.decide(eve, "ada").ok
+
+
 def test_only_the_assigned_reviewer_decides(account):
     ada, bob = (account.user(name, "tidegate:*AccessReview*") for name in ("ada", "bob"))
     account.user("eve")

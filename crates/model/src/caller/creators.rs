@@ -3,7 +3,7 @@
 use crate::{AccountState, ResourceKind, sign_in::sign_in_session_name};
 
 /// Maximum length of the result of [`AccountState::with_creators`].
-pub(crate) const CREATORS_MAX: usize = 256;
+const CREATORS_MAX: usize = 256;
 
 impl AccountState {
     /// Extends a lineage, transitively, with the creators of the access keys and passwords in it.

@@ -55,14 +55,20 @@ impl AccountState {
         if !has_user && sign_in_session_name(lineage).is_none() {
             return Some("your session was not started by a user or a sign-in");
         }
-        let is_deleted_key =
-            |entry: &String| entry.starts_with("AKIA") && self.access_key(entry).is_none();
-        (origins.contains(UNKNOWN) || lineage.iter().any(is_deleted_key))
+        (!self.is_traceable(lineage, &origins))
             .then_some("the origin of your credentials cannot be traced")
     }
 
+    /// Returns `true` if `origins`, the [origins](Self::origins) of `lineage`, are complete.
+    /// Deleting the access key that a session came from must not hide who created that key.
+    pub(crate) fn is_traceable(&self, lineage: &[String], origins: &BTreeSet<String>) -> bool {
+        let is_deleted_key =
+            |entry: &String| entry.starts_with("AKIA") && self.access_key(entry).is_none();
+        !origins.contains(UNKNOWN) && !lineage.iter().any(is_deleted_key)
+    }
+
     /// Returns a lineage and, transitively, the creators of the users and credentials in it.
-    fn origins(&self, lineage: &[String]) -> BTreeSet<String> {
+    pub(crate) fn origins(&self, lineage: &[String]) -> BTreeSet<String> {
         let sign_in = self.sign_in_creators(lineage);
         let mut pending: Vec<&str> = lineage.iter().chain(sign_in).map(String::as_str).collect();
         let mut found = BTreeSet::new();
@@ -72,7 +78,7 @@ impl AccountState {
                 found.insert(UNKNOWN.to_owned());
                 break;
             }
-            if !found.insert(entry.to_owned()) {
+            if entry.is_empty() || !found.insert(entry.to_owned()) {
                 continue;
             }
             if let Some(key) = self.access_key(entry) {

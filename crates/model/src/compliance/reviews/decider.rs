@@ -1,9 +1,10 @@
 //! Separation of duties: which items a caller can decide, whatever its policies allow.
 
+use std::collections::BTreeSet;
+
 use super::{entries::Entry, records::Review};
 use crate::{
     AccountState, CallerRef, ResolvedCaller,
-    caller::CREATORS_MAX,
     node_local::{QuarantineSubject, ROOT_ENTITY},
 };
 
@@ -15,8 +16,8 @@ pub struct Decider<'a> {
     id: String,
     /// The principals and access keys that the caller's credentials derive from.
     lineage: Vec<String>,
-    /// The lineage, and the creators of the credentials in it.
-    origins: Vec<String>,
+    /// The lineage, and the creators of the users and credentials in it.
+    origins: BTreeSet<String>,
 }
 
 impl<'a> Decider<'a> {
@@ -25,7 +26,7 @@ impl<'a> Decider<'a> {
         let subject = QuarantineSubject::from_caller(caller, resolved);
         let id = if subject.is_root { ROOT_ENTITY } else { subject.entity }.to_owned();
         let lineage = subject.child_lineage();
-        Self { account, id, origins: account.with_creators(lineage.clone()), lineage }
+        Self { account, id, origins: account.origins(&lineage), lineage }
     }
 
     /// Returns the reason why the caller cannot decide `entry`, or `None` if it can.
@@ -34,10 +35,10 @@ impl<'a> Decider<'a> {
         let objection = if self.lineage.contains(id) {
             "it is your own access"
         } else if self.origins.contains(id) {
-            "that identity created the credentials that you are using"
+            "that identity created your user or credentials, directly or indirectly"
         } else if self.is_trusted_by(id) {
             "its trust policy names you, or an identity that created your credentials"
-        } else if !self.is_traceable() {
+        } else if !self.account.is_traceable(&self.lineage, &self.origins) {
             "the origin of your credentials cannot be traced; use new credentials"
         } else {
             let other = entry.reviewer(review).filter(|reviewer| reviewer.id != self.id)?;
@@ -51,14 +52,7 @@ impl<'a> Decider<'a> {
         role.iter().flat_map(|role| &role.trusted).any(|trusted| {
             // A session is named as `ROLE_ID:NAME`.
             let id = trusted.id.split(':').next().unwrap_or_default();
-            self.origins.iter().any(|origin| origin == id)
+            self.origins.contains(id)
         })
-    }
-
-    /// Deleting the access key that a session came from must not hide who created that key.
-    fn is_traceable(&self) -> bool {
-        let is_deleted_key =
-            |entry: &String| entry.starts_with("AKIA") && self.account.access_key(entry).is_none();
-        self.origins.len() < CREATORS_MAX && !self.lineage.iter().any(is_deleted_key)
     }
 }
