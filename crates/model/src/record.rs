@@ -3,6 +3,11 @@
 //! Records are Protobuf messages. Fields that a build does not know are preserved. See
 //! [`crate::version`].
 
+mod compliance;
+
+pub use compliance::{
+    ControlMinimum, Controls, DisableCause, Disabled, InactivityWarning, UserStatus,
+};
 use prost::Message;
 
 /// A key-value tag on an entity.
@@ -89,7 +94,7 @@ pub struct User {
     pub created_by: String,
     /// `None` until the status is first changed.
     #[prost(message, optional, boxed, tag = "90")]
-    pub status: Option<Box<crate::compliance::UserStatus>>,
+    pub status: Option<Box<UserStatus>>,
 }
 
 /// An IAM group.
@@ -242,7 +247,7 @@ pub struct AccessKey {
     pub reactivated: u64,
     /// The warning that the key will be deactivated for inactivity.
     #[prost(message, optional, tag = "192")]
-    pub inactivity_warning: Option<crate::compliance::InactivityWarning>,
+    pub inactivity_warning: Option<InactivityWarning>,
 }
 
 /// Cluster-wide settings.
@@ -288,7 +293,7 @@ pub struct Cluster {
     pub formerly_revoked: Vec<u64>,
     /// The minimum for every account's controls, if one was set.
     #[prost(message, optional, tag = "310")]
-    pub control_minimum: Option<crate::compliance::ControlMinimum>,
+    pub control_minimum: Option<ControlMinimum>,
     /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
     #[prost(uint64, tag = "214")]
     pub restored_at: u64,

@@ -35,6 +35,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             "apply",
             "caller",
             "command",
+            "compliance",
             "federation",
             "idempotency",
             "key",

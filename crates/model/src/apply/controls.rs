@@ -6,7 +6,7 @@ use crate::{
     compliance::{
         ChangeControls, Control, ControlMinimum, ControlOperation, ControlSettings, ControlUpdate,
         EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTIONS_MAX, Exception,
-        ExceptionRevocation, NewException,
+        ExceptionRevocation, LockoutCheck, NewException,
     },
     node_local::ROOT_ENTITY,
     sign_in::DAY_MILLIS,
@@ -98,7 +98,7 @@ impl ApplyContext<'_> {
         let new = old.changed(old.own, minimum.clone(), now, String::new());
         // The operator's request was checked for lockouts, but the account may have changed since.
         if account.would_lock_out(new.effective(), now)
-            && let Some(entity) = account.usable_administrator(old.effective(), now, "")
+            && let Some(entity) = LockoutCheck::new(account, now).any_administrator()
         {
             let grace = Exception {
                 id: format!("ex-{:016x}", minimum.version),
@@ -167,9 +167,8 @@ impl ApplyContext<'_> {
                 "The exception {id} has already ended. It stays listed as evidence."
             )));
         }
-        let has_administrator =
-            |without| account.usable_administrator(account.controls(), now, without).is_some();
-        if !has_administrator(id) && has_administrator("") {
+        let check = LockoutCheck::new(account, now);
+        if check.without(id).any_administrator().is_none() && check.any_administrator().is_some() {
             return Err(lockout("no administrator can authenticate without this exception"));
         }
         self.mark_revoked(exception);

@@ -4,7 +4,8 @@ use super::{ApplyContext, ApplyResult};
 use crate::{
     Key, Rejection, RejectionKind, Reply,
     compliance::{
-        Control, DisableCause, ExpireIdentity, ExpiryStep, InactivityWarning, UserStatus,
+        Control, DisableCause, ExpireIdentity, ExpiryStep, InactivityWarning, LockoutCheck,
+        UserStatus,
     },
     record::{AccessKey, User},
 };
@@ -98,21 +99,13 @@ impl ApplyContext<'_> {
     }
 
     fn deactivate_key(&mut self, user: &User, key: &AccessKey) -> Result<(), Rejection> {
-        let (account, now) = (self.account, self.time);
-        let keeps_access = account.has_usable_password(user, now)
-            || account
-                .access_keys(&user.name)
-                .any(|other| other.id != key.id && account.is_key_usable(other, now));
-        if !keeps_access && account.administers(user) {
-            let administrators = account.remaining_administrators(now);
-            let is_successor =
-                |other: &&User| other.id != user.id && account.user_status(&other.id).end_date == 0;
-            ensure(
-                administrators.iter().all(|other| other.id != user.id)
-                    || administrators.iter().any(is_successor),
-                "it is the last administrator's only credential",
-            )?;
-        }
+        let check = LockoutCheck::new(self.account, self.time);
+        let status = self.account.user_status(&user.id);
+        let keeps_access = check.without(&key.id).has_access(user, &status);
+        ensure(
+            keeps_access || !check.is_last_administrator(user, |_| false),
+            "it is the last administrator's only credential",
+        )?;
         let key = AccessKey { active: false, inactivity_warning: None, ..key.clone() };
         self.changes.put(Key::AccessKey(self.account_id, key.id.clone()), &key);
         Ok(())

@@ -5,7 +5,7 @@ use crate::{
     Command, Key, Rejection, RejectionKind, Reply, ResourceKind,
     compliance::{
         ChangeUserStatus, Control, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled,
-        StatusChange, StatusUpdate, UserStatus, lineage_user,
+        LockoutCheck, StatusChange, StatusUpdate, UserStatus, lineage_user,
     },
     record::User,
     resource::{Resource, ResourceBody, ResourceChange},
@@ -164,20 +164,6 @@ impl ApplyContext<'_> {
             && !self.account.has_exception(Control::ServiceSignIn, &user.id, self.time)
     }
 
-    fn has_usable_key(&self, user: &str) -> bool {
-        let (account, controls) = (self.account, self.account.controls());
-        account
-            .access_keys(user)
-            .any(|k| k.active && !account.is_key_expired(k, controls, self.time))
-    }
-
-    /// Returns `true` if a user with this status can authenticate now.
-    fn has_access(&self, user: &User, status: &UserStatus) -> bool {
-        let can_sign_in =
-            self.account.password(&user.name).is_some() && !self.is_barred(user, status);
-        status.is_active(self.time) && (can_sign_in || self.has_usable_key(&user.name))
-    }
-
     /// Rejects a change that would leave the account without an administrator, now or on an end
     /// date.
     fn check_administrator_remains(
@@ -186,28 +172,15 @@ impl ApplyContext<'_> {
         old: &UserStatus,
         new: &UserStatus,
     ) -> Result<(), Rejection> {
-        let account = self.account;
+        let check = LockoutCheck::new(self.account, self.time);
         let ends_sooner = new.end_date != 0 && !(1..=new.end_date).contains(&old.end_date);
-        let loses_access =
-            self.has_access(user, old) && (ends_sooner || !self.has_access(user, new));
-        let root_has_access = || account.password("").is_some() || self.has_usable_key("");
-        if !loses_access || !account.administers(user) || root_has_access() {
-            return Ok(());
-        }
+        let loses_access = ends_sooner || !check.has_access(user, new);
         // The account's state does not include the users that this command has already disabled.
         let is_changed = |other: &User| {
             let key = Key::User(self.account_id, other.name.to_ascii_lowercase());
             self.changes.writes.iter().any(|(written, _)| *written == key)
         };
-        let remains = |other: &User| {
-            let status = account.user_status(&other.id);
-            other.id != user.id
-                && status.end_date == 0
-                && account.administers(other)
-                && self.has_access(other, &status)
-                && !is_changed(other)
-        };
-        if account.users().any(|other| remains(&other.value)) {
+        if !loses_access || !check.is_last_administrator(user, is_changed) {
             return Ok(());
         }
         let message = format!(

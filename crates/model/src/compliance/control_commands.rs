@@ -2,7 +2,7 @@
 
 use prost::{Message, Oneof};
 
-use super::controls::{Control, ControlMinimum, Controls};
+use super::{Control, ControlMinimum, Controls};
 use crate::{AccountState, Command, Rejection, resource::messages, sign_in::SignInChange};
 
 /// Longest inactivity period and maximum key age.

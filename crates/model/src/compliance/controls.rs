@@ -4,6 +4,7 @@
 
 use prost::Message;
 
+use super::{ControlMinimum, Controls};
 use crate::{
     AccountState, ResourceKind,
     resource::{Resource, ResourceBody, messages},
@@ -56,26 +57,6 @@ impl Control {
     }
 }
 
-/// The values of the configurable controls. By default, all are off.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Controls {
-    /// Days without use after which a user or access key is disabled, or 0 for never.
-    #[prost(uint32, tag = "1")]
-    pub inactive_days: u32,
-    /// Days of warning before that. Less than `inactive_days`, or 0 if that is 0.
-    #[prost(uint32, tag = "2")]
-    pub inactive_warning_days: u32,
-    /// Maximum age of an access key in days, or 0 for no limit.
-    #[prost(uint32, tag = "3")]
-    pub key_age_days_max: u32,
-    /// Requires a second factor to sign in.
-    #[prost(bool, tag = "4")]
-    pub require_mfa: bool,
-    /// Requires the root user to give a reason to sign in.
-    #[prost(bool, tag = "5")]
-    pub require_root_reason: bool,
-}
-
 impl Controls {
     /// Values that meet PCI DSS 4.0.1. The standard leaves the key age to a risk analysis.
     pub const PCI_DSS: Self = Self {
@@ -125,12 +106,6 @@ impl Controls {
 }
 
 messages! {
-    /// The cluster-wide minimum.
-    ControlMinimum {
-        controls: Controls = (message, required, tag = "1");
-        /// Increases with each change, so that a delayed copy cannot replace a later one.
-        version: u64 = (uint64, tag = "2");
-    }
     /// The body of a [`ResourceKind::ControlSettings`].
     ControlSettings {
         /// The values that the account has chosen.

@@ -7,7 +7,7 @@
 
 use prost::{Enumeration, Message};
 
-use super::controls::{Control, Controls};
+use super::{Control, Controls, InactivityWarning};
 use crate::{
     AccountState,
     record::{AccessKey, User},
@@ -16,17 +16,6 @@ use crate::{
 
 /// How far a warning's time can be ahead of a correct clock.
 const WARNING_AHEAD_MILLIS_MAX: u64 = 120_000;
-
-/// A notice that a user or access key will be disabled unless it is used.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct InactivityWarning {
-    /// When the warning was recorded.
-    #[prost(uint64, tag = "1")]
-    pub time: u64,
-    /// The announced deadline. Stricter controls do not move it forward.
-    #[prost(uint64, tag = "2")]
-    pub deadline: u64,
-}
 
 /// Takes one step toward disabling a user or access key. Only the cluster can propose it.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -134,20 +123,5 @@ impl AccountState {
     /// Returns `true` if a key is active and has not reached the maximum age.
     pub fn is_key_usable(&self, key: &AccessKey, now: u64) -> bool {
         key.active && !self.is_key_expired(key, self.controls(), now)
-    }
-
-    /// Returns the administrators on whom access to the account depends: none if the root user has
-    /// credentials, and otherwise all who can authenticate.
-    pub fn remaining_administrators(&self, now: u64) -> Vec<&User> {
-        let has_key = |name: &str| self.access_keys(name).any(|key| self.is_key_usable(key, now));
-        if self.password("").is_some() || has_key("") {
-            return Vec::new();
-        }
-        let remains = |user: &&User| {
-            self.check_user_active(&user.id, now).is_ok()
-                && self.administers(user)
-                && (self.has_usable_password(user, now) || has_key(&user.name))
-        };
-        self.users().map(|user| &user.value).filter(remains).collect()
     }
 }

@@ -5,9 +5,9 @@
 //! Unlike a comparison of issue times, this also ends the sessions that a lagging node issued after
 //! the user was disabled. Sign-ins need no epoch, because their records are deleted.
 
-use prost::{Enumeration, Message, Oneof};
+use prost::{Message, Oneof};
 
-use super::{controls::Control, inactivity::InactivityWarning};
+use super::{Control, DisableCause, UserStatus};
 use crate::{
     AccountState, CallerRef, ResourceKind, command::caller_kind, sign_in::sign_in_session_name,
 };
@@ -17,58 +17,6 @@ pub const DISABLE_REASON_CHARS_MAX: usize = 1_000;
 /// Prefix of the lineage entry that contains the epoch. It is absent for epoch 0.
 const EPOCH_PREFIX: &str = "epoch:";
 const USER_ID_PREFIX: &str = "AIDA";
-
-/// The status of a user. Times are in milliseconds since the Unix epoch.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct UserStatus {
-    /// Set while the user is disabled.
-    #[prost(message, optional, tag = "1")]
-    pub disabled: Option<Disabled>,
-    /// Time at which the user was last enabled again or a past end date was extended, or 0.
-    #[prost(uint64, tag = "2")]
-    pub enabled: u64,
-    /// Time from which the user has no access, or 0 for never.
-    #[prost(uint64, tag = "3")]
-    pub end_date: u64,
-    /// `true` for an application's user, which cannot sign in interactively.
-    #[prost(bool, tag = "4")]
-    pub is_service: bool,
-    /// Changes whenever the user's sessions are ended. Values are never reused.
-    #[prost(uint64, tag = "5")]
-    pub epoch: u64,
-    /// The warning that the user will be disabled for inactivity.
-    #[prost(message, optional, tag = "6")]
-    pub inactivity_warning: Option<InactivityWarning>,
-}
-
-/// The event that disabled a user.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Disabled {
-    /// In milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub time: u64,
-    #[prost(string, tag = "2")]
-    pub reason: String,
-    #[prost(enumeration = "DisableCause", tag = "3")]
-    pub cause: i32,
-    /// ARN of the caller, or empty if the cluster itself disabled the user.
-    #[prost(string, tag = "4")]
-    pub by: String,
-}
-
-/// The process that disabled a user. The numbers are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Enumeration)]
-#[repr(i32)]
-pub enum DisableCause {
-    /// A `DisableUser` request.
-    Manual = 0,
-    /// The inactivity control.
-    Inactivity = 1,
-    /// The user's end date.
-    EndDate = 2,
-    /// An access review.
-    Review = 3,
-}
 
 /// Changes the status of a user. The reply is the user.
 #[derive(Clone, PartialEq, Eq, Message)]

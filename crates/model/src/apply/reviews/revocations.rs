@@ -4,23 +4,15 @@ use crate::{
     AccountState, EntityKind, Key, Rejection, RejectionKind,
     apply::{ApplyContext, service_linked::check_unprotected},
     compliance::{
-        DisableCause,
+        DisableCause, LockoutCheck,
         reviews::{CUT_OFF_POLICY, CUT_OFF_POLICY_NAME, CUT_OFF_TRUST_POLICY, Entry, Review},
     },
     node_local::SessionRevocation,
     record::{InlinePolicy, Role},
 };
 
-fn has_credentials(account: &AccountState, user: &str) -> bool {
-    account.password(user).is_some() || account.access_keys(user).any(|key| key.active)
-}
-
 fn has_administrator_user(account: &AccountState, now: u64) -> bool {
-    account.users().map(|user| &user.value).any(|user| {
-        account.user_status(&user.id).is_active(now)
-            && account.administers(user)
-            && has_credentials(account, &user.name)
-    })
+    LockoutCheck::new(account, now).administrators().next().is_some()
 }
 
 fn has_administrator_role(account: &AccountState) -> bool {
@@ -80,7 +72,8 @@ impl ApplyContext<'_> {
     /// that is revoked too.
     fn check_account_stays_administered(&self) -> Result<(), Rejection> {
         let before = self.account;
-        if self.changes.writes.is_empty() || has_credentials(before, "") {
+        if self.changes.writes.is_empty() || LockoutCheck::new(before, self.time).root_has_access()
+        {
             return Ok(());
         }
         let mut after = before.clone();
