@@ -83,8 +83,11 @@ def test_the_operator_can_force_a_minimum_on_other_accounts(tidegate):
         command = ("compliance", "controls", "minimum", "--key-age-days-max", "30", "--yes")
         assert "--force" in cluster.tidegate(*command, code=None).stderr
         assert account in cluster.tidegate(*command, "--force", "--dry-run").stderr
-        operator = connection.caller(Key.of(key))
-        operator.call_ok(MINIMUM, **request)
+        connection.caller(Key.of(key)).call_ok(MINIMUM, **request)
+        profile = cluster.profile_path.read_text().replace(cluster.keys[0], key["AccessKeyId"])
+        cluster.profile_path.write_text(profile.replace(cluster.keys[1], key["SecretAccessKey"]))
+        record = cluster.wait_for_record("SetControlMinimum", "forcedAccounts", key["AccessKeyId"])
+        assert record["additionalEventData"]["forcedAccounts"] == account
         assert root.call_ok(GET)["effective"]["key_age_days_max"] == 30
         (grace,) = root.call_ok("ControlService/ListControlExceptions")["exceptions"]
         assert (grace["control"], grace["state"]) == ("key-age", "ACTIVE")
