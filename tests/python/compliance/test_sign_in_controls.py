@@ -3,11 +3,13 @@
 import pytest
 
 from support.aws import assert_error
+from support.callers import Key
 from support.chromium import launch_chromium
 from support.controlled_account import ADMINISTRATOR, ENROLL, MFA_PROMPT, REASON, ControlledAccount
 from support.login_client import LoginClient, session_client
 from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, policy, totp
 from support.sign_in_window import SignInWindow
+from support.user_status import assume
 from support.wait import wait_until
 
 EXPIRED = "The page has expired"
@@ -121,18 +123,11 @@ def test_only_an_administrator_removes_the_last_device(account):
     trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": account.id}})
     role = account.iam.create_role(RoleName="helpdesk", AssumeRolePolicyDocument=trust)["Role"]
     account.iam.attach_role_policy(RoleName="helpdesk", PolicyArn=ADMINISTRATOR)
-    key = account.create_key("ada")
+    ada = account.connection.caller(Key(*account.create_key("ada")))
     account.connection.sync()
-    sts = account.cluster.client("sts", keys=key)
-    session = sts.assume_role(RoleArn=role["Arn"], RoleSessionName="ada")["Credentials"]
-    for keys in (
-        key,
-        (session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"]),
-    ):
-        own = account.cluster.client("iam", path="/strong", keys=keys)
-        assert "requires MFA" in assert_error(
-            "ValidationError", 400, own.deactivate_mfa_device, **device
-        )
+    for own in (ada, assume(ada, role["Arn"])):
+        refused = own.call("iam DeactivateMFADevice", device)
+        assert refused.code == "ValidationError" and "requires MFA" in refused.message
     account.iam.deactivate_mfa_device(**device)
     assert not browser.is_signed_in()
     assert account.begin("ada")[1].heading == ENROLL
