@@ -74,6 +74,7 @@ def test_the_operator_can_force_a_minimum_on_other_accounts(tidegate):
     with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
         connection = Connection(cluster)
         root, account = connection.create_account("stubborn")
+        connection.operator.call_ok("iam DeleteLoginProfile")
         cluster.advance_clock(40 * DAY)
         request = {"update": {"key_age_days_max": 30}, "force": True}
         refused = connection.operator.call(MINIMUM, request)
