@@ -5,12 +5,13 @@ import pytest
 from support.callers import Connection
 from support.cluster import dev_cluster
 from support.evidence_report import DAY, findings, review
+from support.sign_in import ConsoleCluster
 from support.wait import wait_until
 
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate) as started:
+    with dev_cluster(tidegate, cls=ConsoleCluster) as started:
         yield started
 
 
@@ -19,7 +20,7 @@ def test_a_crash_does_not_affect_retention_after_the_examined_period(cluster):
     cluster.stop()
     cluster.start()
     for node in cluster.profile["endpoints"]:
-        cluster.wait_for_record("Alarm", f"{node['node']} did not shut down cleanly")
+        cluster.wait_for_record("RecordsLost", f"{node['node']} did not shut down cleanly")
     cluster.advance_clock(2 * DAY)
     operator = Connection(cluster).operator
 
@@ -39,7 +40,7 @@ def test_changing_the_type_does_not_avoid_reviews(cluster):
     cluster.advance_clock(185 * DAY)
     root.call_ok("UserStatusService/UpdateUserStatus", user_name="eve", user_type="service")
     review(root, "USERS")
-    root.call_ok("UserStatusService/UpdateUserStatus", user_name="eve", user_type="person")
+    root.call_ok("UserStatusService/UpdateUserStatus", user_name="eve", user_type="human")
     finding = findings(root)["7.2.4"]
     assert finding["status"].endswith("FAIL")
     assert [user["arn"].split("/")[-1] for user in finding["identities"]] == ["eve"]
