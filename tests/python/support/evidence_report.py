@@ -67,7 +67,7 @@ def expect(caller: Caller, *failing: str) -> None:
 
 def review(caller: Caller, scope: str) -> None:
     """Completes a review that keeps everyone's access."""
-    call = lambda name, **more: caller.call_ok(f"AccessReviewService/{name}", **more)  # noqa: E731
+    call = lambda rpc, **more: caller.call_ok(f"AccessReviewService/{rpc}", **more)  # noqa: E731
     started = call("StartAccessReview", name="periodic", scope=f"REVIEW_SCOPE_{scope}")
     which = {"review_id": started["review"]["review_id"]}
     items = call("ListAccessReviewItems", **which)["items"]
