@@ -38,9 +38,9 @@ pub(crate) struct VerifyArgs {
     ///
     /// Without this option, the cluster's audit log is searched.
     #[arg(long, value_name = "LOCATION", requires = "public_keys")]
-    log: Option<StorageLocation>,
+    trail: Option<StorageLocation>,
     /// Output of `aws cloudtrail list-public-keys` (repeatable)
-    #[arg(long, value_name = "FILE", requires = "log")]
+    #[arg(long, value_name = "FILE", requires = "trail")]
     public_keys: Vec<PathBuf>,
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<Exi
         return reject("the file is not the result of an access review", &digest, globals);
     };
     let is_match = |record: &Value| is_sign_off(record, &header, &digest);
-    let found = match args.log {
+    let found = match args.trail {
         Some(log) => {
             let (account, since) = (header.account.clone(), header.search_start());
             find_signed_record(log, args.public_keys, account, since, is_match).await?
