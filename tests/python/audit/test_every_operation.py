@@ -33,7 +33,7 @@ from support.wait import wait_until
 
 EXAMPLES = json.loads(pathlib.Path(__file__).with_name("cloudtrail_examples.json").read_text())
 # Decisions are data events, which are off by default.
-DECISIONS = re.compile("DecisionService/.*Authorize|GatewayService/")
+DECISIONS = re.compile("DecisionService/(.*Authorize|PlanResources)|GatewayService/")
 SECRET_FIELD = re.compile(
     r"password$|secret|seed$|private_key$|_code\d?$|assertion$"
     r"|^(session|web_identity|trade_in)_token$|png$"
@@ -97,6 +97,7 @@ class Workload:
                 parameters = {
                     name: value + DOCUMENT_PADDING if name.endswith("Document") else value
                     for name, value in self.matrix.parameters(operation).items()
+                    if name != "validate_only"
                 }
                 if operation not in BEARER_OPERATIONS:
                     self.call(self.denied, operation, parameters)
