@@ -9,7 +9,7 @@ use std::{
 
 use tidegate_policy::{Action, CompiledPolicy, Context, Principal, Request, StatementEffect};
 
-use crate::{AccountState, EntityKind, record::Role};
+use crate::{AccountState, EntityKind, compliance::reviews::CUT_OFF_TRUST_POLICY, record::Role};
 
 /// Maximum number of roles that one search examines. If there are more, it returns one anyway.
 const ROLES_MAX: usize = 256;
@@ -43,8 +43,9 @@ impl<'a> RoleSearch<'a> {
         Self { account, pending: Vec::new(), reached: BTreeSet::new(), examined: 0 }
     }
 
+    /// Adds a role, unless an access review has revoked it.
     pub(super) fn add(&mut self, role: &'a Role) {
-        if self.reached.insert(&role.id) {
+        if role.trust_policy != CUT_OFF_TRUST_POLICY && self.reached.insert(&role.id) {
             self.pending.push(role);
         }
     }
