@@ -151,6 +151,7 @@ fn data_event(
         is_data: true,
         ..Event::default()
     };
+    event.add_resource(&request.resource);
     event.add_resource(&principal);
     event.set_fact("decisionId", &metadata.decision_id);
     event.set_fact("token", &metadata.token);
