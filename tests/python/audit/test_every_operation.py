@@ -324,12 +324,14 @@ def test_accepted_changes_are_recorded_as_sent(workload, records):
 
 
 def test_rejected_calls_record_little_of_their_input(records):
-    kept = {
-        json.dumps(record).count(INVALID_PADDING[0]): record
+    kept = [
+        (json.dumps(record).count(INVALID_PADDING[0]), record["eventName"], record["errorCode"])
         for record in records
         if "errorCode" in record
-    }
-    assert 0 < max(kept) < 800, kept[max(kept)]
+    ]
+    assert max(kept)[0] > 0
+    too_long = [entry for entry in kept if entry[0] >= 800]
+    assert not too_long, str(too_long)
 
 
 def test_event_ids_are_unique(records):

@@ -51,7 +51,7 @@ def test_sessions_derived_from_a_revoked_role_cannot_be_renewed(account):
     assume = {"RoleArn": second, "RoleSessionName": "again"}
     assert direct.call("sts AssumeRole", assume).ok
     assert not derived.call("sts AssumeRole", assume).ok
-    assert "access review" in derived.call("iam ListUsers").message
+    assert derived.call("iam ListUsers").code == "InvalidClientTokenId"
 
 
 def test_an_item_lists_a_bounded_number_of_bytes(account):
