@@ -22,6 +22,10 @@ pub(crate) async fn create(
     if request.root != request.user_name.is_empty() {
         return Err(ApiError::invalid("specify either a user name or the root user"));
     }
+    if Control::from_name(&request.control).is_none() {
+        let names = Control::ALL.map(Control::name).join(", ");
+        return Err(ApiError::invalid(format!("Unknown control. Use one of: {names}.")));
+    }
     let duration = request.duration.as_ref().map(wire::parse_duration).transpose()?;
     let expires = request.expire_date.as_ref().map(wire::parse_timestamp).transpose()?;
     let new = NewException {
