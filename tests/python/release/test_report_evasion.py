@@ -15,13 +15,12 @@ def cluster(tidegate):
         yield started
 
 
-def test_a_crash_does_not_affect_retention_after_the_examined_period(cluster):
+def test_a_crash_in_the_examined_period_makes_retention_unknown(cluster):
     cluster.process.kill()
     cluster.stop()
     cluster.start()
     for node in cluster.profile["endpoints"]:
         cluster.wait_for_record("RecordsLost", f"{node['node']} did not shut down cleanly")
-    cluster.advance_clock(2 * DAY)
     operator = Connection(cluster).operator
 
     def retention(days: int) -> dict:
@@ -30,7 +29,7 @@ def test_a_crash_does_not_affect_retention_after_the_examined_period(cluster):
         return next(found for found in report["findings"] if found["requirement"] == "10.5.1")
 
     wait_until(lambda: "RecordsLost" in retention(3)["summary"], "the crash is reported")
-    wait_until(lambda: retention(1)["status"].endswith("PASS"), "the retention passes")
+    assert retention(3)["status"].endswith("UNKNOWN")
 
 
 def test_changing_the_type_does_not_avoid_reviews(cluster):
