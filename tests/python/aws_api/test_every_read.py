@@ -9,6 +9,7 @@ from support.audit import sink_settings
 from support.aws import current_step, one_time_code
 from support.callers import Connection, Key
 from support.cluster import ACCOUNT, HOME_REGION, dev_cluster
+from support.evidence_report import review
 from support.passkey import add_passkey
 from support.permission_matrix.entities import Entities
 from support.permission_matrix.matrix import Matrix, golden_rows, is_read, permission_matrix
@@ -18,6 +19,11 @@ from support.tools import REPOSITORY
 # A voter and a read replica.
 NODES = ("n1", "n5")
 READS = [op for op, row in golden_rows().items() if is_read(op) and not row.endswith("unsupported")]
+READS += [
+    "AccessReviewService/ExportAccessReview",
+    "ControlService/PreviewControls",
+    "ControlService/PreviewControlMinimum",
+]
 TRAIL = f"arn:aws:cloudtrail:{HOME_REGION}:{ACCOUNT}:trail/files"
 CLOUDTRAIL_READS = {
     "cloudtrail LookupEvents": {},
@@ -121,6 +127,7 @@ def administrator(cluster, matrix) -> Browser:
         matrix.operator.call_ok(operation, **matrix.parameters(operation))
     browser = use_sign_in(cluster, matrix.entities)
     use_credentials(matrix)
+    review(matrix.operator, "USERS")
     matrix.operator.call_ok("iam GenerateCredentialReport")
     return browser
 
@@ -160,8 +167,12 @@ def requests(matrix, entities) -> dict[str, list[dict]]:
     table = {}
     for operation in READS:
         base = matrix.parameters(operation)
+        if "review_id" in base:
+            base = base | {"review_id": "1"}
         variants = [base | {name: value} for name in base for value in entities.get(name, ())]
         table[operation] = [base, *variants]
+    # The root user has no status.
+    table["UserStatusService/GetUserStatus"].remove({"user_name": ""})
     table["iam GetMFADevice"] += [{"SerialNumber": serial} for serial in entities["SerialNumber"]]
     for arn in entities["Arn"] + entities["PolicyArn"]:
         request = {"Arn": arn, "Granularity": "ACTION_LEVEL"}
