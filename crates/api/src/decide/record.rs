@@ -81,8 +81,8 @@ pub(super) fn audit(
     api.audit_log.append_data_event(&event);
 }
 
-/// Counts a plan, and records it as a data event if the setting `audit.decisions` could select one
-/// of the decisions that it stands for.
+/// Counts a plan, and records it as a data event if the setting `audit.decisions` could select a
+/// decision on any resource under the plan's prefix.
 pub(super) fn plan(
     api: &Api,
     caller: &Caller,

@@ -1,7 +1,7 @@
 //! Finds the administrators who can authenticate, so that no change locks out the last one.
 //!
-//! Of the controls, only the maximum key age and the sign-in of service users prevent
-//! authentication. Users who lack a required second factor enroll when they sign in.
+//! Only two controls prevent authentication: the maximum key age and the ban on sign-in by service
+//! users. Users who lack a required second factor enroll when they sign in.
 
 use super::{Control, Controls, UserStatus};
 use crate::{

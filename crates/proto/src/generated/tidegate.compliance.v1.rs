@@ -1375,8 +1375,8 @@ pub struct InactiveIdentity {
     /// The access key. Empty if this entry is about the user.
     #[prost(string, tag = "2")]
     pub access_key_id: ::prost::alloc::string::String,
-    /// `warning-due`, `warned`, `overdue`, `blocked` if the next step waits for a missing node, or one
-    /// of the exemptions `exception` and `last-administrator`.
+    /// `warning-due`, `warned`, `overdue`, `blocked` if the next step waits for a missing node, or an
+    /// exemption: `exception` or `last-administrator`.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
     /// The last known use. Absent if there was none in the last 400 days.

@@ -94,7 +94,7 @@ async fn find(
 }
 
 /// Returns the time from which the log covers the period after `start`, and the reasons why records
-/// of that period may be missing, other than `ignored`.
+/// may be missing from it, except `ignored`.
 async fn coverage(
     log: &AuditLog,
     reader: AuditReader,
