@@ -1,6 +1,6 @@
 //! Idempotency records, which let a retried request return its original outcome.
 
-use std::sync::Arc;
+use std::{borrow::Borrow, cmp::Ordering, sync::Arc};
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
@@ -25,25 +25,114 @@ pub(crate) struct IdempotencyRecord {
     time: u64,
     #[prost(bytes = "vec", tag = "4")]
     fingerprint: Vec<u8>,
-    #[prost(message, optional, tag = "5")]
-    outcome: Option<Outcome>,
+    /// An encoded [`Outcome`].
+    #[prost(bytes = "vec", tag = "5")]
+    outcome: Vec<u8>,
 }
 
-type RequestKey = (u64, Arc<str>);
+/// A record in memory. The outcome stays encoded, since few requests are ever retried. Records are
+/// ordered by age.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    time: u64,
+    request_id: Box<str>,
+    fingerprint: [u8; 32],
+    outcome: Box<[u8]>,
+}
 
-/// Idempotency records by account and request ID, with indexes for eviction.
+impl Entry {
+    /// Decodes a row into its account and entry.
+    fn decode(row: &[u8]) -> Result<(u64, Self), BadRecord> {
+        let row = IdempotencyRecord::decode(row).map_err(|_| invalid_row())?;
+        let entry = Self {
+            time: row.time,
+            request_id: row.request_id.into(),
+            fingerprint: row.fingerprint.try_into().map_err(|_| invalid_row())?,
+            outcome: row.outcome.into(),
+        };
+        Ok((row.account, entry))
+    }
+
+    fn encode(&self, account: u64) -> Vec<u8> {
+        let row = IdempotencyRecord {
+            account,
+            request_id: self.request_id.to_string(),
+            time: self.time,
+            fingerprint: self.fingerprint.to_vec(),
+            outcome: self.outcome.to_vec(),
+        };
+        row.encode_to_vec()
+    }
+
+    fn to_row(&self, account: u64) -> LocalRow {
+        let value = Some(self.encode(account).into());
+        LocalRow { key: row_key(account, &self.request_id), value }
+    }
+}
+
+/// An entry that is compared and looked up by its request ID.
+#[derive(Clone, Debug)]
+struct ById(Arc<Entry>);
+
+impl Borrow<str> for ById {
+    fn borrow(&self) -> &str {
+        &self.0.request_id
+    }
+}
+
+impl Ord for ById {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.request_id.cmp(&other.0.request_id)
+    }
+}
+
+impl PartialOrd for ById {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ById {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for ById {}
+
+/// One account's entries. Each index costs one pointer per entry.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct AccountEntries {
+    by_id: OrdSet<ById>,
+    by_age: OrdSet<Arc<Entry>>,
+}
+
+impl AccountEntries {
+    fn remove(&mut self, request_id: &str) {
+        if let Some(ById(entry)) = self.by_id.remove(request_id) {
+            self.by_age.remove(&entry);
+        }
+    }
+}
+
+/// Idempotency records by account, with the accounts indexed for eviction.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct IdempotencyStore {
-    records: OrdMap<RequestKey, Arc<IdempotencyRecord>>,
-    by_age: OrdSet<(u64, RequestKey)>,
-    /// Each account's request IDs, oldest first.
-    by_account: OrdMap<u64, OrdSet<(u64, Arc<str>)>>,
+    accounts: OrdMap<u64, AccountEntries>,
+    /// Accounts ordered by the time of their oldest record.
+    oldest: OrdSet<(u64, u64)>,
     /// Accounts ordered by their number of records.
     counts: OrdSet<(usize, u64)>,
+    /// The number of records of all accounts.
+    len: usize,
 }
 
-fn row_key((account, id): &RequestKey) -> Bytes {
-    [&account.to_be_bytes()[..], id.as_bytes()].concat().into()
+fn row_key(account: u64, request_id: &str) -> Bytes {
+    [&account.to_be_bytes()[..], request_id.as_bytes()].concat().into()
+}
+
+fn invalid_row() -> BadRecord {
+    BadRecord("invalid idempotency record".to_owned())
 }
 
 /// Identifies a role session by its role and name, because an SDK may refresh its credentials
@@ -62,7 +151,7 @@ fn stable_identity(caller: &CallerRef) -> CallerRef {
 }
 
 /// Hashes the parts of a request that all of its attempts have in common.
-fn fingerprint(envelope: &Envelope) -> Vec<u8> {
+fn fingerprint(envelope: &Envelope) -> [u8; 32] {
     let mut normalized = Envelope {
         request_id: envelope.request_id.clone(),
         account: envelope.account,
@@ -73,7 +162,7 @@ fn fingerprint(envelope: &Envelope) -> Vec<u8> {
     if let Some(command) = normalized.command.as_mut() {
         command.clear_generated();
     }
-    Sha256::digest(normalized.encode_to_vec()).to_vec()
+    Sha256::digest(normalized.encode_to_vec()).into()
 }
 
 impl IdempotencyStore {
@@ -83,10 +172,12 @@ impl IdempotencyStore {
         if envelope.request_id.is_empty() {
             return None;
         }
-        let request_key: RequestKey = (envelope.account, envelope.request_id.as_str().into());
-        let record = self.records.get(&request_key)?;
-        if record.fingerprint == fingerprint(envelope) {
-            return record.outcome.clone().map(|outcome| Outcome { is_replay: true, ..outcome });
+        let entries = self.accounts.get(&envelope.account)?;
+        let ById(entry) = entries.by_id.get(envelope.request_id.as_str())?;
+        if entry.fingerprint == fingerprint(envelope)
+            && let Ok(outcome) = Outcome::decode(&*entry.outcome)
+        {
+            return Some(Outcome { is_replay: true, ..outcome });
         }
         let message = format!(
             "The request ID `{}` was already used for a different request.",
@@ -105,76 +196,66 @@ impl IdempotencyStore {
         if envelope.request_id.is_empty() {
             return Vec::new();
         }
-        let request_key: RequestKey = (envelope.account, envelope.request_id.as_str().into());
-        let row = IdempotencyRecord {
-            account: envelope.account,
-            request_id: envelope.request_id.clone(),
+        let entry = Entry {
             time,
+            request_id: envelope.request_id.as_str().into(),
             fingerprint: fingerprint(envelope),
-            outcome: Some(outcome.clone()),
+            outcome: outcome.encode_to_vec().into(),
         };
-        let mut rows =
-            vec![LocalRow { key: row_key(&request_key), value: Some(row.encode_to_vec().into()) }];
-        self.insert(request_key, row);
-        while let Some(request_key) = self.next_eviction(envelope.account, time) {
-            self.remove(&request_key);
-            rows.push(LocalRow { key: row_key(&request_key), value: None });
+        let mut rows = vec![entry.to_row(envelope.account)];
+        self.insert(envelope.account, entry);
+        while let Some((account, entry)) = self.next_eviction(envelope.account, time) {
+            self.update_account(account, |entries| entries.remove(&entry.request_id));
+            rows.push(LocalRow { key: row_key(account, &entry.request_id), value: None });
         }
         rows
     }
 
     /// Returns a record to evict because it has expired, or because `account` or the Raft group is
     /// over its limit.
-    fn next_eviction(&self, account: u64, time: u64) -> Option<RequestKey> {
-        let (oldest, request_key) = self.by_age.get_min()?;
-        if time.saturating_sub(*oldest) > REQUEST_RETENTION_MILLIS {
-            return Some(request_key.clone());
+    fn next_eviction(&self, account: u64, time: u64) -> Option<(u64, Arc<Entry>)> {
+        let &(oldest, owner) = self.oldest.get_min()?;
+        if time.saturating_sub(oldest) > REQUEST_RETENTION_MILLIS {
+            return Some((owner, Arc::clone(self.accounts.get(&owner)?.by_age.get_min()?)));
         }
-        let oldest_of = |account: u64| {
-            let entries = self.by_account.get(&account)?;
-            // Records from before a time reset would otherwise displace every new one.
-            let is_postdated =
-                |(at, _): &&(u64, _)| at.saturating_sub(time) > CLOCK_SKEW_MAX_MILLIS;
-            let (_, id) = entries.get_max().filter(is_postdated).or(entries.get_min())?;
-            Some((account, Arc::clone(id)))
+        let owner = if self.accounts.get(&account).is_some_and(|e| e.by_id.len() > REQUESTS_MAX) {
+            account
+        } else if self.len > REQUESTS_PER_GROUP_MAX {
+            self.counts.get_max()?.1
+        } else {
+            return None;
         };
-        if self.by_account.get(&account).is_some_and(|entries| entries.len() > REQUESTS_MAX) {
-            return oldest_of(account);
-        }
-        if self.records.len() > REQUESTS_PER_GROUP_MAX {
-            let (_, largest) = self.counts.get_max()?;
-            return oldest_of(*largest);
-        }
-        None
+        let entries = &self.accounts.get(&owner)?.by_age;
+        // Records from before a time reset would otherwise displace every new one.
+        let postdated =
+            entries.get_max().filter(|e| e.time.saturating_sub(time) > CLOCK_SKEW_MAX_MILLIS);
+        Some((owner, Arc::clone(postdated.or(entries.get_min())?)))
     }
 
-    /// Modifies one account's index and keeps `counts` in sync.
-    fn update_account(&mut self, account: u64, change: impl FnOnce(&mut OrdSet<(u64, Arc<str>)>)) {
-        let mut entries = self.by_account.remove(&account).unwrap_or_default();
-        self.counts.remove(&(entries.len(), account));
+    /// Modifies one account's entries and keeps the indexes of accounts in sync.
+    fn update_account(&mut self, account: u64, change: impl FnOnce(&mut AccountEntries)) {
+        let mut entries = self.accounts.remove(&account).unwrap_or_default();
+        if let Some(oldest) = entries.by_age.get_min() {
+            self.oldest.remove(&(oldest.time, account));
+            self.counts.remove(&(entries.by_id.len(), account));
+            self.len -= entries.by_id.len();
+        }
         change(&mut entries);
-        if !entries.is_empty() {
-            self.counts.insert((entries.len(), account));
-            self.by_account.insert(account, entries);
+        if let Some(oldest) = entries.by_age.get_min() {
+            self.oldest.insert((oldest.time, account));
+            self.counts.insert((entries.by_id.len(), account));
+            self.len += entries.by_id.len();
+            self.accounts.insert(account, entries);
         }
     }
 
-    fn insert(&mut self, request_key: RequestKey, row: IdempotencyRecord) {
-        self.remove(&request_key);
-        self.by_age.insert((row.time, request_key.clone()));
-        self.update_account(request_key.0, |entries| {
-            drop(entries.insert((row.time, Arc::clone(&request_key.1))));
+    fn insert(&mut self, account: u64, entry: Entry) {
+        self.update_account(account, |entries| {
+            entries.remove(&entry.request_id);
+            let entry = Arc::new(entry);
+            entries.by_age.insert(Arc::clone(&entry));
+            entries.by_id.insert(ById(entry));
         });
-        self.records.insert(request_key, Arc::new(row));
-    }
-
-    fn remove(&mut self, request_key: &RequestKey) {
-        if let Some(row) = self.records.remove(request_key) {
-            self.by_age.remove(&(row.time, request_key.clone()));
-            self.update_account(request_key.0, |entries| {
-                drop(entries.remove(&(row.time, Arc::clone(&request_key.1))));
-            });
-        }
     }
 
     /// Returns an account's records with IDs greater than `after`, encoded for
@@ -184,47 +265,40 @@ impl IdempotencyStore {
         account: u64,
         after: Option<&str>,
     ) -> impl Iterator<Item = (Arc<str>, Vec<u8>)> + use<'_> {
-        let first: RequestKey = (account, after.unwrap_or_default().into());
-        let cursor = after.map(Arc::<str>::from);
-        self.records
-            .range(first..)
-            .take_while(move |((owner, _), _)| *owner == account)
-            .skip_while(move |((_, id), _)| cursor.as_ref().is_some_and(|b| id <= b))
-            .map(|((_, id), row)| (Arc::clone(id), row.encode_to_vec()))
+        let cursor = after.map(Box::<str>::from);
+        // An account has few enough records to skip through.
+        let entries = self.accounts.get(&account).into_iter().flat_map(|entries| &entries.by_id);
+        entries
+            .skip_while(move |ById(entry)| cursor.as_ref().is_some_and(|c| entry.request_id <= *c))
+            .map(move |ById(entry)| (Arc::from(&*entry.request_id), entry.encode(account)))
     }
 
     /// Imports a record of a migrating account from its source Raft group.
     pub(crate) fn import(&mut self, account: u64, row: &[u8]) -> Result<LocalRow, BadRecord> {
-        let bad = || BadRecord("invalid idempotency record".to_owned());
-        let row = IdempotencyRecord::decode(row).map_err(|_| bad())?;
-        if row.account != account || row.request_id.is_empty() {
-            return Err(bad());
+        let (owner, entry) = Entry::decode(row)?;
+        if owner != account || entry.request_id.is_empty() {
+            return Err(invalid_row());
         }
-        let request_key: RequestKey = (account, row.request_id.as_str().into());
-        let local =
-            LocalRow { key: row_key(&request_key), value: Some(row.encode_to_vec().into()) };
-        self.insert(request_key, row);
+        let local = entry.to_row(account);
+        self.insert(account, entry);
         Ok(local)
     }
 
     pub(crate) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        let bad = || BadRecord("invalid idempotency record".to_owned());
         if let Some(value) = value {
-            let row = IdempotencyRecord::decode(value).map_err(|_| bad())?;
-            self.insert((row.account, row.request_id.as_str().into()), row);
+            let (account, entry) = Entry::decode(value)?;
+            self.insert(account, entry);
         } else {
-            let (account, id) = key.split_at_checked(8).ok_or_else(bad)?;
-            let account = u64::from_be_bytes(account.try_into().map_err(|_| bad())?);
-            let id = core::str::from_utf8(id).map_err(|_| bad())?;
-            self.remove(&(account, id.into()));
+            let (account, id) = key.split_first_chunk().ok_or_else(invalid_row)?;
+            let id = core::str::from_utf8(id).map_err(|_| invalid_row())?;
+            self.update_account(u64::from_be_bytes(*account), |entries| entries.remove(id));
         }
         Ok(())
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
-        self.records.iter().map(|(request_key, row)| LocalRow {
-            key: row_key(request_key),
-            value: Some(row.encode_to_vec().into()),
+        self.accounts.iter().flat_map(|(account, entries)| {
+            entries.by_id.iter().map(|ById(entry)| entry.to_row(*account))
         })
     }
 }

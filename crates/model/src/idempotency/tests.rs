@@ -28,9 +28,9 @@ fn busy_account_evicts_only_its_own_records() {
     assert_eq!(requests.lookup(&request(2, "9")), None);
     assert_eq!(requests.lookup(&request(2, "10010")), None, "never recorded");
     assert!(requests.lookup(&request(2, "10009")).is_some());
-    assert_eq!(requests.records.len(), REQUESTS_MAX + 1);
-    assert_eq!(requests.by_age.len(), requests.records.len());
-    assert_eq!(requests.counts.iter().map(|(n, _)| n).sum::<usize>(), requests.records.len());
+    assert_eq!(requests.len, REQUESTS_MAX + 1);
+    assert!(requests.accounts.values().all(|e| e.by_age.len() == e.by_id.len()));
+    assert_eq!(requests.counts.iter().map(|(n, _)| n).sum::<usize>(), requests.len);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn full_group_evicts_from_largest_account() {
             requests.record(&request(account, &n.to_string()), 1, &success());
         }
     }
-    assert_eq!(requests.records.len(), REQUESTS_PER_GROUP_MAX);
+    assert_eq!(requests.len, REQUESTS_PER_GROUP_MAX);
     assert!(
         requests.lookup(&request(999, "mine")).is_some(),
         "the smallest account keeps its record"
@@ -94,5 +94,18 @@ fn records_from_before_a_time_reset_are_evicted_first() {
     }
     requests.record(&request(1, "new"), 5, &success());
     assert!(requests.lookup(&request(1, "new")).is_some());
-    assert_eq!(requests.records.len(), REQUESTS_MAX);
+    assert_eq!(requests.len, REQUESTS_MAX);
+}
+
+#[test]
+fn written_rows_reproduce_evictions() {
+    let (mut requests, mut restored) = (IdempotencyStore::default(), IdempotencyStore::default());
+    for n in 0..40 {
+        let (request, time) = (request(n % 7, &n.to_string()), n * REQUEST_RETENTION_MILLIS / 4);
+        for row in requests.record(&request, time, &success()) {
+            restored.apply_row(&row.key, row.value.as_deref()).unwrap();
+        }
+    }
+    assert_eq!((requests.len, requests.accounts.len(), requests.oldest.len()), (5, 5, 5));
+    assert_eq!(restored, requests);
 }
