@@ -89,35 +89,33 @@ pub async fn verify_signature(
     let (cluster, parts) = (&api.cluster, &head.parts);
     let grpc_header = |name: &str| header(parts, name);
     let aws_header = |name: &str| joined_header(parts, name);
-    let (signature, context) = match head.protocol {
+    let signature = match head.protocol {
         Protocol::Aws => {
             let signature = read_aws_signature(parts, body)?;
             check_scope(cluster, head, &signature)?;
-            let context = condition_keys(api, head, &signature.region);
-            (signature, context)
+            signature
         }
-        Protocol::Grpc => {
-            let context = condition_keys(api, head, endpoint_region(cluster, head));
-            (RequestSignature::parse(&grpc_header)?, context)
-        }
+        Protocol::Grpc => RequestSignature::parse(&grpc_header)?,
         Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
+    let is_aws = head.protocol == Protocol::Aws;
+    let region = if is_aws { &signature.region } else { endpoint_region(cluster, head) };
     let now = cluster.platform.wall();
-    let look_up = |context| {
-        let view = cluster.views.load();
+    let look_up = || {
+        let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
         authenticate(&view, &cluster.cluster_key, &api.signing_keys, &signature, now, context)
     };
-    let (caller, key) = match look_up(context.clone()) {
+    let (caller, key) = match look_up() {
         // A read replica holds no secrets. Sessions need none.
         Err(error) if error.reason == Reason::NotReady && signature.session_token.is_none() => {
             let request = forward::encode_request(head, body.clone(), None);
             Box::pin(signing_keys::fetch(api, &signature, request, timeout)).await?;
-            look_up(context)?
+            look_up()?
         }
         result => result?,
     };
     let now = cluster.platform.real_wall();
-    if head.protocol == Protocol::Aws {
+    if is_aws {
         signature.verify_http(&key.key, &as_signed(parts, body, &aws_header), now)?;
     } else {
         signature.verify(&key.key, parts.uri.path(), &grpc_header, now)?;

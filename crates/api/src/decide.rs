@@ -177,7 +177,12 @@ impl Api {
         let metadata = view.metadata(&self.cluster, &groups)?;
         for (request, result) in requests.iter().zip(&mut results) {
             match result {
-                Ok(outcome) => record::audit(self, caller, request, outcome, &metadata),
+                Ok(outcome) => {
+                    record::audit(self, caller, request, outcome, &metadata);
+                    if request.omit_message {
+                        outcome.omit_message();
+                    }
+                }
                 // No view is more recent, so retrying cannot help.
                 Err(error) if is_strong => error.may_be_stale = false,
                 Err(_) => {}
@@ -232,46 +237,29 @@ impl Api {
             Err(_) if budget.is_exhausted() => return Ok(()),
             result => result?,
         };
-        let global_keys = self.global_keys.for_decisions(&self.cluster);
-        for request in batch.requests.iter().skip(batch.results.len()) {
-            let result =
-                self.evaluate_one(batch, caller, detail_level, &global_keys, request, budget);
-            if budget.is_exhausted() {
-                break;
-            }
-            batch.results.push(result);
-        }
-        Ok(())
-    }
-
-    fn evaluate_one(
-        &self,
-        batch: &Batch,
-        caller: &Caller,
-        detail_level: DetailLevel,
-        global_keys: &Arc<tidegate_policy::Context>,
-        request: &AuthorizationRequest,
-        budget: Budget<'_>,
-    ) -> Result<AuthorizationResponse, ServiceError> {
-        let (cluster, view, keys) = (&self.cluster, &batch.view, &batch.provider_keys);
+        let cluster = &self.cluster;
         let _span = tracing::info_span!("decision", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
-        let validated =
-            request.validate_with_keys(&cluster.cluster_key, global_keys, keys, budget)?;
-        request.check_declared_keys(caller.state.service_definitions())?;
-        let decide =
-            || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
-        let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
-        let outcome = limit_guesses(self, view, caller, &validated, decide, is_denied)?;
-        // Anyone can present a rejected token, which is no use of the role.
-        let is_rejected = outcome.is_vetoed && request.has_web_identity();
-        if let Some((service, _)) = request.action.split_once(':').filter(|_| !is_rejected) {
-            self.usage.record_decision(&outcome.subject.principal, service, now);
-        }
-        let duration = cluster.platform.monotonic().saturating_sub(start);
-        cluster.metrics.decision_duration.observe(duration.as_secs_f64());
-        record::count(cluster, &outcome.decision);
-        Ok(outcome)
+        let global_keys = self.global_keys.for_decisions(cluster);
+        let Batch { view, provider_keys, requests, results } = batch;
+        let (view, first): (&View, _) = (view, results.len());
+        let is_audited = !cluster.config.audit.decisions.is_empty();
+        let evaluate = |request: &AuthorizationRequest| {
+            let mut validated = request.validate_with_keys(&cluster.cluster_key, &global_keys, provider_keys, budget)?;
+            request.check_declared_keys(caller.state.service_definitions())?;
+            validated.omit_message = request.omit_message && !is_audited;
+            let decide =
+                || tidegate_service::decide(view, caller, detail_level, &validated, now, budget);
+            let is_denied = |outcome: &AuthorizationResponse| !outcome.decision.is_allowed();
+            limit_guesses(self, view, caller, &validated, decide, is_denied)
+        };
+        let evaluated = requests.iter().skip(first).map(evaluate);
+        results.extend(evaluated.take_while(|_| !budget.is_exhausted()));
+        let decided = requests.iter().zip(&*results).skip(first);
+        let decided = decided.filter_map(|(request, result)| Some((request, result.as_ref().ok()?)));
+        let elapsed = cluster.platform.monotonic().saturating_sub(start);
+        record::batch(self, &decided, elapsed, now);
+        Ok(())
     }
 }
 

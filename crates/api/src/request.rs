@@ -140,9 +140,9 @@ pub fn joined_header(parts: &Parts, name: &str) -> Option<String> {
     if let ("host", Some(authority)) = (name, parts.uri.authority()) {
         return Some(authority.as_str().to_owned());
     }
-    let values: Option<Vec<&str>> =
-        parts.headers.get_all(name).iter().map(|value| value.to_str().ok()).collect();
-    values.filter(|values| !values.is_empty()).map(|values| values.join(","))
+    let mut values = parts.headers.get_all(name).into_iter().map(|value| value.to_str().ok());
+    let first = values.next()??.to_owned();
+    values.try_fold(first, |joined, value| Some(joined + "," + value?))
 }
 
 /// Splits the path of an AWS request into the consistency mode that the endpoint selects, as in

@@ -5,7 +5,7 @@ mod http;
 mod relay_header;
 mod relayed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
@@ -147,8 +147,8 @@ pub struct SigningKeyCache {
     granted: Mutex<BTreeMap<String, BTreeMap<String, SigningKey>>>,
 }
 
-/// An insertion counter, and each key with its insertion number for eviction.
-type DerivedKeys = (u64, BTreeMap<String, (u64, SigningKey)>);
+/// The cache keys in insertion order, and the signing keys.
+type DerivedKeys = (VecDeque<String>, BTreeMap<String, SigningKey>);
 
 impl SigningKeyCache {
     /// Returns the signing key for a signature whose access key was created at `created`. On a
@@ -160,7 +160,7 @@ impl SigningKeyCache {
         secret: impl FnOnce() -> Result<Secret, E>,
     ) -> Result<CachedKey, E> {
         let name = cache_key(request_signature, &request_signature.date, created);
-        if let Some((_, key)) = self.derived_keys.lock().1.get(&name) {
+        if let Some(key) = self.derived_keys.lock().1.get(&name) {
             return Ok(CachedKey { key: key.clone(), cache_key: None });
         }
         if let Some(key) = self
@@ -212,12 +212,12 @@ impl SigningKeyCache {
     /// knows an access key id fill the cache with arbitrary dates and regions.
     pub fn insert(&self, cached: CachedKey) {
         let Some(name) = cached.cache_key else { return };
-        let (count, keys) = &mut *self.derived_keys.lock();
-        *count += 1;
-        keys.insert(name, (*count, cached.key));
-        if keys.len() > KEYS_MAX
-            && let Some(oldest) =
-                keys.iter().min_by_key(|(_, (n, _))| *n).map(|(name, _)| name.clone())
+        let (order, keys) = &mut *self.derived_keys.lock();
+        if keys.insert(name.clone(), cached.key).is_none() {
+            order.push_back(name);
+        }
+        if order.len() > KEYS_MAX
+            && let Some(oldest) = order.pop_front()
         {
             keys.remove(&oldest);
         }
@@ -227,10 +227,8 @@ impl SigningKeyCache {
 /// Returns the cache key. An access key's secret never changes, so its id and creation time
 /// identify the secret.
 fn cache_key(request_signature: &RequestSignature, date: &str, created: u64) -> String {
-    format!(
-        "{}/{created}/{date}/{}/{}",
-        request_signature.access_key_id, request_signature.region, request_signature.service,
-    )
+    let RequestSignature { access_key_id, region, service, .. } = request_signature;
+    [access_key_id.as_str(), &created.to_string(), date, region, service].join("/")
 }
 
 /// A signing key that can be cached once it has verified a signature.
@@ -264,15 +262,9 @@ fn parse_amz_date(text: &str) -> Option<u64> {
     if text.len() != 16 {
         return None;
     }
-    let iso = format!(
-        "{}-{}-{}T{}:{}:{}Z",
-        part(0, 4)?,
-        part(4, 6)?,
-        part(6, 8)?,
-        part(9, 11)?,
-        part(11, 13)?,
-        part(13, 15)?
-    );
+    let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
+    let (hour, minute, second) = (part(9, 11)?, part(11, 13)?, part(13, 15)?);
+    let iso = [year, "-", month, "-", day, "T", hour, ":", minute, ":", second, "Z"].concat();
     u64::try_from(tidegate_policy::parse_date(&iso)?).ok()
 }
 
@@ -284,32 +276,25 @@ pub fn string_to_sign(
     amz_date: &str,
     region: &str,
 ) -> String {
-    let mut canonical = format!("POST\n{path}\n\n");
-    let mut names = String::new();
-    for (n, (name, value)) in headers.iter().enumerate() {
-        canonical.push_str(name);
-        canonical.push(':');
-        canonical.push_str(value.trim());
-        canonical.push('\n');
-        if n > 0 {
-            names.push(';');
-        }
-        names.push_str(name);
+    let mut canonical = String::with_capacity(512);
+    canonical.extend(["POST\n", path, "\n\n"]);
+    for &(name, value) in headers {
+        canonical.extend([name, ":", value.trim(), "\n"]);
     }
     canonical.push('\n');
-    canonical.push_str(&names);
-    canonical.push('\n');
-    canonical.push_str(content_sha256);
+    for (n, &(name, _)) in headers.iter().enumerate() {
+        canonical.extend([if n > 0 { ";" } else { "" }, name]);
+    }
+    canonical.extend(["\n", content_sha256]);
     string_to_sign_for(&canonical, amz_date, region, SERVICE)
 }
 
 /// Returns the string to sign for a canonical request.
 fn string_to_sign_for(canonical: &str, amz_date: &str, region: &str, service: &str) -> String {
     let date = amz_date.get(..8).unwrap_or_default();
-    format!(
-        "{ALGORITHM}\n{amz_date}\n{date}/{region}/{service}/aws4_request\n{}",
-        payload_hash(canonical.as_bytes())
-    )
+    let hash = payload_hash(canonical.as_bytes());
+    [ALGORITHM, "\n", amz_date, "\n", date, "/", region, "/", service, "/aws4_request\n", &hash]
+        .concat()
 }
 
 /// Returns the `authorization` header for an S3 `PutObject`. `headers` must be sorted by name and

@@ -1,104 +1,34 @@
 //! Resolves a caller reference from the Raft log into a principal and its policies.
 
 mod administrator;
+mod cache;
 mod creators;
 mod credential_owner;
 mod origins;
+mod resolved;
 mod role_search;
 mod session;
+mod stamps;
 
-use core::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock};
 
 use tidegate_policy::{
-    CompiledPolicy, ComposedPolicies, Decision, PolicyDocument, PolicyKind, PolicySet,
-    PolicySource, Principal, Request, authorize,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
 };
 
+pub use self::resolved::ResolvedCaller;
+pub(crate) use self::stamps::Stamps;
+use self::{
+    cache::{PRINCIPALS, PrincipalKey},
+    session::compile_session_policies,
+    stamps::Slot,
+};
 use crate::{
     AccountState, EntityKind, ResourceKind,
     command::{CallerRef, caller_kind},
     rejection::{Rejection, RejectionKind},
     resource::ResourceBody,
 };
-
-/// A caller's identity and all policies that apply to it.
-#[derive(Debug)]
-pub struct ResolvedCaller {
-    pub principal: Principal,
-    /// The applicable policies, including session policies.
-    pub policies: PolicySet,
-    index: Arc<PolicyIndex>,
-}
-
-/// A lazily built combined index over a caller's policies.
-#[derive(Debug, Default)]
-struct PolicyIndex {
-    composed: OnceLock<ComposedPolicies>,
-    /// Number of decisions made without the index.
-    decision_count: AtomicU32,
-    /// `true` if any of the policies uses the request context.
-    uses_context: OnceLock<bool>,
-}
-
-/// Number of decisions after which a caller's policies are combined into one index.
-///
-/// Building the index costs a few dozen decisions, which is wasted on a caller that makes only one
-/// request between account changes.
-const COMPOSE_THRESHOLD: u32 = 32;
-
-impl ResolvedCaller {
-    /// Creates a caller from a principal and its policies.
-    pub fn new(principal: Principal, policies: PolicySet) -> Self {
-        Self { principal, policies, index: Arc::default() }
-    }
-
-    /// Returns a caller with a different principal that shares these policies and their index.
-    #[must_use]
-    pub fn with_principal(&self, principal: Principal) -> Self {
-        let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
-        Self { principal, policies, index }
-    }
-
-    /// Returns `true` if a decision can depend on condition keys.
-    pub fn uses_request_context(&self) -> bool {
-        *self.index.uses_context.get_or_init(|| self.policies.uses_context())
-    }
-
-    /// Evaluates `request` against the caller's policies.
-    ///
-    /// Earlier calls affect how many steps evaluation takes, but not the result of a completed
-    /// evaluation. `apply` must not call this with a work limit, because replicas would count
-    /// different numbers of steps.
-    pub fn authorize(&self, request: &Request<'_>) -> Decision {
-        match self.composed() {
-            Some(composed) => composed.authorize(request),
-            None => authorize(&self.policies, request),
-        }
-    }
-
-    /// Like [`Self::authorize`], with the policy of the request's resource.
-    pub fn authorize_with_resource_policy(
-        &self,
-        resource: Option<&Arc<CompiledPolicy>>,
-        request: &Request<'_>,
-    ) -> Decision {
-        if let Some(composed) = self.composed() {
-            return composed.authorize_with_resource_policy(resource, request);
-        }
-        authorize(&PolicySet { resource: resource.cloned(), ..self.policies.clone() }, request)
-    }
-
-    /// Counts a decision, and returns the combined index once it is worth building.
-    fn composed(&self) -> Option<&ComposedPolicies> {
-        if let Some(composed) = self.index.composed.get() {
-            return Some(composed);
-        }
-        let count = self.index.decision_count.fetch_add(1, Ordering::Relaxed);
-        let build = || ComposedPolicies::new(self.policies.clone());
-        (count >= COMPOSE_THRESHOLD).then(|| self.index.composed.get_or_init(build))
-    }
-}
 
 fn invalid_token(access_key: &str) -> Rejection {
     let truncated: String = access_key.chars().take(24).collect();
@@ -107,10 +37,6 @@ fn invalid_token(access_key: &str) -> Rejection {
         format!("The security token included in the request is invalid: `{truncated}`."),
     )
 }
-
-/// Maximum number of resolved callers cached per account state. The cache is cleared when it is
-/// full.
-const MEMO_MAX: usize = 4_096;
 
 impl AccountState {
     /// Returns the account's creation time in milliseconds since the Unix epoch.
@@ -183,27 +109,10 @@ impl AccountState {
         Arc::new(ResolvedCaller::new(principal, PolicySet::default()))
     }
 
-    fn memoized(
-        &self,
-        name: String,
-        build: impl FnOnce() -> Option<ResolvedCaller>,
-    ) -> Option<Arc<ResolvedCaller>> {
-        if let Some(cached) = self.memo.lock().get(&name) {
-            return Some(Arc::clone(cached));
-        }
-        // Misses are not cached, because a client could fill the cache with made-up names.
-        let resolved = Arc::new(build()?);
-        let mut memo = self.memo.lock();
-        if memo.len() >= MEMO_MAX {
-            memo.clear();
-        }
-        memo.insert(name, Arc::clone(&resolved));
-        Some(resolved)
-    }
-
     /// Resolves a user and its policies. `name` must be lowercase.
     pub fn resolve_user(&self, name: &str) -> Option<Arc<ResolvedCaller>> {
-        self.memoized(format!("user/{name}"), || self.compose_user(name))
+        let key = PrincipalKey::User(name.into());
+        PRINCIPALS.get_or_build(&self.stamps, key, |read| self.compose_user(name, read))
     }
 
     /// Resolves a role session without session policies.
@@ -212,35 +121,55 @@ impl AccountState {
         role_id: &str,
         session: &str,
     ) -> Option<Arc<ResolvedCaller>> {
-        self.memoized(format!("role/{role_id}/{session}"), || self.compose_role(role_id, session))
+        self.resolve_role(role_id, session, None)
     }
 
-    fn compose_user(&self, name: &str) -> Option<ResolvedCaller> {
+    fn resolve_role(
+        &self,
+        role_id: &str,
+        session: &str,
+        session_policies: Option<&[String]>,
+    ) -> Option<Arc<ResolvedCaller>> {
+        let name: &str = self.role_ids.get(role_id)?;
+        let key = PrincipalKey::Session(name.into(), session.into(), session_policies.map(Into::into));
+        PRINCIPALS.get_or_build(&self.stamps, key, |read| {
+            let mut role = self.compose_role(name, session, read)?;
+            if let Some(texts) = session_policies {
+                role.policies.session = Some(compile_session_policies(texts)?);
+            }
+            Some(role)
+        })
+    }
+
+    /// Builds a user. The result is cached, so this and the functions that it calls must add the
+    /// slot of every record that they look up to `read`.
+    fn compose_user(&self, name: &str, read: &mut Vec<Slot>) -> Option<ResolvedCaller> {
         let user = &self.users.get(name)?.value;
-        let mut identity = self.policies_of(EntityKind::User, name);
+        let mut identity = self.policies_of(EntityKind::User, name, read);
         for group in self.groups_of(name) {
-            identity.extend(self.policies_of(EntityKind::Group, group));
+            identity.extend(self.policies_of(EntityKind::Group, group, read));
         }
         identity.extend(self.own_password_policy());
         let mut principal = Principal::user(self.id(), &user.path, &user.name, &user.id)
             .in_partition(self.partition());
         principal.tags =
             user.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
-        let boundary = self.boundary(&user.boundary);
+        let boundary = self.boundary(&user.boundary, read);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
-        Some(ResolvedCaller::new(principal, policies))
+        let mut resolved = ResolvedCaller::new(principal, policies);
+        resolved.status.clone_from(&user.status);
+        Some(resolved)
     }
 
-    fn compose_role(&self, role_id: &str, session: &str) -> Option<ResolvedCaller> {
-        let name = self.role_ids.get(role_id)?;
+    fn compose_role(&self, name: &str, session: &str, read: &mut Vec<Slot>) -> Option<ResolvedCaller> {
         let role = &self.roles.get(name)?.value;
-        let identity = self.policies_of(EntityKind::Role, name);
+        let identity = self.policies_of(EntityKind::Role, name, read);
         let mut principal =
             Principal::role_session(self.id(), &role.path, &role.name, &role.id, session)
                 .in_partition(self.partition());
         principal.tags =
             role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
-        let boundary = self.boundary(&role.boundary);
+        let boundary = self.boundary(&role.boundary, read);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
         Some(ResolvedCaller::new(principal, policies))
     }
@@ -248,41 +177,52 @@ impl AccountState {
     /// Returns the policies of an IAM group, or `None` if the group does not exist.
     pub fn group_policies(&self, name: &str) -> Option<Vec<Arc<CompiledPolicy>>> {
         self.group(name)?;
-        Some(self.policies_of(EntityKind::Group, &name.to_ascii_lowercase()))
+        Some(self.policies_of(EntityKind::Group, &name.to_ascii_lowercase(), &mut Vec::new()))
     }
 
-    fn policies_of(&self, kind: EntityKind, name: &str) -> Vec<Arc<CompiledPolicy>> {
-        // Fail closed: a policy that this build cannot parse might contain a deny.
+    fn policies_of(&self, kind: EntityKind, name: &str, read: &mut Vec<Slot>) -> Vec<Arc<CompiledPolicy>> {
+        read.push(Slot::entity(kind, name));
         let inline = self.inline_states(kind, name).map(|i| i.compiled.clone());
-        let managed = self.attached(kind, name).map(|arn| self.managed(arn));
+        let managed = self.attached(kind, name).map(|arn| self.read_managed(arn, read));
+        // Fail closed: a policy that this build cannot parse might contain a deny.
         inline.chain(managed).filter_map(|policy| policy.or_else(deny_everything)).collect()
+    }
+
+    fn read_managed(&self, arn: &str, read: &mut Vec<Slot>) -> Option<Arc<CompiledPolicy>> {
+        read.push(Slot::policy(arn));
+        self.managed(arn)
     }
 
     /// Returns the implicit policy that `AllowUsersToChangePassword` grants to every user.
     fn own_password_policy(&self) -> Option<Arc<CompiledPolicy>> {
-        let policy = self.resource(ResourceKind::PasswordPolicy, &self.id().to_string())?;
+        static POLICY: LazyLock<Option<Arc<CompiledPolicy>>> = LazyLock::new(|| {
+            // `Resource` can be `*` because `check_own_password` limits users to their own
+            // password.
+            let text = concat!(
+                r#"{"Version":"2012-10-17","Statement":{"Sid":"AllowUsersToChangePassword","#,
+                r#""Effect":"Allow","#,
+                r#""Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"#,
+                r#""Resource":"*"}}"#,
+            );
+            let document = PolicyDocument::parse(text, PolicyKind::Identity).ok()?;
+            let name = "AllowUsersToChangePassword".into();
+            let source = PolicySource::UserInline { user: "*".into(), name };
+            Some(Arc::new(CompiledPolicy::compile(source, &document)))
+        });
+        let policy = self.resource(ResourceKind::PasswordPolicy, self.id().as_str())?;
         let allows = matches!(
             &policy.value.body,
             Some(ResourceBody::PasswordPolicy(p)) if p.users_can_change
         );
-        // `Resource` can be `*` because `check_own_password` limits users to their own password.
-        let text = concat!(
-            r#"{"Version":"2012-10-17","Statement":{"Sid":"AllowUsersToChangePassword","#,
-            r#""Effect":"Allow","Action":["iam:ChangePassword","iam:GetAccountPasswordPolicy"],"#,
-            r#""Resource":"*"}}"#,
-        );
-        let document = allows.then(|| PolicyDocument::parse(text, PolicyKind::Identity).ok())??;
-        let name = "AllowUsersToChangePassword".into();
-        let source = PolicySource::UserInline { user: "*".into(), name };
-        Some(Arc::new(CompiledPolicy::compile(source, &document)))
+        if allows { POLICY.clone() } else { None }
     }
 
     /// Returns the permissions boundary. If its policy is missing, the boundary denies everything.
-    fn boundary(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
+    fn boundary(&self, arn: &str, read: &mut Vec<Slot>) -> Option<Arc<CompiledPolicy>> {
         if arn.is_empty() {
             return None;
         }
-        self.managed(arn).or_else(deny_everything)
+        self.read_managed(arn, read).or_else(deny_everything)
     }
 }
 

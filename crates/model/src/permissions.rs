@@ -275,7 +275,7 @@ mod tests {
         let principal = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1");
         ResolvedCaller::new(
             principal,
-            PolicySet { identity: identity.into(), ..PolicySet::default() },
+            PolicySet { identity: [identity.as_slice(); 3].concat(), ..PolicySet::default() },
         )
     }
 
@@ -303,7 +303,7 @@ mod tests {
         };
         let cold = steps();
         let action = Action::parse("iam:GetUser").unwrap();
-        for _ in 0..100 {
+        for _ in 0..1_000 {
             user.authorize(&Request::new(&user.principal, &action, "*", &context));
         }
         assert_eq!(steps(), cold);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
-use parking_lot::Mutex;
 use prost::Message;
 use tidegate_policy::{
     AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed,
@@ -20,7 +19,7 @@ use tidegate_replica::Record;
 
 use crate::{
     EntityKind, Key, ResourceKind,
-    caller::ResolvedCaller,
+    caller::Stamps,
     federation::Outbound,
     node_local::{Lift, Quarantine, SessionRevocation},
     record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
@@ -67,9 +66,6 @@ pub(crate) struct InlinePolicyState {
 
 type PolicyEdges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
 
-/// A cache of resolved callers. It is replaced whenever the account changes.
-type Memo = Arc<Mutex<std::collections::BTreeMap<String, Arc<ResolvedCaller>>>>;
-
 /// The state of one account.
 #[derive(Clone, Debug)]
 pub struct AccountState {
@@ -98,7 +94,8 @@ pub struct AccountState {
     pub(crate) revocations: OrdMap<Arc<str>, Arc<SessionRevocation>>,
     pub(crate) placement: LocalPlacement,
     pub(crate) outbound: Option<Arc<Outbound>>,
-    pub(crate) memo: Memo,
+    /// Validates cached principals. Every change to a record must update it.
+    pub(crate) stamps: Stamps,
 }
 
 fn decode<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
@@ -136,7 +133,7 @@ impl AccountState {
             revocations: OrdMap::new(),
             placement: LocalPlacement::default(),
             outbound: None,
-            memo: Memo::default(),
+            stamps: Stamps::default(),
         }
     }
 
@@ -306,6 +303,7 @@ impl AccountState {
         value: Option<&Bytes>,
         revision: u64,
     ) -> Result<(), BadRecord> {
+        self.stamps.invalidate(key);
         let arc = |s: &String| -> Arc<str> { s.as_str().into() };
         match key {
             Key::Account(_) => self.account = value.map(decode).transpose()?,
@@ -391,7 +389,6 @@ impl AccountState {
         if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {
             self.reparse_service_definition(prefix);
         }
-        self.memo = Memo::default();
         Ok(())
     }
 

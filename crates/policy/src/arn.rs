@@ -3,6 +3,8 @@
 use core::fmt;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use crate::AccountId;
 
 /// An ARN, `arn:partition:service:region:account:resource`, stored as written.
@@ -35,7 +37,7 @@ impl Arn {
         if text.len() > ARN_MAX {
             return invalid("longer than 2048 characters");
         }
-        let parts: Vec<&str> = text.splitn(6, ':').collect();
+        let parts: SmallVec<[&str; 6]> = text.splitn(6, ':').collect();
         match parts.as_slice() {
             ["arn", partition, service, _, account, resource] => {
                 if partition.is_empty() || service.is_empty() || resource.is_empty() {

@@ -62,8 +62,8 @@ pub fn services() -> &'static [Service<'static>] {
 
 /// Looks up a service by prefix, such as `s3`, ignoring case.
 pub fn service(prefix: &str) -> Option<&'static Service<'static>> {
-    let prefix = prefix.to_ascii_lowercase();
-    let found = SERVICES.binary_search_by(|service| service.prefix.cmp(&prefix)).ok()?;
+    let lower = || prefix.bytes().map(|byte| byte.to_ascii_lowercase());
+    let found = SERVICES.binary_search_by(|service| service.prefix.bytes().cmp(lower())).ok()?;
     SERVICES.get(found)
 }
 

@@ -55,6 +55,11 @@ impl CompiledPolicy {
         &self.text
     }
 
+    /// Returns a generous estimate of the policy's size in memory, including its index.
+    pub fn estimated_bytes(&self) -> usize {
+        1_024 + 16 * self.text.len()
+    }
+
     /// Returns the number of statements.
     pub fn len(&self) -> usize {
         self.statements.len()

@@ -120,7 +120,7 @@ impl Context {
     /// condition triggers a deny and does not satisfy an allow.
     pub fn add(&mut self, key: &str, value: impl Into<Value>) {
         let is_variant =
-            Self::is_tag_key(key) && self.entries.iter().any(|(k, _)| k.eq_ignore_ascii_case(key));
+            self.entries.iter().any(|(k, _)| k.eq_ignore_ascii_case(key)) && Self::is_tag_key(key);
         match value.into() {
             Value::One(value) if is_variant => {
                 if self.get(key).is_none_or(|first| !first.as_slice().contains(&value)) {
@@ -245,6 +245,13 @@ impl Context {
     /// Returns `true` if the entries override keys derived from the principal and resource.
     pub(crate) fn is_overriding(&self) -> bool {
         self.overrides
+    }
+
+    /// Iterates over the lowercase keys without allocating. A key that shadows one in the fallback
+    /// occurs more than once.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        core::iter::successors(Some(self), |context| context.fallback.as_deref())
+            .flat_map(|context| context.entries.iter().map(|(key, _)| &**key))
     }
 
     /// Iterates over the lowercase keys and their values in insertion order, followed by the

@@ -61,7 +61,8 @@ impl PolicySet {
         self.all().for_each(|policy| policy.prepare());
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<CompiledPolicy>> {
+    /// Iterates over the policies of all types.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<CompiledPolicy>> {
         let levels = self.service_control.iter().chain(&self.resource_control);
         let lists = levels.chain(self.session.iter()).chain([&self.identity]);
         let single = self.boundary.iter().chain(&self.resource).chain(&self.endpoint);
@@ -72,6 +73,12 @@ impl PolicySet {
     /// depend on the request context.
     pub fn uses_context(&self) -> bool {
         self.all().any(|policy| policy.uses_context())
+    }
+
+    /// Like [`Self::uses_context`], for only the statements that cover the request's action.
+    pub fn uses_context_for_action(&self, request: &Request<'_>) -> bool {
+        let mut statements = self.all().flat_map(|policy| policy.statements());
+        statements.any(|statement| statement.uses_context() && statement.covers_action(request))
     }
 
     /// Indexes the policies that are evaluated separately even in a composed set.

@@ -25,7 +25,7 @@ pub struct SessionContext {
     keys: Context,
 }
 
-/// The session keys, lowercased and sorted (AWS, "Properties of the role session"), and
+/// The session keys, in lowercase (AWS, "Properties of the role session"), and
 /// Tidegate's own.
 const KEYS: [&str; 18] = [
     "aws:assumedroot",
@@ -63,11 +63,11 @@ impl SessionContext {
     /// Extracts the session keys from `context`. Returns `None` if there are none, as for long-term
     /// credentials.
     pub fn from_context(context: &Context) -> Option<Self> {
+        context.keys().find(|key| Self::is_session_key(key))?;
         let mut keys = Context::default();
         for (key, value) in context.iter().filter(|(key, _)| Self::is_session_key(key)) {
             keys.insert(key, value.clone());
         }
-        keys.iter().next()?;
         Some(Self { keys })
     }
 
@@ -126,7 +126,7 @@ impl SessionContext {
 
     /// Returns `true` if the lowercase `key` can only come from a session.
     pub(crate) fn is_session_key(key: &str) -> bool {
-        KEYS.binary_search(&key).is_ok()
+        KEYS.contains(&key)
     }
 }
 
@@ -135,8 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_sorted_and_lowercase() {
-        assert!(KEYS.is_sorted());
+    fn keys_are_lowercase() {
         assert!(KEYS.iter().all(|key| key.to_ascii_lowercase() == *key));
     }
 

@@ -35,7 +35,7 @@ pub use self::{
 };
 use self::{
     evaluate::{Evaluation, Verdict},
-    principal::{Subject, subject},
+    principal::{AUTHORIZE, Subject, subject},
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
@@ -63,10 +63,10 @@ pub enum DetailLevel {
 ///
 /// [`Reason::AccessDenied`] if a statement denies the action.
 pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, ServiceError> {
-    static AUTHORIZE: LazyLock<Result<Action, ActionError>> =
-        LazyLock::new(|| Action::parse("tidegate:Authorize"));
+    static ACTION: LazyLock<Result<Action, ActionError>> =
+        LazyLock::new(|| Action::parse(AUTHORIZE));
     let action =
-        AUTHORIZE.as_ref().map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+        ACTION.as_ref().map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
     let principal = &caller.resolved.principal;
     let request = Request {
         organization: caller.organization.as_deref(),
@@ -107,6 +107,8 @@ pub struct AuthorizationRequest<'a> {
     pub resource_policy: &'a str,
     /// The ID of the account that owns the resource; empty for the default.
     pub resource_owner: &'a str,
+    /// Leave out the message of a deny, unless the principal's status caused it.
+    pub omit_message: bool,
 }
 
 impl AuthorizationRequest<'_> {
@@ -166,7 +168,7 @@ fn invalid(message: String) -> ServiceError {
 /// Rejects a resource that no policy can match. Otherwise it would always be denied, for no obvious
 /// reason.
 fn check_resource(action: &Action, resource: &str, caller: &Caller) -> Result<(), ServiceError> {
-    let is_arn = || resource.bytes().filter(|byte| *byte == b':').count() >= 5;
+    let is_arn = || resource.bytes().filter(|byte| *byte == b':').nth(4).is_some();
     if resource == "*" || (resource.starts_with("arn:") && is_arn()) {
         return Ok(());
     }
@@ -191,7 +193,7 @@ impl AuthorizationResponse {
         subject: Subject,
         (decision, is_unknown, message): (Decision, bool, Option<String>),
     ) -> Self {
-        let Subject { resolved, group, veto } = subject;
+        let Subject { resolved, group, veto, .. } = subject;
         let mut response = Self {
             decision,
             is_unknown,
@@ -214,12 +216,21 @@ impl AuthorizationResponse {
         response
     }
 
+    /// Removes the message of a deny, unless the principal's status caused it.
+    pub fn omit_message(&mut self) {
+        if !self.is_vetoed {
+            self.message = None;
+        }
+    }
+
     /// Removes all information about policies, including whether a deny was explicit.
     fn without_reasons(mut self, request: &AuthorizationRequest<'_>) -> Self {
         self.decision.statements.clear();
         self.decision.policy_type = None;
         if self.decision.effect != Effect::Allow {
             self.decision.effect = Effect::ImplicitDeny;
+        }
+        if self.message.is_some() {
             let AuthorizationRequest { action, resource, .. } = request;
             let on = if *resource == "*" { "" } else { " on resource: " };
             let resource = if *resource == "*" { "" } else { resource };
@@ -258,13 +269,16 @@ pub fn decide(
     now: UnixMillis,
     budget: Budget<'_>,
 ) -> Result<AuthorizationResponse, ServiceError> {
-    let subject = subject(view, caller, request, "tidegate:Authorize", now, budget)?;
-    let is_caller = Arc::ptr_eq(&subject.resolved, &caller.resolved);
+    let subject = subject(view, caller, request, AUTHORIZE, now, budget)?;
+    let is_caller = subject.is_caller;
     let Verdict { decision, is_unknown, message, .. } =
         evaluation(view, caller, &subject.resolved, request, now, budget)?.run()?;
-    let response = AuthorizationResponse::new(subject, (decision, is_unknown, message));
+    let mut response = AuthorizationResponse::new(subject, (decision, is_unknown, message));
     if response.is_unknown {
         return Err(ServiceError::new(Reason::AccessDenied, response.message.unwrap_or_default()));
+    }
+    if request.omit_message {
+        response.omit_message();
     }
     let is_redacted = is_caller && detail == DetailLevel::EffectOnly;
     Ok(if is_redacted { response.without_reasons(request) } else { response })
@@ -284,11 +298,11 @@ pub fn explain_request(
         let required = RequiredPermission::new(permission, TargetResource::from_trusted_arn("*"));
         check_permissions_within(caller, &[required], budget)?;
         let subject = registered::anonymous_subject(view, request.action, request.resource)?;
-        Subject { resolved: Arc::new(subject), group: caller.group, veto: None }
+        Subject { resolved: Arc::new(subject), group: caller.group, veto: None, is_caller: false }
     } else {
         subject(view, caller, request, permission, now, budget)?
     };
-    if Arc::ptr_eq(&subject.resolved, &caller.resolved) {
+    if subject.is_caller {
         check_principal(caller, permission, &caller.resolved, budget)?;
     }
     let evaluation = evaluation(view, caller, &subject.resolved, request, now, budget)?;
@@ -352,6 +366,7 @@ fn evaluation<'a>(
         now,
         budget,
         is_explained: false,
+        omit_message: request.omit_message,
     })
 }
 

@@ -1,10 +1,12 @@
 //! Metrics and opt-in audit records for decisions.
 
+use std::time::Duration;
+
 use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, truncate_text};
 use tidegate_cluster::{Cluster, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
-use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
+use tidegate_policy::{Decision, Effect, SessionContext, UnixMillis, plan::Filter, wildcard_matches};
 use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, Plan, open_caller_token};
 
 use super::AuthorizationRequest;
@@ -12,12 +14,43 @@ use crate::{audit::facts, consistency::ConsistencyMetadata, state::Api};
 
 /// Counts a decision by its effect.
 pub(super) fn count(cluster: &Cluster, decision: &Decision) {
-    let effect = match decision.effect {
+    count_effect(cluster, decision.effect, 1);
+}
+
+fn count_effect(cluster: &Cluster, effect: Effect, count: usize) {
+    let effect = match effect {
         Effect::Allow => "allow",
         Effect::ImplicitDeny => "implicit_deny",
         Effect::ExplicitDeny => "explicit_deny",
     };
-    cluster.metrics.decision_histogram.get_or_create(&EffectLabel { effect }).inc();
+    cluster.metrics.decision_histogram.get_or_create(&EffectLabel { effect }).inc_by(count as u64);
+}
+
+/// Updates the metrics and last-used data for decisions that together took `elapsed`.
+pub(super) fn batch<'a>(
+    api: &Api,
+    decided: &(impl Iterator<Item = (&'a AuthorizationRequest, &'a AuthorizationResponse)> + Clone),
+    elapsed: Duration,
+    now: UnixMillis,
+) {
+    let mut total = 0;
+    for effect in [Effect::Allow, Effect::ImplicitDeny, Effect::ExplicitDeny] {
+        let count = decided.clone().filter(|(_, found)| found.decision.effect == effect).count();
+        if count > 0 {
+            count_effect(&api.cluster, effect, count);
+            total += count;
+        }
+    }
+    if let Some(mean) = u32::try_from(total).ok().and_then(|total| elapsed.checked_div(total)) {
+        api.cluster.metrics.decision_duration.observe(mean.as_secs_f64());
+    }
+    let uses = decided.clone().filter_map(|(request, outcome)| {
+        // Anyone can present a rejected token, which is no use of the role.
+        let is_rejected = outcome.is_vetoed && request.has_web_identity();
+        let (service, _) = request.action.split_once(':').filter(|_| !is_rejected)?;
+        Some((&outcome.subject.principal, service))
+    });
+    api.usage.record_decisions(uses, now);
 }
 
 /// Returns true if the setting `audit.decisions` selects a decision on `resource`.

@@ -49,7 +49,7 @@ fn context(caller: &CallerRef, now: u64) -> SessionContext {
 }
 
 /// Compiles the session policies. Returns `None` if one cannot be parsed.
-fn compile_session_policies(caller: &CallerRef) -> Option<Vec<Arc<CompiledPolicy>>> {
+pub(super) fn compile_session_policies(texts: &[String]) -> Option<Vec<Arc<CompiledPolicy>>> {
     let compile = |(n, text): (usize, &String)| {
         if let Some(managed) = aws_managed::compiled(text) {
             return Some(managed);
@@ -57,7 +57,7 @@ fn compile_session_policies(caller: &CallerRef) -> Option<Vec<Arc<CompiledPolicy
         let document = PolicyDocument::parse(text, PolicyKind::Session).ok()?;
         Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(n), &document)))
     };
-    caller.session_policies.iter().enumerate().map(compile).collect()
+    texts.iter().enumerate().map(compile).collect()
 }
 
 /// Returns the identity policy of a federated session issued by the root user, which has no
@@ -86,21 +86,17 @@ impl AccountState {
     fn assumed_root(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
         let session = context(caller, now).with_assumed_root();
         let principal = Principal::root(self.id()).with_session(session);
-        let policies =
-            PolicySet { session: Some(compile_session_policies(caller)?), ..PolicySet::default() };
+        let session = Some(compile_session_policies(&caller.session_policies)?);
+        let policies = PolicySet { session, ..PolicySet::default() };
         caller.has_session_policies.then(|| Arc::new(ResolvedCaller::new(principal, policies)))
     }
 
     fn role_session(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
-        let role = self.resolve_role_session(&caller.id, &caller.session)?;
+        let policies = caller.has_session_policies.then_some(caller.session_policies.as_slice());
+        let role = self.resolve_role(&caller.id, &caller.session, policies)?;
         let mut principal = role.principal.clone().with_session(context(caller, now));
         principal.tags = merge_tags(&principal.tags, &caller.session_tags);
-        if !caller.has_session_policies {
-            return Some(Arc::new(role.with_principal(principal)));
-        }
-        let policies =
-            PolicySet { session: Some(compile_session_policies(caller)?), ..role.policies.clone() };
-        Some(Arc::new(ResolvedCaller::new(principal, policies)))
+        Some(Arc::new(role.with_principal(principal)))
     }
 
     /// Resolves a user by unique ID. An empty ID means the root user.
@@ -128,7 +124,7 @@ impl AccountState {
             policies.identity = vec![allow_everything()?];
         }
         policies.session = if caller.has_session_policies {
-            Some(compile_session_policies(caller)?)
+            Some(compile_session_policies(&caller.session_policies)?)
         } else {
             None
         };

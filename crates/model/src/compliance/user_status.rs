@@ -97,7 +97,7 @@ impl UserStatus {
         }
     }
 
-    fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
+    pub(crate) fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
         if self.has_ended(now) {
             Err(StatusDenial::Ended)
         } else if self.disabled.is_some() {

@@ -1,5 +1,7 @@
 //! Condition keys that are not tied to a service (AWS, "AWS global condition context keys").
 
+use std::sync::LazyLock;
+
 use super::{ConditionKey, ValueType};
 
 /// When a key is present in the request context.
@@ -106,7 +108,35 @@ pub fn global_keys() -> &'static [GlobalKey] {
     &KEYS
 }
 
-/// Looks up a global key, ignoring case.
+/// Looks up a global key, ignoring case. A placeholder is always at the end of its name.
 pub fn global_key(key: &str) -> Option<GlobalKey> {
-    KEYS.iter().find(|global| global.key.matches(key)).copied()
+    static WITH_PLACEHOLDER: LazyLock<Vec<(&str, GlobalKey)>> = LazyLock::new(|| {
+        let start = |global: &GlobalKey| Some((global.key.name.split_once("${")?.0, *global));
+        KEYS.iter().filter_map(start).collect()
+    });
+    // Most names differ in length, so this compares few bytes.
+    let plain = KEYS.iter().find(|global| global.key.name.eq_ignore_ascii_case(key));
+    plain.copied().or_else(|| {
+        let found = WITH_PLACEHOLDER.iter().find(|(start, _)| {
+            key.split_at_checked(start.len())
+                .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(start) && !rest.is_empty())
+        });
+        found.map(|(_, global)| *global)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookup_agrees_with_matching_each_key() {
+        for name in KEYS.iter().map(|global| global.key.name) {
+            let start = name.split("${").next().unwrap();
+            for key in [name.to_uppercase(), start.to_owned(), format!("{start}é")] {
+                let expected = KEYS.iter().find(|global| global.key.matches(&key));
+                assert_eq!(global_key(&key).as_ref(), expected, "{key}");
+            }
+        }
+    }
 }

@@ -38,6 +38,9 @@ pub struct AuthorizationRequest {
     /// else to the principal's account.
     #[prost(string, tag = "8")]
     pub resource_owner: ::prost::alloc::string::String,
+    /// Include the access denied message in the decision.
+    #[prost(bool, tag = "9")]
+    pub include_message: bool,
 }
 /// A user of an application who is not an IAM user, such as a customer.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -83,7 +86,8 @@ pub struct Decision {
     /// The type of policy that denied the request. Empty if allowed.
     #[prost(string, tag = "3")]
     pub policy_type: ::prost::alloc::string::String,
-    /// The access denied message. Empty if allowed.
+    /// The access denied message, if the request set `include_message`. `Explain` always sets it, as
+    /// does a deny because of a quarantine, a disabled user or invalid credentials. Empty if allowed.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
     /// Set if the request could not be evaluated. Used only in batches and streams; `Authorize` and

@@ -63,17 +63,16 @@ fn identity_key<'r>(
 ) -> Option<&'r str> {
     // An actual session ignores the context's session keys.
     let has_session = resolved.principal.session.is_some() || request.web_identity.is_some();
-    let providers: Vec<&str> =
-        state.resources(ResourceKind::OidcProvider).map(|found| &*found.value.name).collect();
+    let providers = || state.resources(ResourceKind::OidcProvider).map(|found| &*found.value.name);
     let is_claim = |key: &str, provider: &str| {
         key.split_at_checked(provider.len()).is_some_and(|(prefix, rest)| {
             rest.starts_with(':') && prefix.eq_ignore_ascii_case(provider)
         })
     };
-    request.context.iter().map(|(key, _)| key).find(|key| {
+    request.context.keys().find(|key| {
         (!has_session && IDENTITY_KEYS.contains(key))
             || is_claim(key, "saml")
-            || (!key.starts_with("aws:") && providers.iter().any(|name| is_claim(key, name)))
+            || (!key.starts_with("aws:") && providers().any(|name| is_claim(key, name)))
     })
 }
 

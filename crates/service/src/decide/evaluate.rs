@@ -55,6 +55,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) now: UnixMillis,
     pub(super) budget: Budget<'a>,
     pub(super) is_explained: bool,
+    /// True if nobody reads the access denied message.
+    pub(super) omit_message: bool,
 }
 
 /// A decision, with its reasons if an explanation was requested.
@@ -72,8 +74,12 @@ pub(super) struct Verdict {
 impl Verdict {
     pub(super) fn new(decision: Decision, request: &Request<'_>) -> Self {
         let message = decision.access_denied_message(request);
+        Self { message, ..Self::without_message(decision) }
+    }
+
+    fn without_message(decision: Decision) -> Self {
         let (checks, missing_keys) = (Vec::new(), Vec::new());
-        Self { decision, is_unknown: false, message, checks, missing_keys, suggestion: None }
+        Self { decision, is_unknown: false, message: None, checks, missing_keys, suggestion: None }
     }
 
     /// Applies a rule that the operation enforces regardless of policies.
@@ -149,8 +155,8 @@ impl Evaluation<'_> {
     }
 
     fn is_own_iam_resource(&self) -> bool {
-        let service = self.resource.get(4..).and_then(|rest| rest.split(':').nth(1));
-        service == Some("iam")
+        let after_partition = self.resource.get(4..).and_then(|rest| rest.split_once(':'));
+        after_partition.is_some_and(|(_, rest)| rest.starts_with("iam:"))
             && AccountId::in_arn(self.resource) == Some(self.caller.account)
             && self.action.lower() != "sts:assumeroot"
     }
@@ -163,14 +169,21 @@ impl Evaluation<'_> {
     ) -> Result<Verdict, ServiceError> {
         let services = Some(self.caller.state.service_definitions());
         let request = &Request { budget: self.budget, services, ..*request };
+        let verdict = |decision| {
+            if self.omit_message {
+                Verdict::without_message(decision)
+            } else {
+                Verdict::new(decision, request)
+            }
+        };
         let verdict = match policies {
             _ if self.is_explained => {
                 let Explanation { decision, message, checks, missing_keys, suggestion } =
                     tidegate_policy::explain(policies.unwrap_or(&self.subject.policies), request);
                 Verdict { decision, is_unknown: false, message, checks, missing_keys, suggestion }
             }
-            Some(policies) => Verdict::new(authorize(policies, request), request),
-            None => Verdict::new(self.subject.authorize(request), request),
+            Some(policies) => verdict(authorize(policies, request)),
+            None => verdict(self.subject.authorize(request)),
         };
         self.budget.check()?;
         Ok(verdict)

@@ -46,7 +46,7 @@ pub fn plan_resources(
     let permission = "tidegate:Authorize";
     let subject = subject(view, caller, request, permission, now, budget)?;
     let resolved = Arc::clone(&subject.resolved);
-    if Arc::ptr_eq(&resolved, &caller.resolved) {
+    if subject.is_caller {
         check_principal(caller, permission, &resolved, budget)?;
     }
     check_request(view, request)?;

@@ -24,7 +24,11 @@ pub(super) struct Subject {
     pub(super) group: GroupId,
     /// Set if every request must be denied, whatever the policies say.
     pub(super) veto: Option<Veto>,
+    /// True if the request names the caller itself. No permission has been checked for that.
+    pub(super) is_caller: bool,
 }
+
+pub(super) const AUTHORIZE: &str = "tidegate:Authorize";
 
 fn principal_not_found(name: &str) -> ServiceError {
     ServiceError::new(
@@ -49,10 +53,11 @@ pub(super) fn subject(
         let message = "a subject or a web identity token needs a role's ARN as the principal";
         return Err(invalid(message.to_owned()));
     }
-    let is_caller = principal.is_empty() || *principal == *caller.resolved.principal.arn;
+    let is_caller =
+        !is_external && (principal.is_empty() || *principal == *caller.resolved.principal.arn);
     let (resolved, veto) = if is_caller_token(principal) {
         from_caller_token(view, caller, request.token_caller.as_ref(), permission, now, budget)?
-    } else if is_caller && !is_external {
+    } else if is_caller {
         // A policy that allows everything would reveal the caller's explicit denies, and the error
         // for an owner would reveal which resources other accounts have registered.
         if !request.resource_policy.is_empty() || !request.resource_owner.is_empty() {
@@ -60,8 +65,8 @@ pub(super) fn subject(
         }
         (Arc::clone(&caller.resolved), None)
     } else {
-        let resolved = from_arn(view, caller, principal, permission, budget)?;
-        let denial = state.check_user_active(&resolved.principal.entity_id, now.0).err();
+        let resolved = from_arn(state, caller, principal, permission, budget)?;
+        let denial = resolved.check_active(now.0).err();
         (resolved, denial.map(|denial| Veto::Credentials(denial.to_string())))
     };
     asserted::check_permission(state, caller, &resolved, request, budget)?;
@@ -86,7 +91,8 @@ pub(super) fn subject(
             return Err(invalid(message.to_owned()));
         }
     };
-    Ok(Subject { resolved, group: view.group_of(caller.account)?, veto: quarantine.or(veto) })
+    let group = view.group_of(caller.account)?;
+    Ok(Subject { resolved, group, veto: quarantine.or(veto), is_caller })
 }
 
 /// Checks that the caller has `permission` on the user or role with the ARN `principal`.
@@ -101,16 +107,42 @@ pub fn check_can_query(
     permission: &str,
     budget: Budget<'_>,
 ) -> Result<(), ServiceError> {
-    from_arn(view, caller, principal, permission, budget).map(drop)
+    from_arn(view.account(caller.account)?, caller, principal, permission, budget).map(drop)
 }
 
+/// Like [`check_principal`], but builds no request context if the caller's policies ignore it.
+fn check_query(
+    caller: &Caller,
+    permission: &str,
+    resolved: &ResolvedCaller,
+    budget: Budget<'_>,
+) -> Result<(), ServiceError> {
+    // An audited request must record its checks.
+    let is_allowed = permission == AUTHORIZE
+        && caller.checks.is_none()
+        && caller.resolved.can_always_query(&resolved.principal.principal_arn, budget);
+    if is_allowed { Ok(()) } else { check_principal(caller, permission, resolved, budget) }
+}
+
+/// Looks up the user whose ARN is exactly `arn`, which needs no validation.
+fn find_user(state: &AccountState, arn: &str) -> Option<Arc<ResolvedCaller>> {
+    let (prefix, _) = arn.split_once('/')?;
+    let (_, name) = arn.rsplit_once('/').filter(|_| prefix.ends_with(":user"))?;
+    state.resolve_user(&name.to_ascii_lowercase()).filter(|found| *found.principal.arn == *arn)
+}
+
+/// Resolves a principal in `state`, the caller's account.
 fn from_arn(
-    view: &View,
+    state: &AccountState,
     caller: &Caller,
     principal: &str,
     permission: &str,
     budget: Budget<'_>,
 ) -> Result<Arc<ResolvedCaller>, ServiceError> {
+    if let Some(user) = find_user(state, principal) {
+        check_query(caller, permission, &user, budget)?;
+        return Ok(user);
+    }
     let arn = Arn::parse(principal).map_err(|e| invalid(e.to_string()))?;
     let account = arn
         .account_id()
@@ -119,9 +151,9 @@ fn from_arn(
         let message = format!("the principal {principal} is not in the caller's account");
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    let found = resolve_principal(view.account(account)?, principal, &arn);
+    let found = resolve_principal(state, principal, &arn);
     if let Ok(Some(resolved)) = &found {
-        check_principal(caller, permission, resolved, budget)?;
+        check_query(caller, permission, resolved, budget)?;
     } else {
         let required =
             RequiredPermission::new(permission, TargetResource::from_trusted_arn(principal));
@@ -154,12 +186,12 @@ fn from_caller_token(
             (owner, Some(Veto::Credentials(rejection.message)))
         }
     };
-    check_principal(caller, permission, &resolved, budget)?;
+    check_query(caller, permission, &resolved, budget)?;
     let veto = Veto::find(view, state, token_caller, &resolved, now).or(invalid_credentials);
     Ok((resolved, veto))
 }
 
-/// Looks up a principal by ARN. Returns `None` if it is unknown to this node.
+/// Looks up a principal that [`find_user`] did not find. Returns `None` if it is unknown to this node.
 fn resolve_principal(
     state: &AccountState,
     principal: &str,
@@ -171,9 +203,7 @@ fn resolve_principal(
     };
     Ok(match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
         ("iam", ["root"]) => Some(state.root()),
-        ("iam", ["user", .., name]) => state
-            .resolve_user(&name.to_ascii_lowercase())
-            .filter(|found| *found.principal.arn == *principal),
+        ("iam", ["user", _, ..]) => None,
         ("iam", ["role", .., name]) => resolve_role(name, "decision")
             .filter(|found| *found.principal.principal_arn == *principal),
         ("sts", ["assumed-role", ..]) => {

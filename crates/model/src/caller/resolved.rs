@@ -1,0 +1,144 @@
+//! A principal with its policies, ready for evaluation.
+
+use core::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+
+use tidegate_policy::{
+    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, PolicySet, Principal,
+    Request, authorize,
+};
+
+use crate::compliance::{StatusDenial, UserStatus};
+
+/// Number of decisions after which a caller's policies are combined into one index. Building the
+/// index costs as much as dozens or hundreds of decisions.
+const COMPOSE_THRESHOLD: u32 = 256;
+/// Fewer policies than this are evaluated through their own indexes, which principals share.
+const COMPOSE_POLICIES_MIN: usize = 5;
+/// Estimated size of all combined indexes in the process. Further callers do without one.
+const COMPOSED_BYTES_MAX: usize = 64 << 20;
+
+static COMPOSED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// A caller's identity and all policies that apply to it.
+#[derive(Debug)]
+pub struct ResolvedCaller {
+    pub principal: Principal,
+    /// The applicable policies, including session policies.
+    pub policies: PolicySet,
+    /// The status in a user's record.
+    pub(super) status: Option<Box<UserStatus>>,
+    index: Arc<PolicyIndex>,
+}
+
+/// Data that is derived from a caller's policies on first use.
+#[derive(Debug, Default)]
+struct PolicyIndex {
+    composed: OnceLock<Box<Composed>>,
+    /// Number of decisions made without the combined index.
+    decision_count: AtomicU32,
+    /// `true` if any of the policies uses the request context.
+    uses_context: OnceLock<bool>,
+    /// `true` if a statement that covers `tidegate:Authorize` uses the request context.
+    query_uses_context: OnceLock<bool>,
+}
+
+/// A combined index, which holds its share of [`COMPOSED_BYTES_MAX`] until it is dropped.
+#[derive(Debug)]
+struct Composed {
+    policies: ComposedPolicies,
+    bytes: usize,
+}
+
+impl Composed {
+    fn try_new(set: &PolicySet) -> Option<Self> {
+        if set.all().count() < COMPOSE_POLICIES_MIN {
+            return None;
+        }
+        let bytes: usize = set.all().map(|policy| policy.estimated_bytes()).sum();
+        let reserve = |used: usize| Some(used + bytes).filter(|sum| *sum <= COMPOSED_BYTES_MAX);
+        COMPOSED_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).ok()?;
+        Some(Self { policies: ComposedPolicies::new(set.clone()), bytes })
+    }
+}
+
+impl Drop for Composed {
+    fn drop(&mut self) {
+        COMPOSED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl ResolvedCaller {
+    /// Creates a caller from a principal and its policies.
+    pub fn new(principal: Principal, policies: PolicySet) -> Self {
+        Self { principal, policies, status: None, index: Arc::default() }
+    }
+
+    /// Returns a caller with a different principal that shares these policies and their index.
+    #[must_use]
+    pub fn with_principal(&self, principal: Principal) -> Self {
+        let (policies, index) = (self.policies.clone(), Arc::clone(&self.index));
+        Self { principal, policies, status: self.status.clone(), index }
+    }
+
+    /// Rejects a user who is disabled or past their end date. Any other principal passes.
+    pub fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
+        self.status.as_ref().map_or(Ok(()), |status| status.check_active(now))
+    }
+
+    /// Returns `true` if a decision can depend on condition keys.
+    pub fn uses_request_context(&self) -> bool {
+        *self.index.uses_context.get_or_init(|| self.policies.uses_context())
+    }
+
+    /// Returns `true` if the caller is allowed `tidegate:Authorize` on `arn` whatever the condition
+    /// keys are. Otherwise, or if `budget` runs out, the permission needs a full check.
+    pub fn can_always_query(&self, arn: &str, budget: Budget<'_>) -> bool {
+        static AUTHORIZE: LazyLock<Option<(Action, Context)>> =
+            LazyLock::new(|| Some((Action::parse("tidegate:Authorize").ok()?, Context::default())));
+        let Some((action, context)) = &*AUTHORIZE else { return false };
+        let request = Request::new(&self.principal, action, arn, context);
+        let uses_context = || self.policies.uses_context_for_action(&request);
+        !*self.index.query_uses_context.get_or_init(uses_context)
+            && self.authorize(&Request { budget, ..request }).is_allowed()
+            && !budget.is_exhausted()
+    }
+
+    /// Evaluates `request` against the caller's policies.
+    ///
+    /// Earlier calls affect how many steps evaluation takes, but not the result of a completed
+    /// evaluation. `apply` must not call this with a work limit, because replicas would count
+    /// different numbers of steps.
+    pub fn authorize(&self, request: &Request<'_>) -> Decision {
+        match self.composed() {
+            Some(composed) => composed.authorize(request),
+            None => authorize(&self.policies, request),
+        }
+    }
+
+    /// Like [`Self::authorize`], with the policy of the request's resource.
+    pub fn authorize_with_resource_policy(
+        &self,
+        resource: Option<&Arc<CompiledPolicy>>,
+        request: &Request<'_>,
+    ) -> Decision {
+        if let Some(composed) = self.composed() {
+            return composed.authorize_with_resource_policy(resource, request);
+        }
+        authorize(&PolicySet { resource: resource.cloned(), ..self.policies.clone() }, request)
+    }
+
+    /// Counts a decision, and returns the combined index once it is worth building.
+    fn composed(&self) -> Option<&ComposedPolicies> {
+        let PolicyIndex { composed, decision_count, .. } = &*self.index;
+        if let Some(composed) = composed.get() {
+            return Some(&composed.policies);
+        }
+        let count = decision_count.fetch_add(1, Ordering::Relaxed);
+        if count % COMPOSE_THRESHOLD != COMPOSE_THRESHOLD - 1 {
+            return None;
+        }
+        let built = Composed::try_new(&self.policies)?;
+        Some(&composed.get_or_init(|| Box::new(built)).policies)
+    }
+}
