@@ -10,21 +10,22 @@ pub(crate) mod gateway;
 mod plan;
 mod provider_keys;
 mod record;
-mod request;
 
 use std::{sync::Arc, time::Duration};
 
+pub use tidegate_decision_protocol::AuthorizationRequest;
+pub use tidegate_decision_protocol::INLINE_STEPS;
+use tidegate_decision_protocol::check_batch_size;
 use tidegate_model::AccountState;
 use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 pub use tidegate_service::ExternalSubject;
 use tidegate_service::{
-    AuthorizationResponse, BATCH_REQUESTS_MAX, Caller, DetailLevel, ProviderKeys, Reason,
-    ServiceError, View, detail_level, explain_request, other_account,
+    AuthorizationResponse, Caller, DetailLevel, ProviderKeys, ServiceError, View, detail_level,
+    explain_request, other_account,
 };
 
 use self::external_id::limit_guesses;
-pub use self::request::AuthorizationRequest;
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
     context::Context,
@@ -32,8 +33,6 @@ use crate::{
     state::Api,
 };
 
-/// The work that a request may do on a serving thread: about a millisecond.
-pub const INLINE_STEPS: u64 = 1_000_000;
 /// Inline work after which the serving thread runs other tasks before it continues.
 const YIELD_STEPS: u64 = INLINE_STEPS / 16;
 /// The work that a request or a whole batch may do in a queue: a few seconds.
@@ -116,13 +115,7 @@ impl Api {
         consistency: &Consistency,
         timeout: Duration,
     ) -> Result<DecisionView, ServiceError> {
-        if requests.len() > BATCH_REQUESTS_MAX {
-            let message = format!(
-                "a batch of {} requests exceeds the limit of {BATCH_REQUESTS_MAX}",
-                requests.len()
-            );
-            return Err(ServiceError::new(Reason::TooLarge, message));
-        }
+        check_batch_size(requests.len())?;
         let cluster = &self.cluster;
         let deadline = cluster.platform.monotonic() + timeout;
         let mut view = ReadView::for_account(cluster, consistency, caller.account, timeout).await?;

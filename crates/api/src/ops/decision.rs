@@ -7,14 +7,16 @@ mod stream;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use tidegate_policy::{Decision, Effect, StatementRef, UnixMillis};
+use tidegate_decision_protocol::{
+    missing_request, to_request, to_requests, to_wire_decision, to_wire_decision_or_error,
+};
 use tidegate_proto::{common::v1::Consistency as WireConsistency, decision::v1 as pb};
-use tidegate_service::{AuthorizationResponse, Reason, ServiceError};
+use tidegate_service::ServiceError;
 
 use super::wire::{self, MessageStream};
 use crate::{
     context::Context,
-    decide::{self, AuthorizationRequest, Decisions, ExplainedDecision, ExternalSubject},
+    decide::{self, AuthorizationRequest, Decisions, ExplainedDecision},
     error::ApiError,
 };
 
@@ -92,90 +94,4 @@ async fn decide_all(
     let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
     let consistency = wire::consistency(&api.cluster, consistency)?;
     api.decide(&mut caller, requests, &consistency, cx.remaining()).await
-}
-
-fn missing_request() -> ServiceError {
-    ServiceError::new(Reason::ValidationError, "the message contains no authorization request")
-}
-
-fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
-    AuthorizationRequest {
-        principal: request.principal,
-        action: request.action,
-        resource: request.resource,
-        context: request.context.into_iter().map(|entry| (entry.key, entry.values)).collect(),
-        subject: request.subject.map(|subject| ExternalSubject {
-            id: subject.id,
-            attributes: subject.attributes.into_iter().collect(),
-        }),
-        web_identity_token: request.web_identity_token,
-        resource_policy: request.resource_policy,
-        resource_owner: request.resource_owner,
-    }
-}
-
-fn to_requests(
-    requests: impl IntoIterator<Item = pb::AuthorizationRequest>,
-) -> Vec<AuthorizationRequest> {
-    requests.into_iter().map(to_request).collect()
-}
-
-fn to_statement(statement: &StatementRef) -> pb::StatementRef {
-    let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    let (line, column) = statement.start();
-    pb::StatementRef {
-        policy: statement.policy.source().to_string(),
-        index: narrow(statement.index),
-        sid: statement.sid().unwrap_or_default().to_owned(),
-        line: narrow(line),
-        column: narrow(column),
-    }
-}
-
-/// Converts the result of evaluating policies.
-pub(super) fn policy_decision(decision: &Decision, message: Option<String>) -> pb::Decision {
-    let effect = match decision.effect {
-        Effect::Allow => pb::Effect::Allow,
-        Effect::ImplicitDeny => pb::Effect::ImplicitDeny,
-        Effect::ExplicitDeny => pb::Effect::ExplicitDeny,
-    };
-    pb::Decision {
-        effect: effect.into(),
-        statements: decision.statements.iter().map(to_statement).collect(),
-        policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
-        message: message.unwrap_or_default(),
-        error: None,
-        quarantine: None,
-    }
-}
-
-fn to_wire_decision(outcome: AuthorizationResponse) -> pb::Decision {
-    let AuthorizationResponse { decision, is_unknown, message, quarantine, .. } = outcome;
-    if is_unknown {
-        return failed_decision(ServiceError::new(
-            Reason::AccessDenied,
-            message.unwrap_or_default(),
-        ));
-    }
-    let quarantine = quarantine.map(|quarantine| pb::QuarantineInfo {
-        quarantine_id: quarantine.id.clone(),
-        reason: quarantine.reason.clone(),
-        expire_date: Some(wire::timestamp(UnixMillis(quarantine.until))),
-    });
-    pb::Decision { quarantine, ..policy_decision(&decision, message) }
-}
-
-pub(super) fn to_wire_error(error: ServiceError) -> pb::DecisionError {
-    let (reason, retryable) = (error.reason as i32, error.is_retryable());
-    pb::DecisionError { reason, retryable, message: error.message }
-}
-
-/// Returns the decision on a request that could not be evaluated.
-pub(super) fn failed_decision(error: ServiceError) -> pb::Decision {
-    pb::Decision { error: Some(to_wire_error(error)), ..pb::Decision::default() }
-}
-
-/// Converts one result of a batch or stream, where an error does not affect the others.
-fn to_wire_decision_or_error(result: Result<AuthorizationResponse, ServiceError>) -> pb::Decision {
-    result.map_or_else(failed_decision, to_wire_decision)
 }

@@ -3,14 +3,12 @@
 use std::{net::IpAddr, sync::Arc};
 
 use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
+use tidegate_decision_protocol::{failed_decision, policy_decision, to_wire_error};
 use tidegate_policy::UnknownKeys;
 use tidegate_proto::{decision::v1::DecisionError, gateway::v1 as pb};
 use tidegate_service::{Caller, Reason, ServiceError};
 
-use super::{
-    decision::{failed_decision, policy_decision, to_wire_error},
-    wire,
-};
+use super::wire;
 use crate::{
     consistency::Consistency,
     context::Context,

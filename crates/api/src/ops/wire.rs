@@ -1,10 +1,9 @@
 //! Conversions between protobuf messages and internal types that several gRPC services share.
 
-use std::time::Duration;
-
 use futures::stream::BoxStream;
 use tidegate_cluster::Cluster;
-use tidegate_policy::UnixMillis;
+pub use tidegate_decision_protocol::{duration, timestamp};
+pub(crate) use tidegate_decision_protocol::{parse_duration, parse_timestamp};
 use tidegate_proto::common::v1::{self as pb, consistency::Mode};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
@@ -17,37 +16,6 @@ use crate::{
 
 /// A stream of messages. It ends at the first error.
 pub type MessageStream<T> = BoxStream<'static, Result<T, ApiError>>;
-
-/// Converts a time to a protobuf timestamp.
-pub fn timestamp(time: UnixMillis) -> prost_types::Timestamp {
-    let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
-    let nanos = i32::try_from(time.0 % 1000 * 1_000_000).unwrap_or(0);
-    prost_types::Timestamp { seconds, nanos }
-}
-
-/// Converts a protobuf timestamp, which must not precede the Unix epoch.
-pub(crate) fn parse_timestamp(time: &prost_types::Timestamp) -> Result<UnixMillis, ServiceError> {
-    let negative =
-        |_| ServiceError::new(Reason::ValidationError, "a timestamp must not be before 1970");
-    let seconds = u64::try_from(time.seconds).map_err(negative)?;
-    let millis = u64::try_from(time.nanos).map_err(negative)? / 1_000_000;
-    Ok(UnixMillis(seconds.saturating_mul(1000).saturating_add(millis)))
-}
-
-/// Converts a duration to a protobuf duration.
-pub fn duration(duration: Duration) -> prost_types::Duration {
-    let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    prost_types::Duration { seconds, nanos: i32::try_from(duration.subsec_nanos()).unwrap_or(0) }
-}
-
-/// Converts a protobuf duration, which must not be negative.
-pub(crate) fn parse_duration(duration: &prost_types::Duration) -> Result<Duration, ServiceError> {
-    let negative =
-        |_| ServiceError::new(Reason::ValidationError, "a duration must not be negative");
-    let seconds = u64::try_from(duration.seconds).map_err(negative)?;
-    let nanos = u32::try_from(duration.nanos).map_err(negative)?;
-    Ok(Duration::new(seconds, nanos.min(999_999_999)))
-}
 
 /// Converts a request's consistency option.
 ///

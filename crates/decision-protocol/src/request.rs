@@ -8,10 +8,12 @@ use tidegate_policy::{
     catalog::{ConditionKey, ServiceDefinitions, condition_key},
 };
 use tidegate_service::{
-    CALLER_CLAIM, ExternalSubject, ProviderKeys, Reason, STS_CLAIM, ServiceError, WebIdentity,
-    open_caller_token,
+    BATCH_REQUESTS_MAX, CALLER_CLAIM, ExternalSubject, ProviderKeys, Reason, STS_CLAIM,
+    ServiceError, WebIdentity, open_caller_token,
 };
 
+/// The work that a request may do on a serving thread: about a millisecond.
+pub const INLINE_STEPS: u64 = 1_000_000;
 /// Condition keys in one request. Building a context takes quadratic time.
 const CONTEXT_KEYS_MAX: usize = 512;
 /// The fixed cost of a request, in steps of a [`Budget`].
@@ -46,11 +48,27 @@ fn invalid(message: String) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message)
 }
 
+/// Checks the number of requests in a batch.
+///
+/// # Errors
+/// `TooLarge` if there are too many.
+pub fn check_batch_size(requests: usize) -> Result<(), ServiceError> {
+    if requests > BATCH_REQUESTS_MAX {
+        let message =
+            format!("a batch of {requests} requests exceeds the limit of {BATCH_REQUESTS_MAX}");
+        return Err(ServiceError::new(Reason::TooLarge, message));
+    }
+    Ok(())
+}
+
 impl AuthorizationRequest {
-    /// Validates the context, and adds `global_keys` as defaults.
-    pub(super) fn validate(
+    /// Validates the context, and adds `global_keys` as defaults. Tokens are left unopened, so this
+    /// suffices only for a request that has none.
+    ///
+    /// # Errors
+    /// `ValidationError` or `TooLarge`; `LimitExceeded` if `budget` runs out.
+    pub fn validate(
         &self,
-        key: &ClusterKey,
         global_keys: &Arc<Context>,
         budget: Budget<'_>,
     ) -> Result<tidegate_service::AuthorizationRequest<'_>, ServiceError> {
@@ -71,26 +89,31 @@ impl AuthorizationRequest {
         let Self { principal, action, resource, .. } = self;
         Ok(tidegate_service::AuthorizationRequest {
             principal,
-            token_caller: open_caller_token(principal, key),
+            token_caller: None,
             action,
             resource,
             context,
             subject: self.subject.as_ref(),
-            web_identity: self.web_identity(key, budget)?,
+            web_identity: None,
             resource_policy: &self.resource_policy,
             resource_owner: &self.resource_owner,
         })
     }
 
-    /// Like [`Self::validate`], with the keys that verify a web identity token.
-    pub(super) fn validate_with_keys<'a>(
+    /// Like [`Self::validate`], and opens the caller token and the web identity token.
+    ///
+    /// # Errors
+    /// Those of [`Self::validate`], and `ValidationError` for a malformed web identity token.
+    pub fn validate_with_keys<'a>(
         &'a self,
         key: &ClusterKey,
         global_keys: &Arc<Context>,
         provider_keys: &'a ProviderKeys,
         budget: Budget<'_>,
     ) -> Result<tidegate_service::AuthorizationRequest<'a>, ServiceError> {
-        let mut validated = self.validate(key, global_keys, budget)?;
+        let mut validated = self.validate(global_keys, budget)?;
+        validated.token_caller = open_caller_token(&self.principal, key);
+        validated.web_identity = self.web_identity(key, budget)?;
         if let Some(web_identity) = &mut validated.web_identity {
             web_identity.keys = provider_keys.get(&self.web_identity_token);
         }
@@ -99,17 +122,17 @@ impl AuthorizationRequest {
 
     /// Checks the context against the key types that `services` declare. A definition can reject a
     /// value, but never changes how policies evaluate it.
-    pub(super) fn check_declared_keys(
-        &self,
-        services: &ServiceDefinitions,
-    ) -> Result<(), ServiceError> {
+    ///
+    /// # Errors
+    /// `ValidationError` if a value does not have its key's type.
+    pub fn check_declared_keys(&self, services: &ServiceDefinitions) -> Result<(), ServiceError> {
         self.context.iter().try_for_each(|(name, values)| {
             services.condition_key(name).map_or(Ok(()), |key| check_values(key, values))
         })
     }
 
     /// Returns true if deciding the request may have to wait for an identity provider.
-    pub(crate) fn has_web_identity(&self) -> bool {
+    pub fn has_web_identity(&self) -> bool {
         !self.web_identity_token.is_empty()
     }
 
@@ -166,8 +189,7 @@ mod tests {
 
     fn check(context: Vec<(String, Vec<String>)>) -> Result<(), Reason> {
         let request = AuthorizationRequest { context, ..AuthorizationRequest::default() };
-        let key = ClusterKey::new(&[7; 32]).unwrap();
-        let validated = request.validate(&key, &Arc::default(), Budget::UNLIMITED);
+        let validated = request.validate(&Arc::default(), Budget::UNLIMITED);
         validated.map(drop).map_err(|error| error.reason)
     }
 
