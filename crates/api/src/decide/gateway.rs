@@ -257,7 +257,7 @@ impl Batch {
         let (cluster, signer) = (&api.cluster, self.client.signer.as_ref());
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
         let Permission { request, unknown_keys, .. } = permission;
-        let mut validated = request.validate(&cluster.cluster_key, &self.keys, budget)?;
+        let mut validated = request.validate(&self.keys, budget)?;
         for (name, values) in &request.context {
             check_gateway_key(name)?;
             // Tags such as `Env` and `env` have the same condition key.
