@@ -238,7 +238,12 @@ impl Api {
         let (view, first): (&View, _) = (view, results.len());
         let is_audited = !cluster.config.audit.decisions.is_empty();
         let evaluate = |request: &AuthorizationRequest| {
-            let mut validated = request.validate_with_keys(&cluster.cluster_key, &global_keys, provider_keys, budget)?;
+            let mut validated = request.validate_with_keys(
+                &cluster.cluster_key,
+                &global_keys,
+                provider_keys,
+                budget,
+            )?;
             request.check_declared_keys(caller.state.service_definitions())?;
             validated.omit_message = request.omit_message && !is_audited;
             let decide =
@@ -249,7 +254,8 @@ impl Api {
         let evaluated = requests.iter().skip(first).map(evaluate);
         results.extend(evaluated.take_while(|_| !budget.is_exhausted()));
         let decided = requests.iter().zip(&*results).skip(first);
-        let decided = decided.filter_map(|(request, result)| Some((request, result.as_ref().ok()?)));
+        let decided =
+            decided.filter_map(|(request, result)| Some((request, result.as_ref().ok()?)));
         let elapsed = cluster.platform.monotonic().saturating_sub(start);
         record::batch(self, &decided, elapsed, now);
         Ok(())

@@ -18,6 +18,10 @@ pub use self::{accesses::Accesses, writer::run};
 const ENTRIES_MAX: usize = 65_536;
 const USER_ID_PREFIX: &str = "AIDA";
 
+/// A map by unique ID, which is searched for every decision. It is sorted before it is written.
+#[expect(clippy::disallowed_types, reason = "its order never affects a result")]
+type ById<T> = std::collections::HashMap<String, T>;
+
 #[derive(Clone, Debug)]
 struct CredentialUse {
     minute: u64,
@@ -30,7 +34,7 @@ struct CredentialUse {
 #[derive(Debug, Default)]
 struct Buffer {
     /// Keyed by account and ID.
-    uses: BTreeMap<u64, BTreeMap<String, CredentialUse>>,
+    uses: BTreeMap<u64, ById<CredentialUse>>,
     /// Total number of entries across all accounts.
     count: usize,
     /// The entries that the writer has not examined yet.
@@ -99,9 +103,19 @@ impl Usage {
 
     /// Records a decision about `principal`, who is using `service`.
     pub(crate) fn record_decision(&self, principal: &Principal, service: &str, now: UnixMillis) {
-        self.accesses.record(principal, service, now);
-        if let Some((account, id)) = user_of(principal) {
-            self.buffer.lock().record(account, id, now.0 / 60_000, "", None);
+        self.record_decisions(core::iter::once((principal, service)), now);
+    }
+
+    /// Like [`Self::record_decision`], for a batch.
+    pub(crate) fn record_decisions<'a>(
+        &self,
+        uses: impl Iterator<Item = (&'a Principal, &'a str)> + Clone,
+        now: UnixMillis,
+    ) {
+        self.accesses.record_all(uses.clone(), now);
+        let mut buffer = self.buffer.lock();
+        for (account, id) in uses.filter_map(|(principal, _)| user_of(principal)) {
+            buffer.record(account, id, now.0 / 60_000, "", None);
         }
     }
 }

@@ -25,6 +25,7 @@ pub fn to_request(request: pb::AuthorizationRequest) -> AuthorizationRequest {
         web_identity_token: request.web_identity_token,
         resource_policy: request.resource_policy,
         resource_owner: request.resource_owner,
+        omit_message: !request.include_message,
     }
 }
 
@@ -38,8 +39,9 @@ pub fn to_requests(
 fn to_statement(statement: &StatementRef) -> pb::StatementRef {
     let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let (line, column) = statement.start();
+    let source = statement.policy.source();
     pb::StatementRef {
-        policy: statement.policy.source().to_string(),
+        policy: source.arn().map_or_else(|| source.to_string(), str::to_owned),
         index: narrow(statement.index),
         sid: statement.sid().unwrap_or_default().to_owned(),
         line: narrow(line),
@@ -57,7 +59,7 @@ pub fn policy_decision(decision: &Decision, message: Option<String>) -> pb::Deci
     pb::Decision {
         effect: effect.into(),
         statements: decision.statements.iter().map(to_statement).collect(),
-        policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
+        policy_type: decision.policy_type.map(|kind| kind.name().to_owned()).unwrap_or_default(),
         message: message.unwrap_or_default(),
         error: None,
         quarantine: None,

@@ -42,6 +42,8 @@ pub struct AuthorizationRequest {
     pub resource_policy: String,
     /// The ID of the account that owns the resource; empty for the default.
     pub resource_owner: String,
+    /// Leave out the message of a deny, unless the principal's status caused it.
+    pub omit_message: bool,
 }
 
 fn invalid(message: String) -> ServiceError {
@@ -97,6 +99,7 @@ impl AuthorizationRequest {
             web_identity: None,
             resource_policy: &self.resource_policy,
             resource_owner: &self.resource_owner,
+            omit_message: self.omit_message,
         })
     }
 

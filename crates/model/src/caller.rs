@@ -131,7 +131,8 @@ impl AccountState {
         session_policies: Option<&[String]>,
     ) -> Option<Arc<ResolvedCaller>> {
         let name: &str = self.role_ids.get(role_id)?;
-        let key = PrincipalKey::Session(name.into(), session.into(), session_policies.map(Into::into));
+        let key =
+            PrincipalKey::Session(name.into(), session.into(), session_policies.map(Into::into));
         PRINCIPALS.get_or_build(&self.stamps, key, |read| {
             let mut role = self.compose_role(name, session, read)?;
             if let Some(texts) = session_policies {
@@ -161,7 +162,12 @@ impl AccountState {
         Some(resolved)
     }
 
-    fn compose_role(&self, name: &str, session: &str, read: &mut Vec<Slot>) -> Option<ResolvedCaller> {
+    fn compose_role(
+        &self,
+        name: &str,
+        session: &str,
+        read: &mut Vec<Slot>,
+    ) -> Option<ResolvedCaller> {
         let role = &self.roles.get(name)?.value;
         let identity = self.policies_of(EntityKind::Role, name, read);
         let mut principal =
@@ -180,7 +186,12 @@ impl AccountState {
         Some(self.policies_of(EntityKind::Group, &name.to_ascii_lowercase(), &mut Vec::new()))
     }
 
-    fn policies_of(&self, kind: EntityKind, name: &str, read: &mut Vec<Slot>) -> Vec<Arc<CompiledPolicy>> {
+    fn policies_of(
+        &self,
+        kind: EntityKind,
+        name: &str,
+        read: &mut Vec<Slot>,
+    ) -> Vec<Arc<CompiledPolicy>> {
         read.push(Slot::entity(kind, name));
         let inline = self.inline_states(kind, name).map(|i| i.compiled.clone());
         let managed = self.attached(kind, name).map(|arn| self.read_managed(arn, read));

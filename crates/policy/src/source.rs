@@ -103,6 +103,11 @@ impl PolicyType {
         }
     }
 
+    /// Returns the name used in access denied messages.
+    pub fn name(self) -> &'static str {
+        self.with_article().split_once(' ').unwrap_or_default().1
+    }
+
     /// Returns the name with its indefinite article.
     pub(crate) fn with_article(self) -> &'static str {
         match self {
@@ -120,7 +125,6 @@ impl PolicyType {
 
 impl fmt::Display for PolicyType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (_, name) = self.with_article().split_once(' ').unwrap_or_default();
-        f.write_str(name)
+        f.write_str(self.name())
     }
 }

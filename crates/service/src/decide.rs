@@ -65,8 +65,7 @@ pub enum DetailLevel {
 pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, ServiceError> {
     static ACTION: LazyLock<Result<Action, ActionError>> =
         LazyLock::new(|| Action::parse(AUTHORIZE));
-    let action =
-        ACTION.as_ref().map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+    let action = ACTION.as_ref().map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
     let principal = &caller.resolved.principal;
     let request = Request {
         organization: caller.organization.as_deref(),

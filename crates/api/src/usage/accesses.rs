@@ -1,7 +1,7 @@
 //! Last-accessed data: the services and actions that each user or role used, buffered in memory and
 //! flushed periodically.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -9,6 +9,7 @@ use tidegate_model::node_local::{LastUsed, NodeLocalKey, last_access_key};
 use tidegate_policy::{Principal, UnixMillis, catalog};
 use tidegate_service::View;
 
+use super::ById;
 use crate::operation::{Operation, Service};
 
 /// Maximum number of entries buffered between flushes. Further uses are dropped.
@@ -19,7 +20,7 @@ const WRITE_AFTER_MINUTES: u64 = 15;
 
 /// The minute and the region, unless it is this node's, in which an entity last used each
 /// `service` or `service:Action`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct EntityAccesses {
     account: u64,
     /// True for the root user, which has no unique id.
@@ -32,7 +33,30 @@ struct AccessBuffer {
     /// Total number of entries across all entities.
     count: usize,
     /// Keyed by unique id, or by account id for the root user.
-    entities: BTreeMap<Arc<str>, EntityAccesses>,
+    entities: ById<EntityAccesses>,
+}
+
+impl AccessBuffer {
+    fn record(&mut self, principal: &Principal, name: &str, region: Option<&str>, minute: u64) {
+        let Some(account) = principal.account else { return };
+        let is_root = principal.entity_id.is_empty();
+        let id = if is_root { account.as_str() } else { &*principal.entity_id };
+        let known = self.entities.get_mut(id).and_then(|entity| entity.minutes.get_mut(name));
+        if let Some((last, last_region)) = known {
+            *last = minute.max(*last);
+            super::set_region(last_region, region);
+            return;
+        }
+        // Callers choose the name of the service. Invented names must not fill the table.
+        let service = name.split(':').next().unwrap_or_default();
+        if self.count >= ENTRIES_MAX || catalog::service(service).is_none() {
+            return;
+        }
+        let new = EntityAccesses { account: account.as_u64(), is_root, minutes: BTreeMap::new() };
+        let entity = self.entities.entry(id.to_owned()).or_insert(new);
+        entity.minutes.insert(name.to_owned(), (minute, region.map(str::to_owned)));
+        self.count += 1;
+    }
 }
 
 /// Service and action accesses since the last flush.
@@ -41,11 +65,7 @@ pub struct Accesses(Mutex<AccessBuffer>);
 
 impl Accesses {
     /// Records that a principal tried to use a service or an action (`service:Action`).
-    pub(crate) fn record(&self, principal: &Principal, service_or_action: &str, now: UnixMillis) {
-        self.record_in(principal, service_or_action, None, now);
-    }
-
-    /// Like [`Self::record`], for a request to `region`, which defaults to this node's.
+    /// `region` defaults to this node's.
     pub(crate) fn record_in(
         &self,
         principal: &Principal,
@@ -53,39 +73,18 @@ impl Accesses {
         region: Option<&str>,
         now: UnixMillis,
     ) {
-        let Some(account) = principal.account else { return };
-        let minute = now.0 / 60_000;
+        self.0.lock().record(principal, service_or_action, region, now.0 / 60_000);
+    }
+
+    /// Like [`Self::record_in`], for several uses.
+    pub(super) fn record_all<'a>(
+        &self,
+        uses: impl IntoIterator<Item = (&'a Principal, &'a str)>,
+        now: UnixMillis,
+    ) {
         let mut buffer = self.0.lock();
-        let buffer = &mut *buffer;
-        let is_full = buffer.count >= ENTRIES_MAX;
-        let is_root = principal.entity_id.is_empty();
-        let id = if is_root { account.as_str() } else { &*principal.entity_id };
-        let accesses = match buffer.entities.get_mut(id) {
-            Some(accesses) => accesses,
-            None if is_full => return,
-            None => {
-                let accesses = EntityAccesses {
-                    account: account.as_u64(),
-                    is_root,
-                    ..EntityAccesses::default()
-                };
-                buffer.entities.entry(id.into()).or_insert(accesses)
-            }
-        };
-        match accesses.minutes.get_mut(service_or_action) {
-            Some((last, last_region)) => {
-                *last = minute.max(*last);
-                super::set_region(last_region, region);
-            }
-            None if is_full => {}
-            // Callers choose the name of the service. Invented names must not fill the table.
-            None if catalog::service(service_or_action.split(':').next().unwrap_or_default())
-                .is_none() => {}
-            None => {
-                let used = (minute, region.map(str::to_owned));
-                accesses.minutes.insert(service_or_action.to_owned(), used);
-                buffer.count += 1;
-            }
+        for (principal, service_or_action) in uses {
+            buffer.record(principal, service_or_action, None, now.0 / 60_000);
         }
     }
 
@@ -99,8 +98,8 @@ impl Accesses {
         let aws = [Service::Iam, Service::Sts, Service::CloudTrail, Service::AccessAnalyzer];
         let service = aws.into_iter().find(|service| service.name() == operation.namespace);
         let (service, action) = (service.unwrap_or(Service::Tidegate).name(), operation.name);
-        self.record(principal, service, now);
-        self.record(principal, &format!("{service}:{action}"), now);
+        let action = [service, ":", action].concat();
+        self.record_all([(principal, service), (principal, &action)], now);
     }
 
     /// Drains the buffer and returns the records to write: those for cataloged services that
@@ -108,7 +107,7 @@ impl Accesses {
     pub(crate) fn take(&self, view: &View, region: &str) -> Vec<(NodeLocalKey, bytes::Bytes)> {
         let buffer = core::mem::take(&mut *self.0.lock());
         let mut writes = Vec::new();
-        for (id, accesses) in buffer.entities {
+        for (id, accesses) in buffer.entities.into_iter().collect::<BTreeMap<_, _>>() {
             let entity = if accesses.is_root { "" } else { &*id };
             for (service_or_action, (minute, used_in)) in accesses.minutes {
                 let (service, action) = match service_or_action.split_once(':') {
@@ -146,7 +145,7 @@ mod tests {
     fn keeps_the_region_of_a_relayed_request() {
         let accesses = Accesses::default();
         let ada = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1");
-        accesses.record(&ada, "iam", UnixMillis(600_000_000));
+        accesses.record_in(&ada, "iam", None, UnixMillis(600_000_000));
         accesses.record_in(&ada, "s3", Some("garage"), UnixMillis(600_000_000));
         let writes = accesses.take(&View::default(), "eu");
         let regions = writes.into_iter().map(|(_, used)| LastUsed::decode(used).unwrap().region);
@@ -161,10 +160,10 @@ mod tests {
         let now = UnixMillis(600_000_000);
         let operation = Operation::new(Service::Iam, "CreateUser", Kind::Write, &[]);
         accesses.record_operation(&ada, &operation, now);
-        accesses.record(&ada, "s3", now);
-        accesses.record(&ada, "no-such-service", now);
-        accesses.record(&Principal::anonymous(), "s3", now);
-        accesses.record(&Principal::root(account), "sts", now);
+        accesses.record_in(&ada, "s3", None, now);
+        accesses.record_in(&ada, "no-such-service", None, now);
+        accesses.record_in(&Principal::anonymous(), "s3", None, now);
+        accesses.record_in(&Principal::root(account), "sts", None, now);
         let keys: Vec<NodeLocalKey> =
             accesses.take(&view, "eu").into_iter().map(|(key, _)| key).collect();
         let cell = |cell: &str| NodeLocalKey::LastUsed(123_456_789_012, cell.to_owned());

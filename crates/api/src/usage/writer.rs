@@ -162,13 +162,14 @@ impl Writer {
     /// unconfirmed, they also stay in the buffer, so that their times can still be corrected.
     async fn flush(&self, now: u64, is_confirmed: bool) -> bool {
         let taken = core::mem::take(&mut *self.usage.buffer.lock()).uses;
-        let uses = || {
-            let accounts = taken.iter();
-            accounts.flat_map(|(account, uses)| uses.iter().map(|(id, used)| (*account, id, used)))
-        };
+        let mut uses: Vec<_> = taken
+            .iter()
+            .flat_map(|(account, uses)| uses.iter().map(|(id, used)| (*account, id, used)))
+            .collect();
+        uses.sort_unstable_by_key(|&(account, id, _)| (account, id));
         let view = self.cluster.views.load();
         let mut writes = Vec::new();
-        for (account, id, used) in uses() {
+        for &(account, id, used) in &uses {
             // Skip the write if another node has already reported a later use.
             let stored = view.region.usage(now).last_used(account, id);
             if stored.is_none_or(|stored| stored.minute < used.minute) {
@@ -181,7 +182,7 @@ impl Writer {
         self.append(&writes).await;
         // The log drops records that exceed its quota, so check the result.
         let (view, mut is_complete) = (self.cluster.views.load(), true);
-        for (account, id, used) in uses() {
+        for (account, id, used) in uses {
             let is_written = is_recorded(&view, account, id, used.minute);
             is_complete &= is_written;
             if !is_written || !is_confirmed {

@@ -8,6 +8,7 @@ mod lifecycle;
 mod node_local;
 mod permissions;
 mod policies;
+mod principal_cache;
 mod quotas;
 mod secrets;
 mod sinks;

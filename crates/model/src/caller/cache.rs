@@ -202,7 +202,12 @@ mod tests {
     }
 
     /// Looks up a user who has one policy, and returns `true` if it was cached.
-    fn is_hit(cache: &PrincipalCache, stamps: &Stamps, name: &str, own: &Arc<CompiledPolicy>) -> bool {
+    fn is_hit(
+        cache: &PrincipalCache,
+        stamps: &Stamps,
+        name: &str,
+        own: &Arc<CompiledPolicy>,
+    ) -> bool {
         let mut is_hit = true;
         cache.get_or_build(stamps, PrincipalKey::User(name.into()), |_| {
             is_hit = false;

@@ -291,6 +291,7 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
         }
     }
     Ok(AuthorizationRequest {
+        include_message: true,
         subject: build_subject(&args)?,
         web_identity_token: read_optional(args.web_identity_token_file.as_deref())?,
         resource_policy: read_optional(args.resource_policy.as_deref())?,

@@ -163,6 +163,7 @@ impl Demo {
         consistency: Option<Consistency>,
     ) -> Result<AuthorizeResponse, tonic::Status> {
         let authorization = AuthorizationRequest {
+            include_message: true,
             principal: self.user.clone(),
             action: action.to_owned(),
             resource: "arn:aws:s3:::photos/cat.jpg".to_owned(),
