@@ -33,6 +33,8 @@ areas! {
     sts = "tidegate.sts.v1";
     /// Authorization decisions.
     decision = "tidegate.decision.v1";
+    /// Replication of an account to followers.
+    follower = "tidegate.follower.v1";
     /// Authorization for gateways in front of other services.
     gateway = "tidegate.gateway.v1";
     /// Change propagation.
