@@ -25,10 +25,12 @@ use tidegate_proto::{
 /// Any error.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
+/// Number of voters in the generated configuration.
+const VOTERS: u64 = 3;
 /// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of readiness checks (two minutes).
-const MAX_POLLS: u32 = 6_000;
+/// Maximum number of readiness checks (five minutes).
+const MAX_POLLS: u32 = 15_000;
 /// Number of trailing bytes of a node's log to include in an error.
 const LOG_BYTES: usize = 2_000;
 
@@ -90,7 +92,7 @@ impl Cluster {
         self.dir.join(format!("n{node}.toml"))
     }
 
-    /// Reconfigures the cluster to consist of only `nodes`, all of them voters.
+    /// Reconfigures the cluster to consist of only `nodes`. Nodes 1 to 3 are voters.
     pub fn retain_nodes(&self, nodes: &[u64]) -> Result<(), BoxError> {
         for node in nodes {
             let path = self.config_path(*node);
@@ -103,13 +105,24 @@ impl Cluster {
             }
             if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut)
             {
+                let voters = nodes.iter().filter(|n| **n <= VOTERS);
                 let voters =
-                    nodes.iter().filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
+                    voters.filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
                 bootstrap.insert("voters".to_owned(), toml::Value::Array(voters.collect()));
             }
             fs::write(&path, toml::to_string(&config)?)?;
         }
         Ok(())
+    }
+
+    /// Configures a node to bootstrap its cluster as in production, without fault injection.
+    pub fn disable_development_mode(&self, node: u64) -> Result<(), BoxError> {
+        let path = self.config_path(node);
+        let mut config: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
+        if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut) {
+            bootstrap.remove("development");
+        }
+        Ok(fs::write(&path, toml::to_string(&config)?)?)
     }
 
     /// Starts a node, logging to a file in the cluster's directory.
@@ -137,6 +150,12 @@ impl Cluster {
     /// Returns a node's process ID.
     pub fn pid(&self, node: u64) -> Result<u32, BoxError> {
         Ok(self.processes.get(&node).ok_or("the node is not running")?.id())
+    }
+
+    /// Returns true if a node's process has ended and is waiting to be reaped.
+    fn has_exited(&self, node: u64) -> bool {
+        let status = self.pid(node).map(|pid| fs::read_to_string(format!("/proc/{pid}/status")));
+        matches!(status, Ok(Ok(status)) if status.contains("State:\tZ"))
     }
 
     /// Returns a node's resident set size in bytes.
@@ -199,6 +218,9 @@ impl Cluster {
                 {
                     return Ok(client);
                 }
+            }
+            if self.has_exited(node) {
+                break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -39,6 +39,13 @@ enum Command {
         /// Run only these steps
         steps: Vec<String>,
     },
+    /// Compare Tidegate with etcd, OPA and Cerbos, and update the performance page
+    #[command(disable_help_flag = true)]
+    Bench {
+        /// Arguments of `tests/bench`; see `cargo xtask bench --help`
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        args: Vec<String>,
+    },
     /// Build the release archive, the Python wheel, the OCI image and the Helm chart
     #[command(disable_help_flag = true)]
     Dist {
@@ -77,6 +84,7 @@ fn main() -> ExitCode {
         Command::Integration { steps } => run(&[tiers::QUICK, tiers::INTEGRATION], &steps, true),
         // These take hours, so one run should report every failure.
         Command::ReleaseChecks { steps } => run(&[tiers::RELEASE], &steps, false),
+        Command::Bench { args } => runner::run_script(&root.join("tests/bench"), &args),
         Command::Dist { args } => runner::run_script(&root.join("deploy/dist"), &args),
         Command::Fix => run(&[tiers::FIX], &[], true),
         Command::Tidy => tidy::report(&root),

@@ -177,16 +177,19 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "benchmarks",
         script: "cargo build --release --workspace
-                 for name in grpc aws propagation urgent backup memory audit; do
+                 for name in aws propagation urgent backup audit; do
                    $TARGET/release/bench $name
                  done
                  cargo bench --workspace --bench '*'",
         requires: &[],
     },
     Step {
-        name: "write-benchmark",
-        script: "cargo build --release --workspace; $TARGET/release/bench writes",
-        requires: &[Requirement { description: "etcd", probe: "etcd --version" }],
+        name: "comparison",
+        script: "tests/bench --no-update",
+        requires: &[Requirement {
+            description: "micromamba, npm and strace",
+            probe: "hash micromamba npm strace",
+        }],
     },
     Step {
         name: "gateway-benchmark",

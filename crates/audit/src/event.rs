@@ -143,7 +143,7 @@ pub fn uuid(id: &[u8]) -> String {
 
 /// Returns the `CloudTrail` resource type of an ARN.
 pub fn resource_type(arn: &str) -> &'static str {
-    // Splitting bytes is several times faster than splitting a `str`.
+    // Splitting bytes is faster than splitting a `str`.
     let resource = arn.as_bytes().splitn(6, |byte| *byte == b':').nth(5).unwrap_or_default();
     let is_s3 = arn.starts_with("arn:aws:s3:::");
     match resource.split(|byte| *byte == b'/').next().unwrap_or_default() {

@@ -2,8 +2,7 @@
 
 use core::{fmt, net::IpAddr};
 
-/// Parses an IP address. Plain IPv4 takes a fast path that is about three times faster than the
-/// standard library's parser.
+/// Parses an IP address. Plain IPv4 takes a fast path around the standard library's parser.
 pub(crate) fn parse_address(text: &str) -> Option<IpAddr> {
     parse_ipv4_fast(text.as_bytes()).or_else(|| text.parse().ok())
 }

@@ -1,7 +1,7 @@
 //! A write buffer for rows that are applied but not yet in the underlying engine.
 //!
 //! Each atomic batch costs sled a separate write regardless of its size, so buffering rows and
-//! flushing them together is about ten times cheaper. Reads check the overlay first, which makes a
+//! flushing them together is much cheaper. Reads check the overlay first, which makes a
 //! batch visible immediately.
 //!
 //! Raft log rows are retained for a few more flushes. A busy Raft group purges them by then, so

@@ -1,4 +1,4 @@
-"""The CPU time of an idle cluster. Set BASELINE_BINARY to measure another build as well."""
+"""The CPU time of an idle cluster."""
 
 import contextlib
 import os
@@ -38,11 +38,8 @@ def idle_cores(program: str, folder: pathlib.Path, groups: int) -> float:
 
 
 def test_an_idle_cluster_uses_little_cpu(tidegate, tmp_path):
-    programs = {"current": tidegate, "baseline": os.environ.get("BASELINE_BINARY")}
     cores = {}
     for groups in (4, 64):
-        for name, program in programs.items():
-            if program:
-                cores[name, groups] = idle_cores(program, tmp_path / f"{name}-{groups}", groups)
-                print(f"{name}, {groups} Raft groups: {cores[name, groups]:.0%} of a core")
-    assert cores["current", 4] < 0.4
+        cores[groups] = idle_cores(tidegate, tmp_path / str(groups), groups)
+        print(f"{groups} Raft groups: {cores[groups]:.0%} of a core")
+    assert cores[4] < 0.4

@@ -9,12 +9,12 @@ use std::{
 
 use tidegate_tests::{BoxError, Cluster};
 
-use crate::memory::fill;
+use crate::compare::accounts::fill;
 
 /// Options for the backup benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Number of users
+    /// Number of users, each with a policy and an access key
     #[arg(long, default_value_t = 10_000)]
     users: usize,
 }
@@ -37,7 +37,7 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     let mut cluster = Cluster::create(binary, &old)?;
     cluster.retain_nodes(&[1])?;
     cluster.start(1)?;
-    fill(&cluster.client(1).await?, args.users).await?;
+    fill(&cluster.client(1).await?, args.users, Duration::MAX).await?;
 
     let mut create = Command::new(binary);
     create.arg("--profile").arg(old.join("profile.toml")).args(["--at", "n1"]);

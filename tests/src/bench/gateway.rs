@@ -12,9 +12,12 @@ use std::{
 use tidegate_tests::{BoxError, Cluster};
 use tokio::sync::Mutex;
 
-use crate::stats::{Round, compare, load, min_median_max};
+use crate::{
+    process::{cpu_time, peak_mebibytes},
+    stats::{Round, compare, load, min_median_max},
+};
 use client::{Connection, Endpoint};
-use servers::{cpu_time, peak_mebibytes, start_garage, start_gateway};
+use servers::{start_garage, start_gateway};
 
 /// Options for the gateway benchmark.
 #[derive(Debug, clap::Args)]
@@ -107,7 +110,7 @@ async fn small_objects(args: &Args, routes: &Routes, processes: [u32; 3]) -> Res
                 ours.push(measured);
             }
             let label = format!("{method} 1 KiB, {connections} in flight");
-            compare(&label, &ours, &theirs);
+            println!("{}", compare(&label, &ours, &theirs));
             let cells = used.map(|time| format!("{:.0} µs", time.as_secs_f64() * 1e6 / requests));
             cpu_rows.push(format!("| {label} | {} |", cells.join(" | ")));
         }
@@ -146,7 +149,7 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), BoxError> {
     cluster.start(1)?;
     cluster.client(1).await?;
     let (store, direct) = start_garage(dir.path()).await?;
-    let (process, gateway) = start_gateway(binary, dir.path(), &direct)?;
+    let (process, gateway) = start_gateway(binary, dir.path(), &direct).await?;
     send(&gateway, "PUT", "/bench", 0).await?;
 
     // This comes first, so that the peak is not that of an earlier measurement.

@@ -1,21 +1,18 @@
 //! Benchmarks that need a running cluster.
 //!
-//! Run `cargo build --release`, then `cargo run --release -p tidegate-tests --bin bench --
-//! <benchmark>`. Each benchmark prints a table for `docs/reference/performance.md`. Baselines are
-//! measured in the same run, in alternating rounds.
+//! `cargo xtask bench` runs `compare`. For the others, run `cargo build --release --workspace`,
+//! then `target/release/bench <benchmark>`. Each prints Markdown tables. Baselines are measured in
+//! the same run, in alternating rounds.
 
 mod audit;
 mod aws;
 mod backup;
-mod echo;
-mod etcd;
+mod compare;
 mod gateway;
-mod grpc;
-mod memory;
+mod process;
 mod propagation;
 mod stats;
 mod urgent;
-mod writes;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -35,43 +32,37 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Benchmark {
-    /// Compare gRPC authorization with a bare tonic echo server
-    Grpc(grpc::Args),
+    /// Compare decisions and writes with other systems, and measure a million users
+    Compare(compare::Args),
     /// Measure end-to-end `GetUser` latency on the AWS endpoint
     Aws(aws::Args),
     /// Compare a Garage store with and without the gateway
     Gateway(gateway::Args),
-    /// Compare durable writes on three nodes with etcd
-    Writes(writes::Args),
     /// Compare actual and reported propagation times
     Propagation(propagation::Args),
     /// Measure quarantine latency on an idle, busy or lagging cluster
     Urgent(urgent::Args),
     /// Measure backup size and backup and restore times
     Backup(backup::Args),
-    /// Measure memory use and startup time with many users
-    Memory(memory::Args),
     /// Measure audit log searches at different log sizes under load
     Audit(audit::Args),
-    /// Run the echo server (used internally by `grpc`)
+    /// Run the echo server (used internally by `compare`)
     #[command(hide = true)]
-    Echo(echo::Args),
+    Echo(compare::echo::Args),
 }
 
 async fn run(cli: Cli) -> Result<(), BoxError> {
     let sibling = std::env::current_exe()?.with_file_name("tidegate");
     let binary = cli.binary.unwrap_or(sibling);
     match cli.benchmark {
-        Benchmark::Grpc(args) => grpc::run(&binary, &args).await,
+        Benchmark::Compare(args) => compare::run(&binary, &args).await,
         Benchmark::Aws(args) => aws::run(&binary, &args).await,
         Benchmark::Gateway(args) => gateway::run(&binary, &args).await,
-        Benchmark::Writes(args) => writes::run(&binary, &args).await,
         Benchmark::Propagation(args) => propagation::run(&binary, &args).await,
         Benchmark::Urgent(args) => urgent::run(&binary, &args).await,
         Benchmark::Backup(args) => backup::run(&binary, &args).await,
-        Benchmark::Memory(args) => memory::run(&binary, &args).await,
         Benchmark::Audit(args) => audit::run(&binary, &args).await,
-        Benchmark::Echo(args) => echo::run(args).await,
+        Benchmark::Echo(args) => compare::echo::run(args).await,
     }
 }
 

@@ -13,6 +13,8 @@ use tidegate_tests::BoxError;
 /// The result of one round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
+    /// Number of items.
+    pub(crate) items: f64,
     /// Items per second.
     pub(crate) rate: f64,
     /// Median latency.
@@ -58,7 +60,7 @@ where
             let (mut call, stop) = (make_call(task), Arc::clone(&stop));
             tokio::spawn(async move {
                 let mut latencies = Vec::new();
-                while !stop.load(Ordering::Relaxed) {
+                while latencies.is_empty() || !stop.load(Ordering::Relaxed) {
                     let start = Instant::now();
                     call().await?;
                     latencies.push(start.elapsed());
@@ -75,9 +77,10 @@ where
     }
     let elapsed = start.elapsed();
     latencies.sort();
-    let calls = u32::try_from(latencies.len())?;
+    let items = f64::from(u32::try_from(latencies.len())?) * f64::from(items);
     Ok(Round {
-        rate: f64::from(calls) * f64::from(items) / elapsed.as_secs_f64(),
+        items,
+        rate: items / elapsed.as_secs_f64(),
         p50: percentile(&latencies, 0.5),
         p99: percentile(&latencies, 0.99),
     })
@@ -88,24 +91,30 @@ pub(crate) fn millis(d: Duration) -> String {
     format!("{:.2} ms", d.as_secs_f64() * 1e3)
 }
 
-/// Prints a table row that compares two systems: throughput, per-round ratio and latency.
-pub(crate) fn compare(label: &str, ours: &[Round], theirs: &[Round]) {
+/// Formats the median p50 and p99 latencies of `rounds`.
+pub(crate) fn latency(rounds: &[Round]) -> String {
+    let median = |metric: fn(&Round) -> Duration| {
+        min_median_max(rounds.iter().map(|round| metric(round).as_secs_f64() * 1e6)).1
+    };
+    match (median(|round| round.p50), median(|round| round.p99)) {
+        (p50, p99) if p50 < 20.0 => format!("{p50:.1} / {p99:.1} µs"),
+        (p50, p99) if p50 < 1e3 => format!("{p50:.0} / {p99:.0} µs"),
+        (p50, p99) => format!("{:.1} / {:.1} ms", p50 / 1e3, p99 / 1e3),
+    }
+}
+
+/// Returns a table row that compares two systems: throughput, per-round ratio and latency.
+pub(crate) fn compare(label: &str, ours: &[Round], theirs: &[Round]) -> String {
     let rate = |rounds: &[Round]| {
         let (min, median, max) = min_median_max(rounds.iter().map(|r| r.rate));
         format!("{median:.0} ({min:.0} to {max:.0})")
     };
     let (min, median, max) = min_median_max(ours.iter().zip(theirs).map(|(o, t)| o.rate / t.rate));
-    let time = |rounds: &[Round], metric: fn(&Round) -> Duration| {
-        let (_, median, _) = min_median_max(rounds.iter().map(|r| metric(r).as_secs_f64()));
-        millis(Duration::from_secs_f64(median))
-    };
-    println!(
-        "| {label} | {} | {} | **{median:.2}** ({min:.2} to {max:.2}) | {} / {} | {} / {} |",
+    format!(
+        "| {label} | {} | {} | **{median:.2}** ({min:.2} to {max:.2}) | {} | {} |",
         rate(ours),
         rate(theirs),
-        time(ours, |r| r.p50),
-        time(ours, |r| r.p99),
-        time(theirs, |r| r.p50),
-        time(theirs, |r| r.p99),
-    );
+        latency(ours),
+        latency(theirs),
+    )
 }

@@ -27,9 +27,9 @@ use tidegate_tests::{BoxError, Cluster};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::{
+    compare::writes::document,
     propagation::{PAIRS, REGIONS},
     stats::percentile,
-    writes::document,
 };
 
 /// Options for the quarantine benchmark.

@@ -1,38 +1,14 @@
-//! The store and the gateway as child processes, and their use of CPU and memory.
+//! The store and the gateway as child processes.
 
-use std::{
-    fs,
-    io::{BufRead, BufReader},
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use tidegate_tests::BoxError;
 
 use super::client::Endpoint;
-use crate::etcd::free_ports;
+use crate::process::{Process, free_ports};
 
 const STORE_KEY_ID: &str = "GK0123456789abcdef01234567";
 const STORE_SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-/// The unit of CPU time in `/proc`.
-const TICK: Duration = Duration::from_millis(10);
-
-/// A process that is killed on drop.
-pub(super) struct Process(Child);
-
-impl Process {
-    pub(super) fn id(&self) -> u32 {
-        self.0.id()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
 
 /// Runs a command with space-separated arguments, and returns its output.
 fn output(mut command: Command, args: &str) -> Result<String, BoxError> {
@@ -45,7 +21,7 @@ fn output(mut command: Command, args: &str) -> Result<String, BoxError> {
 
 /// Starts a single Garage node with its data in `dir`.
 pub(super) async fn start_garage(dir: &Path) -> Result<(Process, Endpoint), BoxError> {
-    let [s3, rpc] = free_ports(2)?[..] else { return Err("no free ports".into()) };
+    let [s3, rpc] = free_ports()?;
     let config = format!(
         r#"
         metadata_dir = "garage/metadata"
@@ -64,8 +40,7 @@ pub(super) async fn start_garage(dir: &Path) -> Result<(Process, Endpoint), BoxE
         command.current_dir(dir).env("RUST_LOG", "error").args(["--config", "garage.toml"]);
         command
     };
-    let child = garage().arg("server").spawn();
-    let process = Process(child.map_err(|e| format!("failed to run `garage`: {e}"))?);
+    let process = Process::start(garage().arg("server"), &dir.join("garage.log"))?;
     for _ in 0..600 {
         if output(garage(), "status").is_ok() {
             break;
@@ -83,7 +58,7 @@ pub(super) async fn start_garage(dir: &Path) -> Result<(Process, Endpoint), BoxE
 }
 
 /// Starts a gateway for the cluster in `dir`. The endpoint has the key of an IAM user.
-pub(super) fn start_gateway(
+pub(super) async fn start_gateway(
     binary: &Path,
     dir: &Path,
     store: &Endpoint,
@@ -105,38 +80,16 @@ pub(super) fn start_gateway(
     ] {
         output(tidegate("profile.toml"), args)?;
     }
-    let child = tidegate("gateway.toml")
+    let mut command = tidegate("gateway.toml");
+    command
         .args(["gateway", "--upstream", &format!("http://{}", store.address)])
         .args(["--listen", "127.0.0.1:0", "--access-log", "access.jsonl", "--print-ready"])
         .env("TIDEGATE_UPSTREAM_ACCESS_KEY_ID", &store.key_id)
-        .env("TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY", &store.secret)
-        .stdout(Stdio::piped())
-        .stderr(fs::File::create(dir.join("gateway.log"))?)
-        .spawn()?;
-    let mut process = Process(child);
-    let mut line = String::new();
-    BufReader::new(process.0.stdout.as_mut().ok_or("no output")?).read_line(&mut line)?;
-    let Some(address) = line.trim().strip_prefix("ready http://") else {
-        let log = fs::read_to_string(dir.join("gateway.log"))?;
-        return Err(format!("the gateway failed to start:\n{log}").into());
-    };
+        .env("TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY", &store.secret);
+    let mut process = Process::start(&mut command, &dir.join("gateway.log"))?;
+    let address = process.wait_for_line("ready http://").await?;
     let profile: toml::Table = toml::from_str(&fs::read_to_string(dir.join("ada.toml"))?)?;
     let field = |name: &str| profile.get(name).and_then(toml::Value::as_str).ok_or("no key");
     let (key_id, secret) = (field("access_key_id")?.into(), field("secret_access_key")?.into());
-    Ok((process, Endpoint { address: address.into(), key_id, secret }))
-}
-
-/// Returns the user and system time that a process has used.
-pub(super) fn cpu_time(pid: u32) -> Result<Duration, BoxError> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let (_, fields) = stat.rsplit_once(") ").ok_or("unexpected process status")?;
-    let ticks: Result<u32, _> = fields.split(' ').skip(11).take(2).map(str::parse::<u32>).sum();
-    Ok(TICK * ticks?)
-}
-
-/// Returns the largest resident set size that a process has had.
-pub(super) fn peak_mebibytes(pid: u32) -> Result<u64, BoxError> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("no VmHWM")?;
-    Ok(line.trim_end_matches("kB").trim().parse::<u64>()? / 1024)
+    Ok((process, Endpoint { address, key_id, secret }))
 }

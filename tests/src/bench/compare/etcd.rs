@@ -1,27 +1,25 @@
 //! A local three-node etcd cluster and a minimal gRPC client for it.
 
-use std::{
-    net::TcpListener,
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::{path::Path, process::Command, time::Duration};
 
 use tidegate_tests::BoxError;
 use tonic::{
-    client::Grpc,
-    codegen::http::uri::PathAndQuery,
+    Request,
     transport::{Channel, Endpoint},
 };
-use tonic_prost::ProstCodec;
+
+use super::engine::unary;
+use crate::process::{Process, free_ports, poll};
+
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `etcdserverpb.PutRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Put {
+pub(super) struct Put {
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    pub(crate) value: Vec<u8>,
+    pub(super) value: Vec<u8>,
 }
 
 /// The required fields of `etcdserverpb.ResponseHeader`.
@@ -45,56 +43,25 @@ struct EtcdResponse {
 struct StatusRequest {}
 
 /// Three etcd processes, which are killed on drop.
-pub(crate) struct Etcd {
-    processes: Vec<Child>,
+pub(super) struct Etcd {
+    pub(super) processes: Vec<Process>,
     addresses: Vec<String>,
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        for child in &mut self.processes {
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
-}
-
-/// Returns unused loopback ports.
-pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>, BoxError> {
-    let listeners =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    listeners.iter().map(|l| Ok(l.local_addr()?.port())).collect()
-}
-
-async fn call<M>(
-    channel: &Channel,
-    path: &'static str,
-    message: M,
-) -> Result<EtcdResponse, BoxError>
-where
-    M: prost::Message + Send + Sync + 'static,
-{
-    let mut grpc = Grpc::new(channel.clone());
-    grpc.ready().await?;
-    let codec = ProstCodec::<M, EtcdResponse>::default();
-    Ok(grpc
-        .unary(tonic::Request::new(message), PathAndQuery::from_static(path), codec)
-        .await?
-        .into_inner())
-}
-
 /// Puts one value.
-pub(crate) async fn put(channel: &Channel, message: Put) -> Result<(), BoxError> {
-    let response = call(channel, "/etcdserverpb.KV/Put", message).await?;
+pub(super) async fn put(channel: Channel, message: Put) -> Result<(), BoxError> {
+    let response: EtcdResponse =
+        unary(channel, "/etcdserverpb.KV/Put", Request::new(message)).await?;
     response.header.map(drop).ok_or_else(|| "the put response has no header".into())
 }
 
 impl Etcd {
     /// Starts three nodes with their data under `dir`.
-    pub(crate) fn start(dir: &Path) -> Result<Self, BoxError> {
-        let ports = free_ports(6)?;
-        let pairs: Vec<(u16, u16)> =
-            ports.chunks(2).filter_map(|c| Some((*c.first()?, *c.last()?))).collect();
+    pub(super) fn start(dir: &Path) -> Result<Self, BoxError> {
+        let pairs: [(u16, u16); 3] = {
+            let [c0, c1, c2, p0, p1, p2] = free_ports()?;
+            [(c0, p0), (c1, p1), (c2, p2)]
+        };
         let initial_cluster: Vec<String> = pairs
             .iter()
             .enumerate()
@@ -117,34 +84,26 @@ impl Etcd {
                 "--log-level",
                 "error",
             ]);
-            command.args(["--quota-backend-bytes", "8589934592"]);
-            let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-            etcd.processes.push(child.map_err(|e| {
-                format!("failed to run `etcd` ({e}); on Debian, install etcd-server")
-            })?);
+            etcd.processes.push(Process::start(&mut command, &dir.join(format!("e{n}.log")))?);
             etcd.addresses.push(client);
         }
         Ok(etcd)
     }
 
     /// Waits for a leader and returns a connection to it.
-    pub(crate) async fn leader(&self) -> Result<Channel, BoxError> {
-        for _ in 0..600 {
+    pub(super) async fn leader(&self) -> Result<Channel, BoxError> {
+        poll(ELECTION_TIMEOUT, async || {
             for address in &self.addresses {
-                let Ok(channel) = Endpoint::from_shared(address.clone())?.connect().await else {
-                    continue;
-                };
-                let Ok(status) =
-                    call(&channel, "/etcdserverpb.Maintenance/Status", StatusRequest {}).await
-                else {
-                    continue;
-                };
+                let channel = Endpoint::from_shared(address.clone())?.connect().await?;
+                let request = Request::new(StatusRequest {});
+                let status: EtcdResponse =
+                    unary(channel.clone(), "/etcdserverpb.Maintenance/Status", request).await?;
                 if status.leader != 0 && status.header.is_some_and(|h| h.member == status.leader) {
                     return Ok(channel);
                 }
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Err("etcd did not elect a leader".into())
+            Err("etcd did not elect a leader".into())
+        })
+        .await
     }
 }

@@ -1,9 +1,9 @@
 //! A bare tonic service that returns fixed responses. It sets the upper bound for a decision
 //! service with the same messages.
 
-use std::{fs, path::PathBuf, pin::Pin};
+use std::{fs, path::PathBuf};
 
-use futures::{Stream, StreamExt};
+use futures::{StreamExt, stream::Empty};
 use prost::Message;
 use tidegate_cluster::config::NodeConfig;
 use tidegate_proto::decision::v1::{
@@ -51,22 +51,13 @@ impl DecisionService for Echo {
         Ok(Response::new(self.batch.clone()))
     }
 
-    type AuthorizeStreamStream =
-        Pin<Box<dyn Stream<Item = Result<AuthorizeStreamResponse, Status>> + Send>>;
+    type AuthorizeStreamStream = Empty<Result<AuthorizeStreamResponse, Status>>;
 
     async fn authorize_stream(
         &self,
-        request: Request<Streaming<AuthorizeStreamRequest>>,
+        _: Request<Streaming<AuthorizeStreamRequest>>,
     ) -> Result<Response<Self::AuthorizeStreamStream>, Status> {
-        let unary = self.unary.clone();
-        let responses = request.into_inner().map(move |request| {
-            request.map(|q| AuthorizeStreamResponse {
-                correlation_id: q.correlation_id,
-                decision: unary.decision.clone(),
-                consistency_metadata: unary.consistency_metadata.clone(),
-            })
-        });
-        Ok(Response::new(Box::pin(responses)))
+        Err(Status::unimplemented("the echo server does not implement AuthorizeStream"))
     }
 
     async fn explain(
@@ -94,7 +85,7 @@ pub(crate) async fn run(args: Args) -> Result<(), BoxError> {
         batch: BatchAuthorizeResponse::decode(fs::read(args.responses.join("batch"))?.as_slice())?,
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    println!("https://{}", listener.local_addr()?);
+    println!("ready https://{}", listener.local_addr()?);
     let incoming = TcpListenerStream::new(listener).map(|stream| {
         let stream = stream?;
         stream.set_nodelay(true)?;

@@ -1,0 +1,179 @@
+//! Compares the CPU time and latency of decisions in Tidegate, a bare gRPC server, OPA and Cerbos.
+
+use std::{
+    fs,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use prost::Message;
+use tidegate_client::Client;
+use tidegate_proto::decision::v1::{AuthorizeRequest, BatchAuthorizeRequest};
+use tidegate_tests::{BoxError, Cluster};
+use tonic::transport::Endpoint;
+
+use super::{
+    Run,
+    accounts::{create_teams, fill, start_cluster},
+    cerbos::Cerbos,
+    chart::{self, Bar, micros},
+    engine::{CONNECTIONS, Engine, Requests, WRITES_PER_SECOND, request_numbers, with_writes},
+    opa::Opa,
+    tidegate::{Server, Tidegate, request},
+    workload::Workload,
+};
+use crate::{
+    process::{Process, cpu_time, version},
+    stats::{Round, latency, min_median_max, percentile},
+};
+
+const NODE: u64 = 1;
+const BATCH: usize = 100;
+/// Decisions per request, and the requests in flight while CPU time is measured.
+const MODES: [(usize, usize); 2] = [(1, 64), (BATCH, 4)];
+const IN_PROCESS: &str = "Tidegate follower, in-process";
+
+/// The rounds of one system in one mode.
+#[derive(Default)]
+struct Samples {
+    /// CPU time per decision under load, in microseconds.
+    cpu: Vec<f64>,
+    /// Rounds with one request in flight.
+    latency: Vec<Round>,
+}
+
+impl Samples {
+    fn bar(&self, label: &'static str) -> Bar {
+        Bar { label, micros: min_median_max(self.cpu.iter().copied()).1 }
+    }
+
+    fn cells(&self) -> String {
+        let (min, median, max) = min_median_max(self.cpu.iter().copied());
+        let [min, median, max] = [min, median, max].map(micros);
+        format!("**{median} µs** ({min} to {max}) | {}", latency(&self.latency))
+    }
+}
+
+/// A server, a client for it, and its results in each of the [`MODES`].
+struct System {
+    name: &'static str,
+    pid: u32,
+    engine: Box<dyn Engine>,
+    samples: [Samples; 2],
+}
+
+impl System {
+    fn new(name: &'static str, pid: u32, engine: impl Engine + 'static) -> Self {
+        Self { name, pid, engine: Box::new(engine), samples: Default::default() }
+    }
+
+    async fn measure(
+        &mut self,
+        workload: Workload,
+        round: usize,
+        time: Duration,
+    ) -> Result<(), BoxError> {
+        let engine = self.engine.as_ref();
+        for ((size, in_flight), samples) in MODES.into_iter().zip(&mut self.samples) {
+            let requests = Requests::prepare(engine, workload, round, size)?;
+            let measurement = async {
+                // Warm up.
+                requests.measure(in_flight, time / 4).await?;
+                let before = cpu_time(self.pid)?;
+                let decisions = requests.measure(in_flight, time).await?.items;
+                let cpu = cpu_time(self.pid)?.saturating_sub(before);
+                samples.cpu.push(cpu.as_secs_f64() * 1e6 / decisions);
+                samples.latency.push(requests.measure(1, time / 2).await?);
+                Ok(())
+            };
+            with_writes(engine, workload, measurement).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Starts the echo server with responses captured from the node.
+async fn start_echo(
+    run: &Run<'_>,
+    cluster: &Cluster,
+    node: &Tidegate,
+    workload: Workload,
+) -> Result<(Process, Tidegate), BoxError> {
+    let (account, client) = node.account(0)?;
+    let client = client.session();
+    let case = |n| request(account, &workload.case(n, workload.user(n)));
+    let one = AuthorizeRequest { request: Some(case(0)), consistency: None };
+    let batch =
+        BatchAuthorizeRequest { requests: (0..BATCH).map(case).collect(), consistency: None };
+    fs::write(run.dir.join("one"), client.send(&one).await?.encode_to_vec())?;
+    fs::write(run.dir.join("batch"), client.send(&batch).await?.encode_to_vec())?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["echo", "--config"]).arg(cluster.config_path(NODE));
+    let mut process =
+        Process::start(command.arg("--responses").arg(run.dir), &run.dir.join("echo.log"))?;
+    let (addresses, ca_pem) = ([process.wait_for_line("ready ").await?], cluster.ca_pem()?);
+    let mut channels = Vec::new();
+    for _ in 0..CONNECTIONS {
+        channels.push(Client::connect(&addresses, &ca_pem, cluster.operator()).await?.channel());
+    }
+    Ok((process, Tidegate { channels: channels.into(), server: Server::Echo, ..node.clone() }))
+}
+
+fn table(in_process: &Samples, systems: &[System]) -> String {
+    let rows = systems.iter().map(|System { name, samples: [unary, batch], .. }| {
+        format!("| {name} | {} | {} |\n", unary.cells(), batch.cells())
+    });
+    format!(
+        "| | unary: CPU per decision | unary: p50 / p99 | batch: CPU per decision | \
+         batch of {BATCH}: p50 / p99 |\n|---|---|---|---|---|\n\
+         | {IN_PROCESS} | {} | | |\n{}",
+        in_process.cells(),
+        rows.collect::<Vec<_>>().concat(),
+    )
+}
+
+fn chart(in_process: &Samples, systems: &[System]) -> String {
+    let (mut unary_bars, mut batch_bars) = (vec![in_process.bar(IN_PROCESS)], Vec::new());
+    for System { name, samples: [unary, batch], .. } in systems {
+        unary_bars.push(unary.bar(name));
+        batch_bars.push(batch.bar(name));
+    }
+    chart::render(&[
+        ("CPU time per unary decision (lower is better)".to_owned(), unary_bars),
+        (format!("CPU time per decision in batches of {BATCH}"), batch_bars),
+    ])
+}
+
+/// Measures all systems in alternating rounds. Returns the results as Markdown and as SVG.
+pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String), BoxError> {
+    let (opa_version, cerbos_version) =
+        (version("opa", "version")?, version("cerbos", "--version")?);
+    let workload = Workload { users, has_teams: true };
+    let cluster = start_cluster(run, &[NODE])?;
+    let (accounts, _) = fill(&cluster.client(NODE).await?, users, Duration::MAX).await?;
+    let node = Tidegate::connect(&cluster, NODE, &accounts).await?;
+    create_teams(&node.account(0)?.1, users).await?;
+    let (echo_process, echo) = start_echo(run, &cluster, &node, workload).await?;
+    let (opa_process, opa) = Opa::start(run.dir, users).await?;
+    let (cerbos_process, cerbos) = Cerbos::start(run.dir, BATCH).await?;
+    let mut systems = [
+        System::new("Tidegate node, gRPC with TLS", cluster.pid(NODE)?, node.clone()),
+        System::new("tonic echo, gRPC with TLS", echo_process.id(), echo),
+        System::new("OPA, HTTP", opa_process.id(), opa),
+        System::new("Cerbos, gRPC", cerbos_process.id(), cerbos),
+    ];
+    let mut in_process = Samples::default();
+    for round in 0..run.rounds {
+        eprintln!("decisions: round {} of {}", round + 1, run.rounds);
+        for system in &mut systems {
+            let result = system.measure(workload, round, run.time).await;
+            result.map_err(|error| format!("{}: {error}", system.name))?;
+        }
+    }
+    let results = format!(
+        "{}\n{users} users, {WRITES_PER_SECOND} writes per second, OPA {opa_version}, \
+         Cerbos {cerbos_version}.\n",
+        table(&in_process, &systems),
+    );
+    Ok((results, chart(&in_process, &systems)))
+}
