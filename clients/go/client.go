@@ -29,7 +29,7 @@ const (
 // All errors of its calls are of type [*Error], except for the [*DeniedError] of [Client.Require].
 type Client struct {
 	nodes          []*node
-	credentials    *aws.CredentialsCache
+	credentials    *aws.CredentialsCache // nil for an agent
 	timeout        time.Duration
 	attemptTimeout time.Duration
 	slots          chan struct{}
@@ -47,10 +47,16 @@ func NewClient(ctx context.Context, config Config) (*Client, error) {
 		return nil, fmt.Errorf("tidegate: %w", err)
 	}
 	c := &Client{
-		credentials:    config.credentialsCache(),
 		timeout:        config.Timeout,
 		attemptTimeout: config.AttemptTimeout,
 		slots:          make(chan struct{}, callsMax),
+	}
+	if config.Agent == "" {
+		c.credentials = config.credentialsCache()
+	} else if agent, err := newAgent(config.Agent, config.AgentTokenFile, &c.tasks); err != nil {
+		return nil, fmt.Errorf("tidegate: %w", err)
+	} else {
+		c.nodes = []*node{agent}
 	}
 	for _, endpoint := range config.Endpoints {
 		host, err := parseEndpoint(endpoint)

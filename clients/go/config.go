@@ -20,6 +20,12 @@ type Config struct {
 	// Endpoints are the gRPC addresses of the nodes, as https://HOST:PORT. The client uses the
 	// first one until it fails. The default is the comma-separated list in TIDEGATE_ENDPOINTS.
 	Endpoints []string
+	// Agent is a local `tidegate agent` to use instead of nodes, as unix:PATH or
+	// http://127.0.0.1:PORT. It needs no credentials. The default is TIDEGATE_AGENT, unless
+	// Endpoints is set.
+	Agent string
+	// AgentTokenFile is the agent's token file. The default is TIDEGATE_AGENT_TOKEN_FILE.
+	AgentTokenFile string
 	// Credentials sign the requests. The default is the AWS SDK's credential chain.
 	Credentials aws.CredentialsProvider
 	// Region is the signing region. Nodes accept any. The default is the AWS SDK's.
@@ -36,17 +42,29 @@ type Config struct {
 
 // withDefaults fills in the fields that are not set.
 func (c Config) withDefaults(ctx context.Context) (Config, error) {
-	if len(c.Endpoints) == 0 {
-		c.Endpoints = splitList(os.Getenv("TIDEGATE_ENDPOINTS"))
-	}
-	if len(c.Endpoints) == 0 {
-		return c, errors.New("no endpoints: set TIDEGATE_ENDPOINTS or Config.Endpoints")
-	}
 	if c.Timeout <= 0 {
 		c.Timeout = 5 * time.Second
 	}
 	if c.AttemptTimeout <= 0 {
 		c.AttemptTimeout = time.Second
+	}
+	if c.Agent == "" && len(c.Endpoints) == 0 {
+		c.Agent = os.Getenv("TIDEGATE_AGENT")
+	}
+	if c.Agent != "" {
+		if len(c.Endpoints) > 0 {
+			return c, errors.New("set either Config.Endpoints or Config.Agent, not both")
+		}
+		if c.AgentTokenFile == "" {
+			c.AgentTokenFile = os.Getenv("TIDEGATE_AGENT_TOKEN_FILE")
+		}
+		return c, nil
+	}
+	if len(c.Endpoints) == 0 {
+		c.Endpoints = splitList(os.Getenv("TIDEGATE_ENDPOINTS"))
+	}
+	if len(c.Endpoints) == 0 {
+		return c, errors.New("no endpoints: set TIDEGATE_ENDPOINTS or Config.Endpoints")
 	}
 	if c.Credentials != nil && c.Region != "" && c.RootCAs != nil {
 		return c, nil

@@ -30,12 +30,14 @@ const (
 // node is the HTTP/2 connection to one endpoint, and the decision stream on it. Both are opened on
 // demand.
 type node struct {
-	host      string
-	region    string
-	signer    *v4.Signer
-	transport *http.Transport
-	tasks     *taskGroup
-	slots     chan struct{}
+	host       string
+	origin     string
+	region     string
+	signer     *v4.Signer // nil for an agent
+	agentToken string
+	transport  http.RoundTripper
+	tasks      *taskGroup
+	slots      chan struct{}
 
 	mu        sync.Mutex
 	sockets   map[*socket]struct{}
@@ -43,15 +45,19 @@ type node struct {
 	isProbing bool
 }
 
-func newNode(host, region string, tlsConfig *tls.Config, tasks *taskGroup) *node {
-	n := &node{
+func newEndpoint(host, origin string, tasks *taskGroup) *node {
+	return &node{
 		host:    host,
-		region:  region,
-		signer:  v4.NewSigner(),
+		origin:  origin,
 		tasks:   tasks,
 		slots:   make(chan struct{}, unaryCallsMax),
 		sockets: make(map[*socket]struct{}),
 	}
+}
+
+func newNode(host, region string, tlsConfig *tls.Config, tasks *taskGroup) *node {
+	n := newEndpoint(host, "https://"+host, tasks)
+	n.region, n.signer = region, v4.NewSigner()
 	n.transport = &http.Transport{
 		DialContext:         n.dial,
 		TLSClientConfig:     tlsConfig.Clone(),
@@ -132,7 +138,7 @@ func (n *node) probe() {
 func (n *node) newRequest(
 	ctx context.Context, path string, body io.Reader,
 ) (*http.Request, *Error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+n.host+path, body)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, n.origin+path, body)
 	if err != nil {
 		return nil, newError(ReasonValidationError, "failed to create the request: %v", err)
 	}
@@ -171,11 +177,15 @@ func (n *node) open(ctx context.Context, r rpc) (*responseReader, *Error) {
 	if failure != nil {
 		return nil, failure
 	}
-	request.Header.Set("X-Amz-Content-Sha256", r.payloadHash)
-	err := n.signer.SignHTTP(
-		ctx, r.credentials, request, r.payloadHash, "tidegate", n.region, time.Now())
-	if err != nil {
-		return nil, newError(ReasonNoCredentials, "failed to sign the request: %v", err)
+	if n.signer != nil {
+		request.Header.Set("X-Amz-Content-Sha256", r.payloadHash)
+		err := n.signer.SignHTTP(
+			ctx, r.credentials, request, r.payloadHash, "tidegate", n.region, time.Now())
+		if err != nil {
+			return nil, newError(ReasonNoCredentials, "failed to sign the request: %v", err)
+		}
+	} else if n.agentToken != "" {
+		request.Header.Set("Authorization", "Bearer "+n.agentToken)
 	}
 	if len(r.tokens) > 0 {
 		request.Header.Set("X-Tidegate-At-Least", strings.Join(r.tokens, ","))

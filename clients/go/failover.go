@@ -91,14 +91,16 @@ func (c *Client) withDeadline(ctx context.Context) (context.Context, context.Can
 
 // try makes one attempt, and repairs whichever client state made it fail.
 func (c *Client) try(ctx context.Context, n *node, timeout time.Duration, run operation) *Error {
-	credentials, cause := c.credentials.Retrieve(ctx)
-	if cause != nil {
-		message := fmt.Sprintf("failed to load AWS credentials: %v", cause)
-		return &Error{Reason: ReasonNoCredentials, Message: message, cause: cause}
+	a := attempt{node: n}
+	if c.credentials != nil {
+		var cause error
+		if a.credentials, cause = c.credentials.Retrieve(ctx); cause != nil {
+			message := fmt.Sprintf("failed to load AWS credentials: %v", cause)
+			return &Error{Reason: ReasonNoCredentials, Message: message, cause: cause}
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a := attempt{n, credentials}
 	err := run(ctx, a)
 	switch {
 	case err == nil:
@@ -107,7 +109,7 @@ func (c *Client) try(ctx context.Context, n *node, timeout time.Duration, run op
 			n.probe()
 		}
 		return contextError(ctx.Err(), nil)
-	case isCredentialError(err):
+	case isCredentialError(err) && c.credentials != nil:
 		c.credentials.Invalidate()
 	case isTokenError(err):
 		return c.validateTokens(ctx, a, err)

@@ -7,6 +7,8 @@ import { create } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethodUnary, MessageShape } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 
+import { Agent } from "./agent.js";
+import { Connection } from "./connection.js";
 import { AccessDeniedError, type Reason, TidegateError, invalid } from "./errors.js";
 import { type Attempt, Failover, abortable } from "./failover.js";
 import * as pb from "./generated/tidegate/decision/v1/decision_pb.js";
@@ -22,6 +24,13 @@ import * as wire from "./wire.js";
 export interface ClientOptions {
   /** The nodes' gRPC URLs, in order of preference. Defaults to `TIDEGATE_ENDPOINTS`. */
   readonly endpoints?: readonly string[] | undefined;
+  /**
+   * A local `tidegate agent` to use instead of nodes, as `unix:path` or `http://127.0.0.1:port`. It
+   * needs no credentials. Defaults to `TIDEGATE_AGENT`, unless `endpoints` is set.
+   */
+  readonly agent?: string | undefined;
+  /** The agent's token file. Defaults to `TIDEGATE_AGENT_TOKEN_FILE`. */
+  readonly agentTokenFile?: string | undefined;
   /** Credentials or an AWS SDK credential provider. Defaults to the standard AWS chain. */
   readonly credentials?: CredentialSource | undefined;
   /** Defaults to the region of the AWS configuration. */
@@ -42,7 +51,16 @@ export interface AwsSdkClient {
 /** An omitted argument. An explicit `undefined` is rejected, since it may be a missing identity. */
 type Optional<T> = [] | [options: T];
 
-const CLIENT_KEYS = ["endpoints", "credentials", "region", "ca", "timeoutMs", "maxPending"];
+const CLIENT_KEYS = [
+  "endpoints",
+  "agent",
+  "agentTokenFile",
+  "credentials",
+  "region",
+  "ca",
+  "timeoutMs",
+  "maxPending",
+];
 const TIMEOUT_MS = 5_000;
 const WAIT_TIMEOUT_MS = 30_000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -86,6 +104,28 @@ function readCaBundle(): Buffer | undefined {
   }
 }
 
+function findAgent({ agent, agentTokenFile, endpoints }: ClientOptions): Agent | undefined {
+  if (endpoints !== undefined) {
+    if (agent !== undefined) throw invalid("pass either endpoints or an agent, not both");
+    return undefined;
+  }
+  const address = agent ?? (process.env["TIDEGATE_AGENT"] || undefined);
+  const tokenFile = agentTokenFile ?? process.env["TIDEGATE_AGENT_TOKEN_FILE"];
+  return address === undefined ? undefined : new Agent(address, tokenFile);
+}
+
+function nodeConnections(options: ClientOptions): Connection[] {
+  const configured = process.env["TIDEGATE_ENDPOINTS"]?.split(",").filter((url) => url.trim());
+  const endpoints = options.endpoints ?? configured;
+  if (!Array.isArray(endpoints) || endpoints.length === 0) {
+    throw invalid("no endpoints: pass a list of URLs, or set TIDEGATE_ENDPOINTS");
+  }
+  const ca = options.ca === undefined ? readCaBundle() : Buffer.from(options.ca);
+  if (ca?.includes("-----BEGIN ") === false) throw invalid("the CA bundle is not in PEM format");
+  const secureContext = createSecureContext(ca ? { ca } : {});
+  return endpoints.map((endpoint) => new Connection({ endpoint, secureContext }));
+}
+
 /** Sends an empty batch, which succeeds once the node has reached `tokens`. */
 function reach(node: Node, tokens: readonly string[], signal: AbortSignal): Promise<unknown> {
   return node.unary(batchAuthorize, create(batchAuthorize.input), tokens, signal);
@@ -110,18 +150,12 @@ export class Client {
 
   constructor(options: ClientOptions = {}) {
     wire.checkKeys("options", options, CLIENT_KEYS);
-    const configured = process.env["TIDEGATE_ENDPOINTS"]?.split(",").filter((url) => url.trim());
-    const endpoints = options.endpoints ?? configured;
-    if (!Array.isArray(endpoints) || endpoints.length === 0) {
-      throw invalid("no endpoints: pass a list of URLs, or set TIDEGATE_ENDPOINTS");
-    }
-    const ca = options.ca === undefined ? readCaBundle() : Buffer.from(options.ca);
-    if (ca?.includes("-----BEGIN ") === false) throw invalid("the CA bundle is not in PEM format");
-    const tls = createSecureContext(ca ? { ca } : {});
+    const agent = findAgent(options);
+    const connections = agent ? [new Connection(agent)] : nodeConnections(options);
     this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? TIMEOUT_MS);
     this.#maxPending = positive("maxPending", options.maxPending ?? PENDING_MAX);
     this.#signer = new Signer(options.credentials, options.region);
-    this.#nodes = endpoints.map((url) => new Node(url, tls, this.#signer, this.#tokens));
+    this.#nodes = connections.map((to) => new Node(to, agent ?? this.#signer, this.#tokens));
     this.#failover = new Failover(this.#nodes, (node) => {
       return reach(node, this.#headerTokens(), AbortSignal.timeout(TIMEOUT_MS));
     });

@@ -1,17 +1,18 @@
 /**
- * The HTTP/2 connection to one node.
+ * The HTTP/2 connection to one node or agent.
  *
  * It replaces Connect's session manager, which keeps the process alive while a stream is open and
  * has no timeout for connecting.
  */
 
 import * as http2 from "node:http2";
-import { isIP } from "node:net";
+import * as net from "node:net";
 import * as tls from "node:tls";
 
 import type { Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 
+import { Agent } from "./agent.js";
 import { invalid } from "./errors.js";
 
 const PING_INTERVAL_MS = 1_000;
@@ -41,18 +42,28 @@ function bufferWrites(stream: http2.ClientHttp2Stream): void {
   };
 }
 
+/** The URL of a node, and the CAs that verify it. */
+export interface NodeAddress {
+  readonly endpoint: string;
+  readonly secureContext: tls.SecureContext;
+}
+
 /** Connects on demand, reconnects, and detects a hung node with pings. */
 export class Connection {
   readonly url: URL;
   readonly transport: Transport;
-  readonly #secureContext: tls.SecureContext;
-  readonly #sockets = new Set<tls.TLSSocket>();
+  /** The address to show in errors. */
+  readonly name: string;
+  readonly #target: NodeAddress | Agent;
+  readonly #sockets = new Set<net.Socket>();
   #session: http2.ClientHttp2Session | undefined;
   #isClosed = false;
 
-  constructor(endpoint: string, secureContext: tls.SecureContext) {
-    this.url = parseEndpoint(endpoint);
-    this.#secureContext = secureContext;
+  constructor(target: NodeAddress | Agent) {
+    const isAgent = target instanceof Agent;
+    this.url = isAgent ? new URL("http://localhost") : parseEndpoint(target.endpoint);
+    this.name = isAgent ? target.address : this.url.origin;
+    this.#target = target;
     this.transport = createGrpcTransport({
       baseUrl: this.url.origin,
       sessionManager: {
@@ -81,17 +92,22 @@ export class Connection {
     return stream;
   }
 
-  #connect(): http2.ClientHttp2Session {
+  #openSocket(): net.Socket {
+    if (this.#target instanceof Agent) return net.connect(this.#target.socket);
     const host = this.url.hostname.replace(/^\[|\]$/g, "");
-    const socket = tls.connect({
+    return tls.connect({
       host,
       port: Number(this.url.port || 443),
-      ...(isIP(host) ? {} : { servername: host }),
-      secureContext: this.#secureContext,
+      ...(net.isIP(host) ? {} : { servername: host }),
+      secureContext: this.#target.secureContext,
       ALPNProtocols: ["h2"],
       // Overrides NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: true,
     });
+  }
+
+  #connect(): http2.ClientHttp2Session {
+    const socket = this.#openSocket();
     const session = http2.connect(this.url, { createConnection: () => socket });
     // Errors reach the calls through their streams.
     socket.on("error", () => {});

@@ -1,6 +1,4 @@
-/** Signed RPCs to one node. */
-
-import type { SecureContext } from "node:tls";
+/** Authenticated RPCs to one node or agent. */
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import type {
@@ -11,7 +9,8 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 
-import { Connection } from "./connection.js";
+import { Agent } from "./agent.js";
+import type { Connection } from "./connection.js";
 import { TidegateError, fromRpcError } from "./errors.js";
 import * as pb from "./generated/tidegate/decision/v1/decision_pb.js";
 import type { Credentials, Signer } from "./signer.js";
@@ -25,13 +24,13 @@ const RECONNECT_MS = 100;
 
 export class Node {
   readonly #connection: Connection;
-  readonly #signer: Signer;
+  readonly #signer: Signer | Agent;
   readonly #tokens: TokenSet;
   #stream: DecisionStream | undefined;
   #streamCredentials: Credentials | undefined;
 
-  constructor(endpoint: string, secureContext: SecureContext, signer: Signer, tokens: TokenSet) {
-    this.#connection = new Connection(endpoint, secureContext);
+  constructor(connection: Connection, signer: Signer | Agent, tokens: TokenSet) {
+    this.#connection = connection;
     this.#signer = signer;
     this.#tokens = tokens;
   }
@@ -81,9 +80,9 @@ export class Node {
     tokens: readonly string[],
     signal: AbortSignal,
   ): Promise<MessageShape<O>> {
-    const { transport, url } = this.#connection;
+    const { transport, name } = this.#connection;
     try {
-      const credentials = await this.#signer.credentials();
+      const credentials = await this.#credentials();
       const payload = toBinary(method.input, input);
       const headers = await this.#headers(method, credentials, tokens, payload);
       signal.throwIfAborted();
@@ -91,7 +90,7 @@ export class Node {
       this.#tokens.confirmSent(tokens, undefined, response.header.get("x-tidegate-joined"));
       return response.message;
     } catch (error) {
-      throw fromRpcError(error, url.origin);
+      throw fromRpcError(error, name);
     }
   }
 
@@ -101,17 +100,17 @@ export class Node {
     input: MessageShape<I>,
     signal: AbortSignal,
   ): AsyncGenerator<MessageShape<O>> {
-    const { transport, url } = this.#connection;
+    const { transport, name } = this.#connection;
     async function* once() {
       yield input as never;
     }
     try {
-      const credentials = await this.#signer.credentials();
+      const credentials = await this.#credentials();
       const headers = await this.#headers(method, credentials, [], toBinary(method.input, input));
       signal.throwIfAborted();
       yield* (await transport.stream(method, signal, undefined, headers, once())).message;
     } catch (error) {
-      throw fromRpcError(error, url.origin);
+      throw fromRpcError(error, name);
     }
   }
 
@@ -122,7 +121,8 @@ export class Node {
 
   /** A stream is signed only once, so new credentials need a new stream. */
   #currentStream(): DecisionStream {
-    const [current, signed] = [this.#signer.current(), this.#streamCredentials];
+    const current = this.#signer instanceof Agent ? undefined : this.#signer.current();
+    const signed = this.#streamCredentials;
     if (signed && signed.accessKeyId !== current?.accessKeyId) this.#stream?.retire();
     if (!this.#stream || this.#stream.isRetired) {
       this.#streamCredentials = undefined;
@@ -132,10 +132,10 @@ export class Node {
   }
 
   async *#open(requests: AsyncIterable<pb.AuthorizeStreamRequest>, signal: AbortSignal) {
-    const { transport, url } = this.#connection;
+    const { transport, name } = this.#connection;
     const method = pb.DecisionService.method.authorizeStream;
     try {
-      const credentials = await this.#signer.credentials();
+      const credentials = await this.#credentials();
       signal.throwIfAborted();
       this.#streamCredentials = credentials;
       // The node waits for these before it authenticates, in case they cover a new access key.
@@ -144,18 +144,26 @@ export class Node {
       signal.throwIfAborted();
       yield* (await transport.stream(method, signal, undefined, headers, requests)).message;
     } catch (error) {
-      throw fromRpcError(error, url.origin);
+      throw fromRpcError(error, name);
     }
+  }
+
+  async #credentials(): Promise<Credentials | undefined> {
+    return this.#signer instanceof Agent ? undefined : this.#signer.credentials();
   }
 
   async #headers(
     method: DescMethod,
-    credentials: Credentials,
+    credentials: Credentials | undefined,
     tokens: readonly string[],
     payload?: Uint8Array,
   ): Promise<Record<string, string>> {
     const path = `/${method.parent.typeName}/${method.name}`;
-    const headers = await this.#signer.sign(credentials, this.#connection.url.host, path, payload);
+    const [signer, { host }] = [this.#signer, this.#connection.url];
+    const headers =
+      signer instanceof Agent
+        ? signer.headers()
+        : await signer.sign(credentials ?? (await signer.credentials()), host, path, payload);
     if (tokens.length > 0) headers["x-tidegate-at-least"] = tokens.join(",");
     return headers;
   }

@@ -12,6 +12,7 @@ from typing import Any, Self, TypeVar, Unpack
 import botocore.session
 
 from . import _tokens
+from ._agent import AgentToken, parse_agent
 from ._core import Core, Exchange, Operation, Step
 from ._errors import AccessDenied, TidegateError, invalid
 from ._plan import Plan
@@ -28,6 +29,8 @@ class _BaseClient:
         self,
         endpoints: str | Sequence[str] | None = None,
         *,
+        agent: str | None = None,
+        agent_token_file: str | os.PathLike[str] | None = None,
         credentials: Any = None,
         region: str | None = None,
         ca_bundle: str | os.PathLike[str] | None = None,
@@ -39,6 +42,10 @@ class _BaseClient:
         Args:
             endpoints: `https://host:port` of the nodes' gRPC ports, in order of preference.
                 Defaults to `TIDEGATE_ENDPOINTS`.
+            agent: A local `tidegate agent` to use instead of nodes, as `unix:PATH` or
+                `http://127.0.0.1:PORT`. It needs no credentials. Defaults to `TIDEGATE_AGENT`,
+                unless `endpoints` is given.
+            agent_token_file: The agent's token file. Defaults to `TIDEGATE_AGENT_TOKEN_FILE`.
             credentials: botocore credentials, such as `boto3.Session().get_credentials()`, or a
                 function that returns them. Defaults to the AWS credential chain.
             region: The region to sign for. Defaults to the AWS configuration.
@@ -46,6 +53,14 @@ class _BaseClient:
             consistency: The default for calls.
             timeout: The default deadline of calls in seconds, including failover.
         """
+        if agent is None and endpoints is None:
+            agent = os.environ.get("TIDEGATE_AGENT") or None
+        if agent is not None:
+            if endpoints is not None:
+                raise invalid("pass either endpoints or an agent, not both")
+            token = AgentToken(agent_token_file or os.environ.get("TIDEGATE_AGENT_TOKEN_FILE"))
+            self._core = Core([parse_agent(agent)], None, token, consistency, timeout)
+            return
         if endpoints is None:
             endpoints = os.environ.get("TIDEGATE_ENDPOINTS", "")
         if isinstance(endpoints, str):

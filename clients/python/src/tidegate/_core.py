@@ -16,6 +16,7 @@ from datetime import timedelta
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from . import _proto, _tokens
+from ._agent import AgentToken
 from ._errors import TidegateError, invalid
 from ._plan import Plan, to_plan
 from ._proto import Message, Method
@@ -81,7 +82,7 @@ class Core:
         self,
         addresses: Sequence[str],
         ca: bytes | None,
-        signer: Signer,
+        signer: Signer | AgentToken,
         consistency: Consistency,
         timeout: float,
     ) -> None:
@@ -99,7 +100,9 @@ class Core:
 
     def after_fork(self) -> None:
         """Replaces the connections and locks, whose threads do not exist in a child process."""
-        self.tokens.lock, self._signer.lock = threading.Lock(), threading.Lock()
+        self.tokens.lock = threading.Lock()
+        if isinstance(self._signer, Signer):
+            self._signer.lock = threading.Lock()
         if self.close.detach():
             _INHERITED.extend(self._nodes)
             self._create_nodes()

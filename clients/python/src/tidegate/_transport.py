@@ -16,6 +16,7 @@ from botocore.awsrequest import AWSRequest
 from google.protobuf.message import DecodeError
 
 from . import _proto
+from ._agent import AgentToken
 from ._errors import TidegateError, invalid
 from ._proto import Message, Method
 
@@ -99,9 +100,9 @@ class Signer:
 
 
 class Node:
-    """The connection to one node. It is opened on first use."""
+    """The connection to one node or agent. It is opened on first use."""
 
-    def __init__(self, address: str, ca: bytes | None, signer: Signer) -> None:
+    def __init__(self, address: str, ca: bytes | None, signer: Signer | AgentToken) -> None:
         self.address, self.signer = address, signer
         self._ca = ca
         self._lock = threading.Lock()
@@ -113,7 +114,11 @@ class Node:
         with self._lock:
             if self._is_closed:
                 raise closed()
-            if self._channel is None:
+            if self._channel is None and isinstance(self.signer, AgentToken):
+                # A proxy from the environment must not see the token or answer in its place.
+                local = (("grpc.default_authority", "localhost"), ("grpc.enable_http_proxy", 0))
+                self._channel = grpc.insecure_channel(self.address, (*_CHANNEL_OPTIONS, *local))
+            elif self._channel is None:
                 options = (*_CHANNEL_OPTIONS, ("grpc.default_authority", self.address))
                 tls = grpc.ssl_channel_credentials(self._ca)
                 self._channel = grpc.secure_channel(f"dns:///{self.address}", tls, options)

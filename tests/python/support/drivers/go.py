@@ -10,6 +10,7 @@ from support.tools import REPOSITORY, require
 MODULE = REPOSITORY / "clients/go"
 LIBRARIES = {
     "golang-github-aws-aws-sdk-go-v2-dev": "github.com/aws/aws-sdk-go-v2",
+    "golang-golang-x-net-dev": "golang.org/x/net",
     "golang-google-protobuf-dev": "google.golang.org/protobuf",
 }
 
