@@ -141,7 +141,7 @@ impl Client {
         let sent = self.tokens.lock().to_send();
         let input = SigningInput { authority: &node.authority, path, hash };
         let request =
-            sign::request(&self.credentials, &self.region, input, (self.clock.0)(), message)?;
+            sign::request(&self.identity, &self.region, input, (self.clock.0)(), message)?;
         let mut request = Self::with_tokens(request, sent.as_deref())?;
         let timeout = self
             .retries

@@ -1,6 +1,6 @@
 //! Client errors, including the server's reason and whether a retry can help.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Code, Status};
@@ -20,6 +20,17 @@ pub enum ClientError {
     /// The list of addresses was empty.
     #[error("no endpoint was specified")]
     NoEndpoint,
+    /// The address of an agent is malformed or not local.
+    #[error("`{0}` is not of the form unix:PATH or http://127.0.0.1:PORT")]
+    AgentAddress(String),
+    /// The token of an agent could not be read.
+    #[error("failed to read the agent's token from `{}`: {reason}", path.display())]
+    AgentToken {
+        /// The token file.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
     /// The request could not be signed.
     #[error("failed to sign the request: {0}")]
     Sign(String),

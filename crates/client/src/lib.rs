@@ -24,6 +24,7 @@
 //!
 //! To use the generated gRPC clients directly, build their requests with [`Client::sign`].
 
+mod agent;
 mod audit;
 mod call;
 mod decision;
@@ -36,6 +37,7 @@ mod retries;
 mod sign;
 mod tokens;
 
+pub use agent::AgentAddress;
 pub use call::request_id;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
@@ -44,6 +46,7 @@ pub use propagation::{Progress, PropagationEvent, PropagationResult, Propagation
 pub use quarantine::{QuarantineEvent, QuarantineStream};
 pub use retries::Retries;
 pub use sign::Credentials;
+pub use tokens::token_covers;
 
 use std::{
     sync::{
@@ -66,7 +69,7 @@ use tonic::{
 
 use crate::{
     retries::Jitter,
-    sign::{Clock, SigningInput},
+    sign::{Clock, Identity, SigningInput},
     tokens::TokenSet,
 };
 
@@ -109,7 +112,7 @@ pub struct Client {
     retries: Retries,
     jitter: Jitter,
     clock: Clock,
-    credentials: Credentials,
+    identity: Identity,
     region: String,
     tokens: Arc<Mutex<TokenSet>>,
 }
@@ -183,7 +186,18 @@ impl Client {
         }
         let Some(first) = connected else { return Err(last_error) };
         nodes.rotate_left(first);
-        Ok(Self::new(nodes, credentials))
+        Ok(Self::new(nodes, Identity::Aws(credentials)))
+    }
+
+    /// Like [`Client::connect`], but connects on first use, so no node has to be reachable yet.
+    pub fn connect_lazy(
+        addresses: &[String],
+        ca_pem: &str,
+        credentials: Credentials,
+    ) -> Result<Self, ClientError> {
+        let channel = |address: &String| Ok((address.clone(), node(address, ca_pem)?.0.channel));
+        let channels = addresses.iter().map(channel).collect::<Result<_, ClientError>>()?;
+        Self::from_channels(channels, credentials)
     }
 
     /// Creates a client over existing channels, such as a tunnel or a simulated network. Each
@@ -207,18 +221,18 @@ impl Client {
         if nodes.is_empty() {
             Err(ClientError::NoEndpoint)
         } else {
-            Ok(Self::new(nodes, credentials))
+            Ok(Self::new(nodes, Identity::Aws(credentials)))
         }
     }
 
-    fn new(nodes: Vec<Node>, credentials: Credentials) -> Self {
+    fn new(nodes: Vec<Node>, identity: Identity) -> Self {
         Self {
             nodes: Arc::new(nodes),
             current: Arc::default(),
             retries: Retries::default(),
             jitter: Jitter(Arc::new(|| rand::rng().random())),
             clock: Clock(Arc::new(SystemTime::now)),
-            credentials,
+            identity,
             region: "us-east-1".to_owned(),
             tokens: Arc::default(),
         }
@@ -268,7 +282,7 @@ impl Client {
     /// tokens.
     #[must_use]
     pub fn with_credentials(&self, credentials: Credentials) -> Self {
-        Self { credentials, ..self.clone() }
+        Self { identity: Identity::Aws(credentials), ..self.clone() }
     }
 
     /// Returns an independent session that starts with a copy of this session's tokens.
@@ -340,7 +354,7 @@ impl Client {
     ) -> Result<Request<M>, ClientError> {
         let input = SigningInput { authority: &node.authority, path, hash };
         let request =
-            sign::request(&self.credentials, &self.region, input, (self.clock.0)(), message)?;
+            sign::request(&self.identity, &self.region, input, (self.clock.0)(), message)?;
         let tokens = self.tokens.lock().to_send();
         Self::with_tokens(request, tokens.as_deref())
     }

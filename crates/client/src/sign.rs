@@ -11,7 +11,10 @@ use aws_sigv4::{
     },
     sign::v4,
 };
-use tonic::{Request, metadata::MetadataValue};
+use tonic::{
+    Request,
+    metadata::{AsciiMetadataValue, MetadataValue},
+};
 
 use crate::ClientError;
 
@@ -32,6 +35,15 @@ impl fmt::Debug for Credentials {
             .field("access_key_id", &self.access_key_id)
             .finish_non_exhaustive()
     }
+}
+
+/// The means by which a client authenticates.
+#[derive(Clone, Debug)]
+pub(crate) enum Identity {
+    /// Signatures, for nodes.
+    Aws(Credentials),
+    /// The `authorization` value for a local agent, unless socket permissions suffice.
+    Agent(Option<AsciiMetadataValue>),
 }
 
 /// The time source for signatures.
@@ -55,14 +67,24 @@ pub(crate) struct SigningInput<'a> {
     pub(crate) hash: &'a str,
 }
 
-/// Builds a request whose metadata contains a signature dated `now`.
+/// Builds a request whose metadata contains a signature dated `now`, or an agent's token.
 pub(crate) fn request<M>(
-    credentials: &Credentials,
+    identity: &Identity,
     region: &str,
     input: SigningInput<'_>,
     now: SystemTime,
     message: M,
 ) -> Result<Request<M>, ClientError> {
+    let credentials = match identity {
+        Identity::Aws(credentials) => credentials,
+        Identity::Agent(token) => {
+            let mut request = Request::new(message);
+            if let Some(token) = token {
+                request.metadata_mut().insert("authorization", token.clone());
+            }
+            return Ok(request);
+        }
+    };
     let fail = |e: &dyn fmt::Display| ClientError::Sign(e.to_string());
     let identity = AwsCredentials::new(
         &credentials.access_key_id,

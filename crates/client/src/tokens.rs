@@ -70,6 +70,11 @@ impl Coverage {
     }
 }
 
+/// Returns whether state that satisfies `token` also satisfies `other`. It verifies neither.
+pub fn token_covers(token: &str, other: &str) -> bool {
+    StoredToken::new(token).covers(&StoredToken::new(other))
+}
+
 #[derive(Clone, Debug)]
 struct StoredToken {
     token: String,

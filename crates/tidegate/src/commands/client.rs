@@ -7,7 +7,9 @@ use std::{
 };
 
 use clap::Subcommand;
-use tidegate_client::{CallError, Client, PropagationEvent, PropagationResult};
+use tidegate_client::{
+    AgentAddress, CallError, Client, PropagationEvent, PropagationResult, Retries,
+};
 use tidegate_proto::{
     decision::v1::{
         AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest,
@@ -113,6 +115,12 @@ pub(crate) struct AuthorizeArgs {
     /// Condition key and value; repeat a key for multiple values
     #[arg(long, value_name = "KEY=VALUE")]
     context: Vec<String>,
+    /// Ask a local agent instead of the profile's nodes: `unix:PATH` or `http://127.0.0.1:PORT`
+    #[arg(long, value_name = "ADDRESS", env = "TIDEGATE_AGENT")]
+    agent: Option<AgentAddress>,
+    /// File with the agent's token
+    #[arg(long, value_name = "FILE", env = "TIDEGATE_AGENT_TOKEN_FILE")]
+    agent_token_file: Option<PathBuf>,
 }
 
 /// An authorization request for the caller.
@@ -178,7 +186,7 @@ pub(crate) async fn run(
             return Err(UsageError(format!("this command does not support {option}")).into());
         }
     }
-    let client = &super::connect(globals).await?;
+    let client = &connect(&command, globals).await?;
     match command {
         ClientCommand::Status => status(client, globals.output).await,
         ClientCommand::Whoami => whoami(client, globals.output).await,
@@ -201,6 +209,19 @@ pub(crate) async fn run(
         }
         ClientCommand::Quarantine(command) => quarantine::run(command, globals).await,
     }
+}
+
+/// Connects to the agent that the command names, which needs no profile, or else to the nodes.
+async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Client, BoxError> {
+    if let ClientCommand::Authorize(args) | ClientCommand::Explain(args) | ClientCommand::Plan(args) =
+        command
+        && let Some(agent) = &args.agent
+    {
+        let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
+        let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };
+        return Ok(client.with_retries(retries));
+    }
+    super::connect(globals).await
 }
 
 async fn whoami(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
