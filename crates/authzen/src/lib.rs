@@ -24,11 +24,26 @@ mod route;
 use tidegate_service::{Reason, ServiceError};
 
 pub use request::{Account, Evaluation, Mode, Principal, Request};
-pub use response::{encode_response, http_status};
+pub use response::{Metadata, Outcome, Statement, encode_response, error_header, http_status};
 pub use route::{Endpoint, Route, Scope, discovery_document};
 
 /// The audience that a bearer token must have.
 pub const AUDIENCE: &str = "tidegate-authzen";
+
+/// The media type of requests and responses.
+pub const CONTENT_TYPE: &str = "application/json";
+
+/// Checks the `Content-Type` header of a request.
+///
+/// # Errors
+/// `ValidationError` unless it is JSON.
+pub fn check_content_type(header: Option<&str>) -> Result<(), ServiceError> {
+    let media_type = header.unwrap_or_default().split(';').next().unwrap_or_default().trim();
+    if media_type.eq_ignore_ascii_case(CONTENT_TYPE) {
+        return Ok(());
+    }
+    Err(invalid(format!("the Content-Type must be {CONTENT_TYPE}")))
+}
 
 /// How much of an invalid value an error message repeats.
 const QUOTED_CHARS: usize = 100;

@@ -1,6 +1,7 @@
 //! Maps the body of a request to principals, actions, ARNs and condition keys.
 
 use serde_json::Value;
+use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{AccountId, Action, Arn};
 use tidegate_service::{BATCH_REQUESTS_MAX, Reason, ServiceError};
 
@@ -47,6 +48,24 @@ pub enum Principal {
     Role(String),
     /// An ARN or a caller token.
     Identifier(String),
+}
+
+impl Principal {
+    /// Returns an ARN or a caller token. A name keeps its case, so `Alice` does not resolve to
+    /// `alice`.
+    pub fn resolve(self, account: &AccountState) -> String {
+        match self {
+            Self::User(name) => {
+                let path = account.user(&name).map_or("/", |user| user.value.path.as_str());
+                account.arn(EntityKind::User, path, &name)
+            }
+            Self::Role(name) => {
+                let path = account.role(&name).map_or("/", |role| role.value.path.as_str());
+                account.arn(EntityKind::Role, path, &name)
+            }
+            Self::Identifier(identifier) => identifier,
+        }
+    }
 }
 
 /// One authorization request.

@@ -1,7 +1,6 @@
 //! The `AuthZEN` operations: converts between `tidegate_authzen` and [`crate::decide`].
 
 use tidegate_authzen::{Evaluation, Principal};
-use tidegate_model::{AccountState, EntityKind};
 use tidegate_service::ServiceError;
 
 use crate::{
@@ -33,7 +32,7 @@ pub async fn evaluate(
     // Names are resolved in the view that decides, so that they are as recent as the policies.
     let account = view.account(caller.account)?;
     for (request, principal) in requests.iter_mut().zip(principals) {
-        request.principal = identifier(account, principal);
+        request.principal = principal.resolve(account);
     }
     let mut decisions = api.decide_in(&mut caller, view, requests).await?;
     for (index, error) in errors {
@@ -48,19 +47,4 @@ fn to_request(evaluation: Evaluation) -> (Principal, AuthorizationRequest) {
     let subject = (subject_id.is_some() || !attributes.is_empty())
         .then(|| ExternalSubject { id: subject_id.unwrap_or_default(), attributes });
     (principal, AuthorizationRequest { action, resource, context, subject, ..Default::default() })
-}
-
-/// Returns an ARN or a caller token. A name keeps its case, so `Alice` does not resolve to `alice`.
-fn identifier(account: &AccountState, principal: Principal) -> String {
-    match principal {
-        Principal::User(name) => {
-            let path = account.user(&name).map_or("/", |user| user.value.path.as_str());
-            account.arn(EntityKind::User, path, &name)
-        }
-        Principal::Role(name) => {
-            let path = account.role(&name).map_or("/", |role| role.value.path.as_str());
-            account.arn(EntityKind::Role, path, &name)
-        }
-        Principal::Identifier(identifier) => identifier,
-    }
 }

@@ -2,12 +2,9 @@
 
 use futures::future::BoxFuture;
 use http::{
-    HeaderName, HeaderValue, Method, StatusCode,
-    header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE},
-    request::Parts,
-    uri::Authority,
+    HeaderName, HeaderValue, Method, StatusCode, header::ALLOW, request::Parts, uri::Authority,
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tidegate_api::{
     Api, ApiError, Context, Operation,
     decide::Decisions,
@@ -17,12 +14,12 @@ use tidegate_api::{
     request::{Payload, header},
 };
 use tidegate_authzen::{
-    Account, Endpoint, Request, Route, discovery_document, encode_response, http_status,
+    Account, CONTENT_TYPE, Endpoint, Metadata, Request, Route, check_content_type,
+    discovery_document, encode_response, error_header, http_status,
 };
 
 use super::{HttpResponse, report_metadata, response, set_header};
 
-const CONTENT_TYPE: &str = "application/json";
 /// A client's own ID for a request, which the response repeats.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -86,11 +83,7 @@ impl Codec for AuthzenCodec {
     type Output = HttpResponse;
 
     fn decode(&self, cx: &Context, payload: Payload) -> Result<Request, ApiError> {
-        let content_type = header(&cx.head().parts, "content-type").unwrap_or_default();
-        let media_type = content_type.split(';').next().unwrap_or_default().trim();
-        if !media_type.eq_ignore_ascii_case(CONTENT_TYPE) {
-            return Err(ApiError::invalid(format!("the Content-Type must be {CONTENT_TYPE}")));
-        }
+        check_content_type(header(&cx.head().parts, "content-type"))?;
         let caller = cx.caller()?;
         let account = Account { id: caller.account, partition: caller.state.partition() };
         Ok(Request::parse(&payload.bytes(), self.route.endpoint, &self.route.scope, account)?)
@@ -104,14 +97,13 @@ impl Codec for AuthzenCodec {
         Box::pin(async move {
             let Decisions { results, metadata } = ops::authzen::evaluate(cx, evaluations).await?;
             report_metadata(cx, &metadata);
-            let staleness = metadata.staleness.and_then(|age| u64::try_from(age.as_millis()).ok());
-            let context: Map<String, Value> = Map::from_iter([
-                ("decision_id".to_owned(), metadata.decision_id.into()),
-                ("node".to_owned(), cx.node().to_string().into()),
-                ("staleness_ms".to_owned(), staleness.into()),
-                ("token".to_owned(), metadata.token.into()),
-            ]);
-            let body = encode_response(mode, results, context)?;
+            let metadata = Metadata {
+                decision_id: metadata.decision_id,
+                node: cx.node().to_string(),
+                staleness: metadata.staleness,
+                token: metadata.token,
+            };
+            let body = encode_response(mode, results, metadata)?;
             Ok(response(StatusCode::OK, CONTENT_TYPE, body.to_string()))
         })
     }
@@ -124,11 +116,8 @@ pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
         StatusCode::from_u16(http_status(error)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = response(status, CONTENT_TYPE, Value::from(error.to_string()).to_string());
     set_header(&mut response, "x-tidegate-error", error.reason.row().0.to_owned());
-    let (name, value) = match status {
-        StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, r#"Bearer realm="tidegate""#),
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (RETRY_AFTER, "1"),
-        _ => return response,
-    };
-    response.headers_mut().insert(name, HeaderValue::from_static(value));
+    if let Some((name, value)) = error_header(status.as_u16()) {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
     response
 }
