@@ -1,7 +1,6 @@
 //! The gRPC decision service: converts between protobuf and [`crate::decide`].
 
 mod filter;
-mod order;
 mod stream;
 
 use std::sync::Arc;

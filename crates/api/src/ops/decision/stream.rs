@@ -5,11 +5,12 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
-use tidegate_decision_protocol::{missing_request, to_requests, to_wire_decision_or_error};
+use tidegate_decision_protocol::{
+    ResponseOrder, missing_request, to_requests, to_wire_decision_or_error,
+};
 use tidegate_proto::decision::v1::{AuthorizeStreamRequest, AuthorizeStreamResponse};
 use tidegate_service::{BATCH_REQUESTS_MAX, Caller, ServiceError};
 
-use super::order::ResponseOrder;
 use crate::{
     consistency::Consistency,
     decide::{AuthorizationRequest, DecisionView, Decisions},

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// Invariant: the response to the oldest pending request is never in `held_back`.
 #[derive(Debug)]
-pub(super) struct ResponseOrder<T> {
+pub struct ResponseOrder<T> {
     next: u64,
     pending: BTreeSet<u64>,
     held_back: BTreeMap<u64, T>,
@@ -20,19 +20,19 @@ impl<T> Default for ResponseOrder<T> {
 
 impl<T> ResponseOrder<T> {
     /// Returns the number of responses that have not been sent.
-    pub(super) fn pending(&self) -> usize {
+    pub fn pending(&self) -> usize {
         self.pending.len()
     }
 
     /// Returns the sequence number for a request that has to wait.
-    pub(super) fn begin(&mut self) -> u64 {
+    pub fn begin(&mut self) -> u64 {
         self.next += 1;
         self.pending.insert(self.next);
         self.next
     }
 
     /// Takes the response to a request that did not wait, and returns it if it can be sent now.
-    pub(super) fn complete_now(&mut self, response: T, in_order: bool) -> Option<T> {
+    pub fn complete_now(&mut self, response: T, in_order: bool) -> Option<T> {
         if !in_order || self.pending.is_empty() {
             return Some(response);
         }
@@ -42,7 +42,7 @@ impl<T> ResponseOrder<T> {
     }
 
     /// Takes the response to a request that waited, and returns all that can be sent now.
-    pub(super) fn complete(&mut self, sequence: u64, response: T, in_order: bool) -> Vec<T> {
+    pub fn complete(&mut self, sequence: u64, response: T, in_order: bool) -> Vec<T> {
         if in_order && self.pending.first() != Some(&sequence) {
             self.held_back.insert(sequence, response);
             return Vec::new();
