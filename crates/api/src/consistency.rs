@@ -135,6 +135,7 @@ impl ReadView {
         }
         // Views never go back, so the current one is at least as new as the one waited for.
         let view = Self::current(cluster);
+        view.check_replayed(groups.iter().copied())?;
         view.check_ceiling(cluster, groups)?;
         Ok(view)
     }

@@ -120,7 +120,9 @@ pub async fn probe_leaders(cluster: &Cluster) {
     for (group, row) in current_rows(cluster).into_iter().filter(|(_, row)| row.fork == 0) {
         let signed = row.histories.first().map_or(0, |longest| decode_history(longest).index);
         let leading = cluster.group(group).filter(Group::is_leading);
-        if let Some(group) = leading.filter(|group| group.last_index() < signed) {
+        if let Some(group) =
+            leading.filter(|group| group.last_position().is_some_and(|at| at < signed))
+        {
             let _result_shows_in_history = group.propose(Bytes::new(), PROBE_TIMEOUT).await;
         }
     }

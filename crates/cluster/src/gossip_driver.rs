@@ -41,6 +41,7 @@ use crate::{
     local_log::LocalLog,
     peers::Peers,
     propagation_delay::PropagationDelay,
+    replay,
     signing::{Attestation, AttestedStore, RejectedFrame},
     state_machine::{StateHashes, joining},
     views::Views,
@@ -123,6 +124,8 @@ pub(crate) struct GossipDriver {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) confirm: ConfirmFn,
     pub(crate) me: NodeId,
+    /// Monotonic time at which the node started.
+    pub(crate) started: Duration,
     pub(crate) home_region: String,
     /// Merges that are not durable yet, for example because the disk is full.
     pub(crate) pending: PendingMerges,
@@ -169,6 +172,12 @@ impl GossipDriver {
                 if let Err(error) = self.collect_tombstones(now) {
                     tracing::warn!(%error, "failed to collect tombstones");
                     self.collecting = Clock::default();
+                }
+                let fresh_since = |group| self.replica.fresh_since(group);
+                if let Err(error) =
+                    replay::finish(&self.store, &self.views, self.started, fresh_since)
+                {
+                    self.store.committer().fail(&error);
                 }
                 self.self_check_all(now);
                 self.maintain_local_log(now).await;

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 use tidegate_model::record::{Placement, node_state};
 use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, View};
+use tidegate_service::{LOG_REPLAY, Reason, View};
 
 pub use self::quorum::{StopCheck, available_groups};
 use crate::{clock_status, cluster::Cluster, forks};
@@ -33,6 +33,10 @@ pub fn readiness(cluster: &Cluster) -> Vec<String> {
     }
     if !has_operator_account(&view) {
         reasons.push(format!("{me} has not received the operator's account yet"));
+    }
+    let replaying: Vec<_> = view.replaying.keys().filter(|g| view.is_replaying(**g)).collect();
+    if !replaying.is_empty() {
+        reasons.push(format!("{me} {LOG_REPLAY} of {}", list(&replaying)));
     }
     reasons.extend(check_staleness(cluster, &view));
     // A majority is required, so that one wrong clock cannot take other nodes out of service.

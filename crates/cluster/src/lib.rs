@@ -50,6 +50,7 @@ pub mod forks;
 mod golden;
 pub mod health;
 pub mod peer_authz;
+mod replay;
 pub mod router;
 pub mod sealing;
 mod staleness;

@@ -30,6 +30,7 @@ use crate::{
     peers::{LocalNode, Peers, dial::Dialer},
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
+    replay,
     signing::{self, Attestation, AttestationContext},
     storage::{OpenError, Storage},
     views::Views,
@@ -43,7 +44,10 @@ impl Cluster {
         platform: Arc<dyn Platform>,
         tls: Option<NodeTls>,
     ) -> Result<(Arc<Self>, GossipTask), OpenError> {
-        let Storage { config, store, view, region, digests, cluster_key, recovery_key } = storage;
+        let Storage { config, store, mut view, region, digests, cluster_key, recovery_key } =
+            storage;
+        let recoveries = Arc::new(Recoveries::open(&store)?);
+        replay::load(&store, &recoveries, &mut view)?;
         let (me, positions) = (NodeId(config.node), view.positions.clone());
         let pending = PendingMerges::resume(&store, &view)?;
         let is_new = view.directory.placement(GroupId::DIRECTORY).is_none();
@@ -71,7 +75,6 @@ impl Cluster {
         let cluster_key = cluster_key.with_issuer(config.node, Arc::clone(&node_key));
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
         local_log.set_signer(Arc::clone(&attestation));
-        let recoveries = Arc::new(Recoveries::open(&store)?);
         attestation.set_context(AttestationContext { recoveries: Arc::clone(&recoveries) });
         let engine = Arc::clone(store.engine());
         let cluster = Self {
@@ -248,6 +251,7 @@ async fn driver(
         metrics: Arc::clone(&cluster.metrics),
         confirm: confirm(cluster),
         me: cluster.me,
+        started: cluster.health.started,
         home_region: cluster.config.region.clone(),
         pending,
         freshness_persisted_at: None,

@@ -2,7 +2,7 @@
 
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     sync::Arc,
     time::Duration,
@@ -58,32 +58,38 @@ struct Inner {
 /// The frame size above which the next entry starts a new frame.
 const FRAME_BYTES: usize = 64 << 10;
 
-/// Adds an entry's records to the last frame, or to a new one if that is full or has another trace.
-fn append_to_frames(
-    frames: &mut Vec<Frame>,
-    origin: Origin,
-    index: u64,
-    records: &[Record],
-    trace: Option<String>,
-) {
-    if let Some(last) = frames.last_mut()
-        && last.trace == trace
-        && last.size() < FRAME_BYTES
-    {
-        last.upto = index;
-        last.records.extend_from_slice(records);
-        return;
-    }
-    let after = index.saturating_sub(1);
-    frames.push(Frame {
-        origin,
-        after,
-        upto: index,
-        records: records.to_vec(),
-        trace,
-        proof: None,
-    });
+/// The records of consecutive entries, grouped into frames.
+#[derive(Default)]
+struct FrameBuilder {
+    frames: Vec<Frame>,
+    /// The size of the last frame's records.
+    bytes: usize,
 }
+
+impl FrameBuilder {
+    /// Adds an entry's records to the last frame, or to a new one if that is full or has another
+    /// trace.
+    fn push(&mut self, origin: Origin, index: u64, records: &[Record], trace: Option<String>) {
+        let after = index.saturating_sub(1);
+        let frame =
+            Frame { origin, after, upto: index, records: records.to_vec(), trace, proof: None };
+        let bytes = frame.size();
+        if let Some(last) = self.frames.last_mut()
+            && last.trace == frame.trace
+            && self.bytes < FRAME_BYTES
+        {
+            last.upto = index;
+            last.records.extend(frame.records);
+            self.bytes += bytes;
+        } else {
+            self.frames.push(frame);
+            self.bytes = bytes;
+        }
+    }
+}
+
+/// The latest value of each key that the current step has written.
+type StepWrites = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The dependencies of a [`GroupMachine`].
 #[derive(Clone, Debug)]
@@ -291,11 +297,11 @@ impl GroupMachine {
     /// Returns the state hash that `entries` would produce, without applying them.
     pub fn digest_after(&self, entries: &[CommittedEntry]) -> io::Result<[u8; 32]> {
         let mut state = self.inner.lock().state.clone();
-        let mut records = Vec::new();
+        let (mut records, mut written) = (Vec::new(), StepWrites::new());
         for CommittedEntry { position: at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
             if let Ok(Some(envelope)) = envelope {
-                let applied = self.apply_command(&mut state, *at, &envelope, &records)?;
+                let applied = self.apply_command(&mut state, *at, &envelope, &mut written)?;
                 records.extend(applied.records);
             }
         }
@@ -304,13 +310,13 @@ impl GroupMachine {
     }
 
     /// Applies one command in the current generation, preserving fields of overwritten records that
-    /// this build does not know. `step_records` are the earlier records of the same step.
+    /// this build does not know.
     fn apply_command(
         &self,
         state: &mut AnyGroupState,
         at: EntryPosition,
         envelope: &Envelope,
-        step_records: &[Record],
+        written: &mut StepWrites,
     ) -> io::Result<tidegate_model::ApplyOutput> {
         let version = state.version();
         if version > self.apply_version_max {
@@ -324,15 +330,17 @@ impl GroupMachine {
         let mut applied = state.apply(at, envelope);
         for record in &mut applied.records {
             record.dot.origin = self.origin;
-            let Some(new) = record.value.take() else { continue };
-            let old = match step_records.iter().rev().find(|r| r.key == record.key) {
-                Some(old) => old.value.clone(),
-                None => self.store.record(&record.key).map_err(io_error)?.and_then(|r| r.value),
-            };
-            record.value = Some(match old {
-                Some(old) => preserve_unknown_fields(&record.key, &old, new),
-                None => new,
-            });
+            if let Some(new) = record.value.take() {
+                let old = match written.get(&record.key) {
+                    Some(old) => old.clone(),
+                    None => self.store.record(&record.key).map_err(io_error)?.and_then(|r| r.value),
+                };
+                record.value = Some(match old {
+                    Some(old) => preserve_unknown_fields(&record.key, &old, new),
+                    None => new,
+                });
+            }
+            written.insert(record.key.clone(), record.value.clone());
         }
         Ok(applied)
     }
@@ -364,7 +372,8 @@ impl StateMachine for GroupMachine {
         let started_at = announced_at.map_or(now, |announced_at| announced_at.min(now));
         let mut inner = self.inner.lock();
         let origin = self.origin;
-        let (mut responses, mut frames) = (Vec::with_capacity(entries.len()), Vec::new());
+        let mut responses = Vec::with_capacity(entries.len());
+        let (mut frames, mut written) = (FrameBuilder::default(), StepWrites::new());
         let (mut records, mut local) = (Vec::new(), Vec::new());
         let mut events = ChangeEvents::default();
         for CommittedEntry { position: at, payload } in entries {
@@ -372,17 +381,18 @@ impl StateMachine for GroupMachine {
             // A malformed envelope changes nothing, and every voter rejects it identically.
             let Ok(Some(envelope)) = envelope else {
                 responses.push(Bytes::new());
-                append_to_frames(&mut frames, origin, at.index, &[], None);
+                frames.push(origin, at.index, &[], None);
                 continue;
             };
-            let applied = self.apply_command(&mut inner.state, *at, &envelope, &records)?;
+            let applied = self.apply_command(&mut inner.state, *at, &envelope, &mut written)?;
             events.add(self.group, at.index, &envelope, &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
-            append_to_frames(&mut frames, origin, at.index, &applied.records, trace);
+            frames.push(origin, at.index, &applied.records, trace);
             records.extend(applied.records);
             local.extend(applied.local);
         }
+        let frames = frames.frames;
         let clock: Clock = entries.last().map(|e| (origin, e.position.index)).into_iter().collect();
         let (mut batch, changes) = self.store.merge(&records, &clock, None).map_err(io_error)?;
         let states = self.digests.apply_step(self.group, &frames, &changes);

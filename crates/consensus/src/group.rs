@@ -20,16 +20,15 @@ use tokio::sync::Semaphore;
 mod batching;
 mod membership;
 
-pub use membership::{
-    MembershipError, delete_group_state, has_stored_state, is_partially_deleted, stored_groups,
-};
+pub use membership::{MembershipError, delete_group_state, has_stored_state, stored_groups};
 
 use crate::{
+    history::SharedHistory,
     log::GroupLog,
-    machine::{SnapshotData, StateMachine, StateMachineDriver},
+    machine::{RaftControl, Running, SnapshotData, StateMachine, StateMachineDriver},
     network::{Network, Transport},
     serve::Server,
-    types::{ENTRY_MAX, Payload, Runtime, Types},
+    types::{ENTRY_MAX, Payload, Proposed, Runtime, Types},
 };
 
 /// Maximum number of proposals in flight per Raft group. Further ones are rejected and can be
@@ -45,7 +44,7 @@ pub struct Timings {
     pub election_min: Duration,
     /// Longest election timeout.
     pub election_max: Duration,
-    /// Number of entries between snapshots.
+    /// Number of applied commands that the log keeps at most. It keeps at least half as many.
     pub snapshot_every: u64,
 }
 
@@ -153,15 +152,6 @@ pub enum ReadError {
     Stopped(String),
 }
 
-/// The outcome of a proposal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposed {
-    /// Log index of the entry.
-    pub index: u64,
-    /// The state machine's response.
-    pub response: Bytes,
-}
-
 /// The status of a Raft group on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
@@ -170,15 +160,15 @@ pub struct GroupStatus {
     /// `true` if this node is the leader.
     pub leading: bool,
     pub term: u64,
-    /// Index of the last entry applied on this node.
+    /// The last position applied on this node.
     pub applied: u64,
     pub voters: Vec<NodeId>,
 }
 
-/// The state of a Raft group at one log index.
+/// The state of a Raft group at one position.
 #[derive(Debug, Default)]
 pub struct GroupSnapshot {
-    /// The log index, or 0 if nothing has been applied.
+    /// The position, or 0 if nothing has been applied.
     pub index: u64,
     /// Timestamp of the last entry, in milliseconds since the Unix epoch.
     pub time: u64,
@@ -197,6 +187,8 @@ struct Inner {
     me: NodeId,
     group: GroupId,
     store: NodeStore,
+    log: GroupLog,
+    history: SharedHistory,
     now: EntryClock,
     proposals: Semaphore,
     batcher: Arc<batching::ProposalBatcher>,
@@ -215,6 +207,25 @@ impl core::fmt::Debug for Group {
     }
 }
 
+impl RaftControl for OnceLock<Raft<Types, StateMachineDriver>> {
+    fn has_started(&self) -> bool {
+        self.get().is_some()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.get().is_some_and(Raft::is_leader)
+    }
+
+    fn compact(&self) {
+        let Some(raft) = self.get().cloned() else { return };
+        // Both fail only if the Raft group has stopped.
+        tokio::spawn(async move {
+            raft.trigger().purge_log(u64::MAX).await?;
+            raft.trigger().snapshot().await
+        });
+    }
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -227,8 +238,9 @@ fn config(group: GroupId, timings: Timings) -> Result<Config, StartError> {
         election_timeout_min: millis(timings.election_min),
         election_timeout_max: election_max,
         install_snapshot_timeout: 10_000,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(timings.snapshot_every),
-        max_in_snapshot_log_to_keep: timings.snapshot_every / 4,
+        // See `RaftControl::compact`.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 512,
         enable_pre_vote: Some(true),
         // A restarted leader may have lost applied state, so it must win an election before
@@ -270,9 +282,13 @@ impl Group {
         let GroupConfig { me, group, timings, now } = config;
         let raft_config = Arc::new(self::config(group, timings)?);
         let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
-        let leads = Arc::clone(&cell);
-        let leading = Arc::new(move || leads.get().is_some_and(Raft::is_leader));
-        let driver = StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), leading)?;
+        let log = GroupLog::open(group, store.clone())?;
+        let running = Some(Running {
+            raft: Arc::<OnceLock<_>>::clone(&cell),
+            durability: Arc::clone(&log.durability),
+            compact_every: timings.snapshot_every.div_ceil(2),
+        });
+        let driver = StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), running)?;
         let history = Arc::clone(&driver.history);
         let network = Network {
             group,
@@ -281,18 +297,20 @@ impl Group {
             announced_commit: Arc::default(),
             acked: BTreeMap::new(),
             history: Arc::clone(&history),
+            log: log.clone(),
         };
-        let log = GroupLog::new(group, store.clone());
-        let raft = Runtime::scope(seed, Raft::new(me.0, raft_config, network, log, driver))
+        let raft = Runtime::scope(seed, Raft::new(me.0, raft_config, network, log.clone(), driver))
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
         let _first = cell.set(raft.clone()).is_ok();
-        let server = Server::new(raft.clone(), store.clone(), history);
+        let server = Server::new(raft.clone(), store.clone(), Arc::clone(&history));
         Ok(Self(Arc::new(Inner {
             raft,
             me,
             group,
             store,
+            log,
+            history,
             now,
             proposals: Semaphore::new(PROPOSALS_MAX),
             batcher: Arc::default(),
@@ -318,7 +336,7 @@ impl Group {
         self.0.group
     }
 
-    /// Proposes an entry and waits until it is applied on this node.
+    /// Proposes a command and waits until it is applied on this node.
     pub async fn propose(
         &self,
         payload: Bytes,
@@ -357,7 +375,7 @@ impl Group {
         };
         let GroupStatus { leader, leading, voters, .. } = self.status();
         let entry = match (self.0.now)(&voters) {
-            Some(time) => Payload { time, resets_time, bytes: payload },
+            Some(time) => Payload { time, resets_time, commands: vec![payload] },
             None if leading => return Err(ProposeError::ClockUnconfirmed),
             None => return Err(ProposeError::NotLeader { leader }),
         };
@@ -365,9 +383,15 @@ impl Group {
         tokio::time::timeout(deadline, proposed).await.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// Returns a log index confirmed by a quorum after this call started. A node that has applied
+    /// Returns a position confirmed by a quorum after this call started. A node that has applied
     /// it reflects all earlier writes.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
+        let index = self.read_log_index().await?;
+        // The entries were truncated or purged just now, and the caller retries.
+        self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
+    }
+
+    async fn read_log_index(&self) -> Result<u64, ReadError> {
         match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
@@ -390,7 +414,7 @@ impl Group {
         let snapshot = self.0.raft.get_snapshot().await;
         let snapshot = snapshot.map_err(|e| ReadError::Stopped(e.to_string()))?;
         Ok(snapshot.map_or_else(GroupSnapshot::default, |snapshot| GroupSnapshot {
-            index: snapshot.meta.last_log_id.as_ref().map_or(0, |id| id.index),
+            index: snapshot.snapshot.history.index,
             time: snapshot.snapshot.time(),
             data: Some(snapshot.snapshot),
         }))
@@ -424,13 +448,14 @@ impl Group {
 
     /// Returns the current status.
     pub fn status(&self) -> GroupStatus {
+        let applied = self.0.history.lock().index;
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         GroupStatus {
             leader: metrics.current_leader.map(NodeId),
             leading: metrics.state == ServerState::Leader,
             term: metrics.current_term,
-            applied: metrics.last_applied.as_ref().map_or(0, |id| id.index),
+            applied,
             voters: metrics.membership_config.membership().voter_ids().map(NodeId).collect(),
         }
     }
@@ -477,10 +502,23 @@ impl Group {
         self.0.raft.runtime_config().elect(enabled);
     }
 
-    /// Stops the Raft group on this node.
+    /// Records that the stored state includes everything that this node has published. Once the
+    /// store has synced, and until the log grows, [`unsynced_tails`](crate::unsynced_tails) does
+    /// not report the group.
+    pub fn checkpoint(&self) {
+        if let Err(error) = self.0.log.durability.checkpoint() {
+            tracing::debug!(%error, group = %self.0.group, "failed to write a checkpoint");
+        }
+    }
+
+    /// Stops the Raft group on this node, and makes its state durable.
     pub async fn shutdown(&self) {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::debug!(%error, group = %self.0.group, "Raft group did not stop cleanly");
+        }
+        self.checkpoint();
+        if let Err(error) = self.0.store.committer().try_sync().await {
+            tracing::debug!(%error, group = %self.0.group, "failed to sync the Raft group's state");
         }
     }
 }

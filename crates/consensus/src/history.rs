@@ -6,14 +6,12 @@
 //! distinguish the two logs, like Kafka's leader epochs. Restored nodes can elect the same node in
 //! the same term again, so the time of each leader's first command is recorded too.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_replica::GroupId;
-use tidegate_store::NodeStore;
 
-use crate::{machine::read_applied, types::LogId};
+use crate::types::LogId;
 
 /// Maximum number of epochs in a history (two per leader, under a kilobyte in total).
 const EPOCHS_MAX: usize = 64;
@@ -21,7 +19,7 @@ const EPOCHS_MAX: usize = 64;
 /// A run of entries that starts at a leader's election or at its first command.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Epoch {
-    /// The log index of the first entry.
+    /// The position of the first entry.
     #[prost(uint64, tag = "1")]
     pub(crate) start: u64,
     #[prost(uint64, tag = "2")]
@@ -31,38 +29,36 @@ pub(crate) struct Epoch {
     /// The time of the first command, in milliseconds since the Unix epoch; 0 for an election.
     #[prost(uint64, tag = "4")]
     time: u64,
+    /// `start` minus the log index of the first entry.
+    #[prost(uint64, tag = "5")]
+    offset: u64,
 }
 
-/// The most recent epochs of a committed log, and its last index.
+/// The most recent epochs of a committed log, and its last position.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct History {
-    /// The log index of the last applied entry.
+    /// The position of the last applied command.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     /// Oldest first.
     #[prost(message, repeated, tag = "2")]
     pub(crate) epochs: Vec<Epoch>,
+    /// The last position minus the last log index: the number of commands so far that shared an
+    /// entry with an earlier one.
+    #[prost(uint64, tag = "3")]
+    pub(crate) offset: u64,
 }
 
 /// The applied history of a running Raft group.
 pub(crate) type SharedHistory = Arc<Mutex<History>>;
 
 impl History {
-    /// Reads the applied history from the store. It is empty if the node has no log.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the store cannot be read.
-    pub fn read(group: GroupId, store: &NodeStore) -> io::Result<Self> {
-        Ok(read_applied(group, store)?.history.unwrap_or_default())
-    }
-
-    /// Returns the first log index that the history covers, or `None` if it is empty.
+    /// Returns the first position that the history covers, or `None` if it is empty.
     pub fn start(&self) -> Option<u64> {
         self.epochs.first().map(|epoch| epoch.start)
     }
 
-    /// Returns the first index at which the two logs differ, or `None` if one is a prefix of the
+    /// Returns the first position at which the two logs differ, or `None` if one is a prefix of the
     /// other or the histories do not overlap.
     pub fn fork(&self, other: &Self) -> Option<u64> {
         let common = self.start()?.max(other.start()?)..=self.index.min(other.index);
@@ -73,9 +69,28 @@ impl History {
         first_unshared(self, other).into_iter().chain(first_unshared(other, self)).min()
     }
 
-    /// Appends the entry `id`, which follows `last`. `time` is `Some` if the entry is a command.
-    pub(crate) fn push(&mut self, last: Option<&LogId>, id: &LogId, time: Option<u64>) {
-        self.index = id.index;
+    /// Returns the log index of the last applied entry.
+    pub(crate) fn log_index(&self) -> u64 {
+        self.index.saturating_sub(self.offset)
+    }
+
+    /// Returns the position of the next entry's first command, given its log index.
+    pub(crate) fn position(&self, log_index: u64) -> u64 {
+        log_index.saturating_add(self.offset)
+    }
+
+    /// Appends the entry `id`, which follows `last` and occupies `positions` positions. `time` is
+    /// `Some` if the entry contains commands.
+    pub(crate) fn push(
+        &mut self,
+        last: Option<&LogId>,
+        id: &LogId,
+        positions: usize,
+        time: Option<u64>,
+    ) {
+        let (start, offset) = (self.position(id.index), self.offset);
+        self.offset = offset.saturating_add(positions.saturating_sub(1) as u64);
+        self.index = self.position(id.index);
         let is_new_leader = last.is_none_or(|last| last.leader_id != id.leader_id);
         let is_first_command =
             time.is_some() && self.epochs.last().is_some_and(|epoch| epoch.time == 0);
@@ -87,16 +102,17 @@ impl History {
         }
         let (term, leader) = (id.leader_id.term, id.leader_id.node_id);
         let time = time.map_or(0, |time| time.max(1));
-        self.epochs.push(Epoch { start: id.index, term, leader, time });
+        self.epochs.push(Epoch { start, term, leader, time, offset });
     }
 
     /// Returns true if `id`, sent by the leader of `term`, conflicts with a committed entry. Stale
     /// leaders are exempt, because Raft deposes them.
     pub(crate) fn contradicts(&self, term: u64, id: &LogId) -> bool {
         let differs = |e: &Epoch| (e.term, e.leader) != (id.leader_id.term, id.leader_id.node_id);
-        id.index <= self.index
+        let has_started = |epoch: &&Epoch| epoch.start.saturating_sub(epoch.offset) <= id.index;
+        id.index <= self.log_index()
             && self.epochs.last().is_some_and(|last| last.term < term)
-            && self.epochs.iter().rfind(|epoch| epoch.start <= id.index).is_some_and(differs)
+            && self.epochs.iter().rfind(has_started).is_some_and(differs)
     }
 }
 
@@ -114,7 +130,7 @@ mod tests {
         let (mut history, mut last) = (History::default(), None);
         for (index, (term, time)) in (0..).zip(log) {
             let id = LogId::new(LeaderId { term: *term, node_id: 1 }, index);
-            history.push(last.as_ref(), &id, *time);
+            history.push(last.as_ref(), &id, 1, *time);
             last = Some(id);
         }
         history
@@ -131,6 +147,20 @@ mod tests {
 
     fn steps(max_len: usize) -> impl Strategy<Value = Vec<bool>> {
         prop::collection::vec(any::<bool>(), 0..max_len)
+    }
+
+    #[test]
+    fn counts_positions_but_compares_log_indexes() {
+        let id = |term, index| LogId::new(LeaderId { term, node_id: 1 }, index);
+        let mut history = History::default();
+        history.push(None, &id(1, 0), 1, None);
+        history.push(Some(&id(1, 0)), &id(1, 1), 10, Some(5));
+        history.push(Some(&id(1, 1)), &id(2, 2), 1, None);
+        assert_eq!((history.index, history.log_index()), (11, 2));
+        assert!(history.contradicts(3, &id(1, 2)));
+        for consistent in [id(1, 1), id(2, 2), id(3, 3)] {
+            assert!(!history.contradicts(3, &consistent), "{consistent}");
+        }
     }
 
     proptest! {

@@ -9,11 +9,16 @@
 //!
 //! - An append is reported as flushed only after the fsync that covers it, and a vote is durable
 //!   before it is sent.
+//! - An entry is durable in this node's log before its state is published. The state becomes
+//!   durable later; see [`unsynced_tails`].
+//! - An entry can contain several commands. Each has its own *position*, and positions are
+//!   consecutive, so code outside this crate never sees the batching.
 //! - Entries are applied in log order, exactly once relative to the durable store, and applying
 //!   never reads a clock.
 //! - A proposal is timestamped only with a time that [`EntryClock`] has confirmed for the voters.
 //! - Every request to a peer has a deadline.
 
+mod durability;
 #[cfg(test)]
 mod golden;
 mod group;
@@ -25,21 +30,20 @@ mod receive;
 mod recovery;
 mod row;
 mod serve;
+mod stored;
 mod tail;
 mod types;
 mod wire;
 
+pub use durability::unsynced_tails;
 pub use group::{
     EntryClock, Group, GroupConfig, GroupSnapshot, GroupStatus, MembershipError, ProposeError,
-    Proposed, ReadError, StartError, Timings, delete_group_state, has_stored_state,
-    is_partially_deleted, stored_groups,
+    ReadError, StartError, Timings, delete_group_state, has_stored_state, stored_groups,
 };
 pub use history::History;
-pub use machine::{
-    ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine, applied_index,
-    applied_time,
-};
+pub use machine::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine};
 pub use network::{Transport, TransportError};
-pub use recovery::{LogEnd, commit_tail, log_end, reinitialize_at, unapplied_entries};
-pub use types::ENTRY_MAX;
+pub use recovery::{commit_tail, reinitialize_at, unapplied_entries};
+pub use stored::{LogEnd, applied_index, applied_time, is_partially_deleted, log_end};
+pub use types::{ENTRY_MAX, Proposed};
 pub use wire::RaftMessage;

@@ -9,7 +9,6 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
-    entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
@@ -18,10 +17,13 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
+    durability::Durability,
+    history::SharedHistory,
     row,
+    stored::{io_error, last_log_id, read_entry},
     tail::{self, TailCache},
-    types::{Entry, LogId, Types, Vote},
-    wire::{self, EntryProto, LogIdProto, VoteProto},
+    types::{Entry, LogId, Types, Vote, position_count},
+    wire::{self, LogIdProto, VoteProto},
 };
 
 /// Maximum entries per read. openraft requests the rest separately.
@@ -35,15 +37,28 @@ pub(crate) struct GroupLog {
     group: GroupId,
     store: NodeStore,
     tail: Arc<Mutex<TailCache>>,
-}
-
-pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::other(error)
+    pub(crate) durability: Arc<Durability>,
 }
 
 impl GroupLog {
-    pub(crate) fn new(group: GroupId, store: NodeStore) -> Self {
-        Self { group, store, tail: Arc::default() }
+    pub(crate) fn open(group: GroupId, store: NodeStore) -> io::Result<Self> {
+        let durability = Arc::new(Durability::open(group, store.clone())?);
+        Ok(Self { group, store, tail: Arc::default(), durability })
+    }
+
+    /// Returns the last position of the entry at log index `index`, or the applied position if that
+    /// is later. Returns `None` if the entries up to it are no longer in the log.
+    pub(crate) fn position(&self, applied: &SharedHistory, index: u64) -> Option<u64> {
+        let (position, applied) = {
+            let history = applied.lock();
+            (history.index, history.log_index())
+        };
+        if index <= applied {
+            return Some(position);
+        }
+        let entries = self.read(applied + 1, index.saturating_add(1), usize::MAX).ok()?;
+        let count = entries.iter().map(position_count).sum::<usize>() as u64;
+        (entries.len() as u64 == index - applied).then_some(position.saturating_add(count))
     }
 
     fn meta_key(&self, name: &str) -> Bytes {
@@ -71,7 +86,7 @@ impl GroupLog {
             Bound::Excluded(&to),
             limit,
         );
-        let entries = rows.map_err(io_error)?.into_iter().map(|(_, row)| read_row(&row));
+        let entries = rows.map_err(io_error)?.into_iter().map(|(_, row)| read_entry(&row));
         Ok(tail::take_within_bytes(entries.collect::<io::Result<Vec<_>>>()?.into_iter(), bytes))
     }
 
@@ -92,10 +107,6 @@ impl GroupLog {
     fn apply(&self, batch: &Batch) -> io::Result<()> {
         self.store.engine().apply(batch).map_err(io_error)
     }
-}
-
-fn read_row(row: &Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
 }
 
 fn half_open_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
@@ -141,12 +152,7 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let purged: Option<LogIdProto> = self.meta("purged")?;
         let purged = purged.map(wire::read_log_id);
-        let prefix = NodeStore::group_key(self.group, &[]);
-        let last = self.store.engine().last(Tree::Log, &prefix).map_err(io_error)?;
-        let last = match last {
-            Some((_, row)) => Some(read_row(&row)?.log_id()),
-            None => purged,
-        };
+        let last = last_log_id(self.group, &self.store)?.or(purged);
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
@@ -182,6 +188,8 @@ impl RaftLogStorage<Types> for GroupLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
+        let range = entries.first().zip(entries.last());
+        let range = range.map(|(first, last)| (first.log_id.index, last.log_id.index));
         let mut batch = Batch::default();
         for entry in &entries {
             batch.put(
@@ -197,8 +205,16 @@ impl RaftLogStorage<Types> for GroupLog {
                 tail.push(entry);
             }
         }
-        let on_synced =
-            |result: Result<(), StoreError>| callback.io_completed(result.map_err(io_error));
+        let durability = Arc::clone(&self.durability);
+        if let Some((first, last)) = range {
+            durability.on_append(first, last);
+        }
+        let on_synced = move |result: Result<(), StoreError>| {
+            if let (Ok(()), Some((_, last))) = (&result, range) {
+                durability.on_flush(last);
+            }
+            callback.io_completed(result.map_err(io_error));
+        };
         self.store.committer().sync_then(on_synced).await;
         Ok(())
     }
@@ -250,13 +266,13 @@ mod tests {
         for (upto, remaining) in [(7, 2), (20, 0), (1 << 40, 0)] {
             let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
             let store = NodeStore::open(engine.clone(), Committer::inline(engine.clone())).unwrap();
-            let mut log = GroupLog::new(GroupId(1), store);
+            let mut log = GroupLog::open(GroupId(1), store).unwrap();
             let entry = |index| Entry {
                 log_id: id(index),
                 payload: EntryPayload::Normal(Payload {
                     time: 0,
                     resets_time: false,
-                    bytes: "x".into(),
+                    commands: vec!["x".into()],
                 }),
             };
             log.blocking_append((1..10).map(entry)).await.unwrap();

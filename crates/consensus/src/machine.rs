@@ -12,24 +12,27 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
+    durability::Durability,
     history::{History, SharedHistory},
-    log::io_error,
     row,
+    stored::{io_error, read_applied},
     types::{
-        GroupPayload, GroupSnapshot, LogId, Reply, SnapshotMeta, StoredMembership, Types, size,
+        Entry, GroupSnapshot, LogId, Proposed, Reply, SnapshotMeta, StoredMembership, Types,
+        position_count, size,
     },
     wire::{self, AppliedProto},
 };
 
-/// Maximum entries applied in one step (write batch). A proposer waits for the whole step.
-const STEP_ENTRIES: usize = 256;
+/// Number of commands at which a step (write batch) stops accepting entries. A proposer waits for
+/// the whole step.
+const STEP_COMMANDS: usize = 256;
 /// Size in bytes at which a step stops accepting entries.
 const STEP_BYTES: usize = 512 << 10;
 
-/// The position of an entry in the log.
+/// The position of a command in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryPosition {
-    /// The log index.
+    /// Counts commands and internal entries, so it can be ahead of Raft's own log index.
     pub index: u64,
     /// The term in which the entry was proposed.
     pub term: u64,
@@ -38,7 +41,7 @@ pub struct EntryPosition {
     pub time: u64,
 }
 
-/// A committed entry.
+/// A committed command or internal entry.
 #[derive(Clone, Debug)]
 pub struct CommittedEntry {
     /// The entry's position in the log.
@@ -72,8 +75,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Called on the leader before it first announces `index` as committed. No other voter applies
     /// that index before this call.
     fn before_commit_broadcast(&self, _index: u64) {}
-    /// Called once everything applied up to this position is durable, so anything published now
-    /// survives a crash.
+    /// Called once the log is durable up to this position, so the state may be published. After a
+    /// power loss, [`unsynced_tails`](crate::unsynced_tails) reports if that state may be missing.
     fn on_persisted(&self, position: EntryPosition, is_leader: bool);
     /// Returns an immutable copy of the current state without blocking writers.
     ///
@@ -126,32 +129,25 @@ impl SnapshotData {
     }
 }
 
-pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<AppliedProto> {
-    let key = NodeStore::group_key(group, b"applied");
-    let row = store.engine().get(Tree::Meta, &key).map_err(io_error)?;
-    Ok(row.map(|row| row::decode(&row)).transpose()?.unwrap_or_default())
+/// The Raft instance that drives a state machine.
+pub(crate) trait RaftControl: Send + Sync {
+    /// Returns `false` while the instance is loading its state.
+    fn has_started(&self) -> bool;
+    fn is_leader(&self) -> bool;
+    /// Purges the log up to the last snapshot, and takes the next one.
+    fn compact(&self);
 }
 
-/// Returns the last log index that this node applied, or 0 if it was never a voter in the group.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read.
-pub fn applied_index(group: GroupId, store: &NodeStore) -> io::Result<u64> {
-    Ok(read_applied(group, store)?.last.map(wire::read_log_id).map_or(0, |id| id.index))
-}
-
-/// Returns the time of the last entry that this node applied, in milliseconds since the Unix epoch.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read.
-pub fn applied_time(group: GroupId, store: &NodeStore) -> io::Result<u64> {
-    Ok(read_applied(group, store)?.time)
+/// The connection of a [`StateMachineDriver`] to its running Raft group.
+pub(crate) struct Running {
+    pub(crate) raft: Arc<dyn RaftControl>,
+    pub(crate) durability: Arc<Durability>,
+    /// Number of positions between compactions. openraft's own policy counts entries, whose size
+    /// depends on the load.
+    pub(crate) compact_every: u64,
 }
 
 /// Applies log entries to a state machine and tracks the applied position.
-#[derive(Clone)]
 pub(crate) struct StateMachineDriver {
     group: GroupId,
     store: NodeStore,
@@ -160,7 +156,10 @@ pub(crate) struct StateMachineDriver {
     membership: StoredMembership,
     pub(crate) history: SharedHistory,
     time: u64,
-    is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// The position at the last compaction, or at startup.
+    compacted_at: u64,
+    /// `None` in a recovery, where this node acts as the leader and syncs every step.
+    running: Option<Running>,
 }
 
 impl StateMachineDriver {
@@ -168,14 +167,16 @@ impl StateMachineDriver {
         group: GroupId,
         store: NodeStore,
         machine: Arc<dyn StateMachine>,
-        is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
+        running: Option<Running>,
     ) -> io::Result<Self> {
-        let applied = read_applied(group, &store)?;
-        let membership =
-            wire::read_stored_membership(applied.membership.as_ref()).map_err(io_error)?;
-        let last = applied.last.map(wire::read_log_id);
-        let history = Arc::new(applied.history.unwrap_or_default().into());
-        Ok(Self { group, store, machine, last, membership, history, time: applied.time, is_leader })
+        let AppliedProto { last, membership, time, history } = read_applied(group, &store)?;
+        let membership = wire::read_stored_membership(membership.as_ref()).map_err(io_error)?;
+        let last = last.map(wire::read_log_id);
+        let mut history = history.unwrap_or_default();
+        // A recovered Raft group starts with an empty history.
+        history.index = history.position(last.map_or(0, |id| id.index));
+        let (compacted_at, history) = (history.index, Arc::new(history.into()));
+        Ok(Self { group, store, machine, last, membership, history, time, compacted_at, running })
     }
 
     fn write_position(&self, batch: &mut Batch) {
@@ -188,68 +189,86 @@ impl StateMachineDriver {
         batch.put(Tree::Meta, NodeStore::group_key(self.group, b"applied"), row::encode(&applied));
     }
 
-    /// Returns the last applied index, or 0 if nothing was applied.
-    pub(crate) fn applied(&self) -> u64 {
+    /// Returns the log index of the last applied entry, or 0 if nothing was applied.
+    pub(crate) fn log_index(&self) -> u64 {
         self.last.as_ref().map_or(0, |id| id.index)
     }
 
-    pub(crate) fn advance(&mut self, log_id: LogId, payload: GroupPayload) -> CommittedEntry {
-        let payload = match payload {
-            EntryPayload::Blank => None,
+    /// Returns the last applied position.
+    pub(crate) fn position(&self) -> EntryPosition {
+        let term = self.last.as_ref().map_or(0, |id| id.leader_id.term);
+        EntryPosition { index: self.history.lock().index, term, time: self.time }
+    }
+
+    /// Moves past an entry, and adds its commands to `commands`.
+    pub(crate) fn advance(&mut self, entry: Entry, commands: &mut Vec<CommittedEntry>) {
+        let (log_id, count) = (entry.log_id, position_count(&entry));
+        let payloads = match entry.payload {
+            EntryPayload::Blank => Vec::new(),
             EntryPayload::Normal(payload) => {
                 let floor = if payload.resets_time { 0 } else { self.time };
                 self.time = payload.time.max(floor);
-                Some(payload.bytes)
+                payload.commands
             }
             EntryPayload::Membership(m) => {
                 self.membership = StoredMembership::new(Some(log_id), m);
-                None
+                Vec::new()
             }
         };
-        self.history.lock().push(self.last.as_ref(), &log_id, payload.as_ref().map(|_| self.time));
+        let (term, time) = (log_id.leader_id.term, self.time);
+        let mut history = self.history.lock();
+        let first = history.position(log_id.index);
+        history.push(self.last.as_ref(), &log_id, count, (!payloads.is_empty()).then_some(time));
         self.last = Some(log_id);
-        let position =
-            EntryPosition { index: log_id.index, term: log_id.leader_id.term, time: self.time };
-        CommittedEntry { position, payload }
+        let mut payloads = payloads.into_iter();
+        commands.extend((first..=history.index).map(|index| CommittedEntry {
+            position: EntryPosition { index, term, time },
+            payload: payloads.next(),
+        }));
     }
 
     /// Applies entries as one write batch and publishes one view.
     pub(crate) async fn apply_step(&mut self, step: Vec<EntryResponder<Types>>) -> io::Result<()> {
-        let (mut entries, mut responders) = (Vec::new(), Vec::new());
+        let (mut commands, mut responders) = (Vec::new(), Vec::new());
         for (entry, responder) in step {
-            entries.push(self.advance(entry.log_id, entry.payload));
-            responders.push(responder);
+            responders.push((responder, position_count(&entry)));
+            self.advance(entry, &mut commands);
         }
-        let Some(last) = entries.last().map(|e| e.position) else { return Ok(()) };
-        let mut applied = self.machine.apply(&entries)?;
-        self.write_position(&mut applied.batch);
-        self.store.engine().apply(&applied.batch).map_err(io_error)?;
-        // The entries are durable, but their commit index is not. Without this sync, a crashed node
-        // would serve older state than before until it reaches a leader. Under load, the sync is
-        // shared with appends.
-        self.store.committer().sync().await.map_err(io_error)?;
-        self.machine.on_persisted(last, (self.is_leader)());
-        let mut responses = applied.responses.into_iter();
-        for responder in responders {
-            let response = responses.next().unwrap_or_default();
+        let ApplyResult { responses, mut batch } = self.machine.apply(&commands)?;
+        self.write_position(&mut batch);
+        let committer = self.store.committer();
+        committer.commit_lazily(&batch).map_err(io_error)?;
+        match &self.running {
+            Some(running) => running.durability.wait_until_publishable(self.log_index()).await?,
+            None => committer.sync().await.map_err(io_error)?,
+        }
+        let last = self.position();
+        self.machine.on_persisted(last, self.running.as_ref().is_none_or(|r| r.raft.is_leader()));
+        let mut responses = responses.into_iter();
+        let mut outcomes = commands.iter().map(|command| Proposed {
+            index: command.position.index,
+            response: responses.next().unwrap_or_default(),
+        });
+        for (responder, count) in responders {
+            let reply = Reply(outcomes.by_ref().take(count).collect());
             if let Some(responder) = responder {
-                responder.send(Reply(response));
+                responder.send(reply);
             }
+        }
+        if let Some(running) = &self.running
+            && last.index.saturating_sub(self.compacted_at) >= running.compact_every
+        {
+            self.compacted_at = last.index;
+            running.raft.compact();
         }
         Ok(())
     }
 
-    fn freeze(&self) -> io::Result<GroupSnapshot> {
-        let snapshot = SnapshotData {
-            source: SnapshotSource::Local(self.machine.freeze()?),
-            history: self.history.lock().clone(),
-            time: self.time,
-        };
-        Ok(GroupSnapshot { meta: self.meta(), snapshot })
-    }
-
-    fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
+    fn snapshot(&self, source: SnapshotSource) -> GroupSnapshot {
+        let meta =
+            SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() };
+        let history = self.history.lock().clone();
+        GroupSnapshot { meta, snapshot: SnapshotData { source, history, time: self.time } }
     }
 }
 
@@ -267,15 +286,16 @@ impl RaftStateMachine<Types> for StateMachineDriver {
     {
         while let Some(first) = entries.next().await {
             let first = first?;
-            let mut bytes = size(&first.0);
+            let (mut bytes, mut commands) = (size(&first.0), position_count(&first.0));
             let mut step = vec![first];
             // Batch the entries that are already available.
-            while step.len() < STEP_ENTRIES
+            while commands < STEP_COMMANDS
                 && bytes < STEP_BYTES
                 && let Some(Some(next)) = entries.next().now_or_never()
             {
                 let next = next?;
                 bytes += size(&next.0);
+                commands += position_count(&next.0);
                 step.push(next);
             }
             self.apply_step(step).await?;
@@ -284,7 +304,8 @@ impl RaftStateMachine<Types> for StateMachineDriver {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder { snapshot: self.freeze(), store: self.store.clone() }
+        let snapshot = self.snapshot(SnapshotSource::Received(Vec::new()));
+        SnapshotBuilder { snapshot, store: self.store.clone() }
     }
 
     async fn install_snapshot(
@@ -292,34 +313,36 @@ impl RaftStateMachine<Types> for StateMachineDriver {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let index = meta.last_log_id.as_ref().map_or(0, |id| id.index);
+        let index = snapshot.history.position(meta.last_log_id.map_or(0, |id| id.index));
         let mut batch = self.machine.restore(snapshot.chunks(), index)?;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         // The time is replicated state: a node restored from a snapshot must timestamp later
         // entries exactly like one that applied the whole log.
         self.time = snapshot.time;
-        *self.history.lock() = snapshot.history;
+        *self.history.lock() = History { index, ..snapshot.history };
         self.write_position(&mut batch);
         self.store.committer().commit(&batch).await.map_err(io_error)?;
-        let term = meta.last_log_id.as_ref().map_or(0, |id| id.leader_id.term);
-        self.machine.on_persisted(EntryPosition { index, term, time: self.time }, false);
+        self.machine.on_persisted(self.position(), false);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<GroupSnapshot>, io::Error> {
-        if self.last.is_none() {
+        // At startup, openraft needs only the position, which it gets from the builder instead.
+        if self.last.is_none() || self.running.as_ref().is_some_and(|r| !r.raft.has_started()) {
             return Ok(None);
         }
-        // The state is durable, so a snapshot of the current state is always available.
         self.store.committer().sync().await.map_err(io_error)?;
-        self.freeze().map(Some)
+        Ok(Some(self.snapshot(SnapshotSource::Local(self.machine.freeze()?))))
     }
 }
 
-/// Builds a snapshot from frozen state.
+/// Makes the state durable, so that the log can be purged up to it.
+///
+/// The snapshot has no data. openraft keeps only its position, and calls `get_current_snapshot`
+/// when it needs one to send.
 pub(crate) struct SnapshotBuilder {
-    snapshot: io::Result<GroupSnapshot>,
+    snapshot: GroupSnapshot,
     store: NodeStore,
 }
 
@@ -327,11 +350,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<GroupSnapshot, io::Error> {
-        // The log may be purged up to the snapshot, so the state must be durable first.
         self.store.committer().sync().await.map_err(io_error)?;
-        match &self.snapshot {
-            Ok(snapshot) => Ok(snapshot.clone()),
-            Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
-        }
+        Ok(self.snapshot.clone())
     }
 }

@@ -23,6 +23,7 @@ use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
     history::{Epoch, SharedHistory},
+    log::GroupLog,
     machine::{SnapshotData, StateMachine},
     types::{GroupSnapshot, Types, Vote},
     wire::{
@@ -76,6 +77,7 @@ pub(crate) struct Network {
     /// The highest commit index announced to any voter.
     pub(crate) announced_commit: Arc<AtomicU64>,
     pub(crate) history: SharedHistory,
+    pub(crate) log: GroupLog,
     /// Keyed by voter, and shared because heartbeats and entries use separate connections.
     pub(crate) acked: BTreeMap<u64, AckedIndex>,
 }
@@ -95,6 +97,7 @@ impl RaftNetworkFactory<Types> for Network {
             machine: Arc::clone(&self.machine),
             announced_commit: Arc::clone(&self.announced_commit),
             history: Arc::clone(&self.history),
+            log: self.log.clone(),
             accepted: None,
         }
     }
@@ -108,6 +111,7 @@ pub(crate) struct Connection {
     machine: Arc<dyn StateMachine>,
     announced_commit: Arc<AtomicU64>,
     history: SharedHistory,
+    log: GroupLog,
     /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
     acked: AckedIndex,
@@ -205,8 +209,9 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         if let Some(committed) = rpc.leader_commit.as_ref().map(|id| id.index)
             && self.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
+            && let Some(position) = self.log.position(&self.history, committed)
         {
-            self.machine.before_commit_broadcast(committed);
+            self.machine.before_commit_broadcast(position);
         }
         let (epoch, history) = {
             let history = self.history.lock();

@@ -18,57 +18,15 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
-    log::io_error,
-    machine::{CommittedEntry, StateMachine, StateMachineDriver, read_applied},
+    machine::{CommittedEntry, StateMachine, StateMachineDriver},
     row,
-    types::{Entry, LeaderId, LogId, Membership, StoredMembership},
-    wire::{self, AppliedProto, EntryProto, LogIdProto, VoteProto},
+    stored::{entries_after, io_error, log_end, read_applied},
+    types::{LeaderId, LogId, Membership, StoredMembership},
+    wire::{self, AppliedProto, LogIdProto, VoteProto},
 };
 
 /// Log rows deleted per batch.
 const BATCH_ROWS: usize = 1_024;
-
-/// The end of a Raft group's log on this node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
-    /// The term of the last entry.
-    pub term: u64,
-    /// The last index. Of two logs, the one with the higher term, then the higher index, contains
-    /// every acknowledged entry of the other.
-    pub last: u64,
-    /// The last index that this node applied.
-    pub applied: u64,
-}
-
-/// Returns the end of a Raft group's log on this node.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read.
-pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
-    let applied = read_applied(group, store)?.last.map(wire::read_log_id);
-    let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
-    let last = last.map_err(io_error)?.map(|(_, row)| read_entry(&row)).transpose()?;
-    let end = last.map(|entry| entry.log_id).max(applied);
-    Ok(LogEnd {
-        term: end.map_or(0, |id| id.leader_id.term),
-        last: end.map_or(0, |id| id.index),
-        applied: applied.map_or(0, |id| id.index),
-    })
-}
-
-fn read_entry(row: &bytes::Bytes) -> io::Result<Entry> {
-    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
-}
-
-/// Returns the log entries after index `after`, in order.
-fn entries_after(group: GroupId, store: &NodeStore, after: u64) -> io::Result<Vec<Entry>> {
-    let key = |index: u64| NodeStore::group_key(group, &index.to_be_bytes());
-    let (from, to) = (key(after), key(u64::MAX));
-    let rows =
-        store.engine().scan(Tree::Log, Bound::Excluded(&from), Bound::Included(&to), usize::MAX);
-    rows.map_err(io_error)?.iter().map(|(_, row)| read_entry(row)).collect()
-}
 
 /// Returns the entries that this node has not applied, in order and in the form that the state
 /// machine would receive them.
@@ -81,12 +39,15 @@ pub fn unapplied_entries(
     store: &NodeStore,
     machine: Arc<dyn StateMachine>,
 ) -> io::Result<Vec<CommittedEntry>> {
-    let mut driver = StateMachineDriver::open(group, store.clone(), machine, Arc::new(|| false))?;
-    let unapplied = entries_after(group, store, driver.applied())?;
-    Ok(unapplied.into_iter().map(|entry| driver.advance(entry.log_id, entry.payload)).collect())
+    let mut driver = StateMachineDriver::open(group, store.clone(), machine, None)?;
+    let mut commands = Vec::new();
+    for entry in entries_after(group, store, driver.log_index())? {
+        driver.advance(entry, &mut commands);
+    }
+    Ok(commands)
 }
 
-/// Treats the whole log as committed, applies it, and returns the last index.
+/// Treats the whole log as committed, applies it, and returns the last position.
 ///
 /// # Errors
 ///
@@ -96,11 +57,11 @@ pub async fn commit_tail(
     store: &NodeStore,
     machine: Arc<dyn StateMachine>,
 ) -> io::Result<u64> {
-    let mut driver = StateMachineDriver::open(group, store.clone(), machine, Arc::new(|| true))?;
-    for entry in entries_after(group, store, driver.applied())? {
+    let mut driver = StateMachineDriver::open(group, store.clone(), machine, None)?;
+    for entry in entries_after(group, store, driver.log_index())? {
         driver.apply_step(vec![(entry, None)]).await?;
     }
-    Ok(driver.applied())
+    Ok(driver.position().index)
 }
 
 /// Reinitializes a Raft group with this node as its only voter.

@@ -102,7 +102,7 @@ mod tests {
             payload: EntryPayload::Normal(Payload {
                 time: 0,
                 resets_time: false,
-                bytes: vec![0; bytes].into(),
+                commands: vec![vec![0; bytes].into()],
             }),
         }
     }

@@ -9,21 +9,39 @@ use openraft_rt_tokio::TokioRuntime;
 
 use crate::machine::SnapshotData;
 
-/// Maximum payload of an entry in bytes. An entry must fit in one row of the store.
+/// Maximum size of a command in bytes, and of all commands in one entry. An entry must fit in one
+/// row of the store.
 pub const ENTRY_MAX: usize = 56 << 10;
+/// Maximum number of commands in one entry.
+pub(crate) const ENTRY_COMMANDS_MAX: usize = 64;
 
-/// A proposal: a timestamp and bytes that only the state machine interprets.
+/// The content of an entry: a timestamp, and commands that only the state machine interprets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload {
     pub(crate) time: u64,
     /// Whether `time` replaces the Raft group's time even if it is earlier.
     pub(crate) resets_time: bool,
-    pub(crate) bytes: Bytes,
+    /// Never empty.
+    pub(crate) commands: Vec<Bytes>,
+}
+
+impl Payload {
+    fn bytes(&self) -> usize {
+        self.commands.iter().map(Bytes::len).sum()
+    }
+
+    /// Returns `true` if the commands of `next` fit in this entry. A time reset stays on its own.
+    pub(crate) fn has_room_for(&self, next: &Self) -> bool {
+        !self.resets_time
+            && !next.resets_time
+            && self.commands.len() + next.commands.len() <= ENTRY_COMMANDS_MAX
+            && self.bytes() + next.bytes() <= ENTRY_MAX
+    }
 }
 
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.bytes.len())
+        write!(f, "{} bytes", self.bytes())
     }
 }
 
@@ -33,13 +51,22 @@ impl fmt::Display for Payload {
     }
 }
 
-/// The state machine's response to a proposal.
+/// The outcome of a proposal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposed {
+    /// The command's position in the log.
+    pub index: u64,
+    /// The state machine's response.
+    pub response: Bytes,
+}
+
+/// The outcome of each command of an entry.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Reply(pub(crate) Bytes);
+pub struct Reply(pub(crate) Vec<Proposed>);
 
 impl fmt::Debug for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
+        write!(f, "{} responses", self.0.len())
     }
 }
 
@@ -70,15 +97,22 @@ pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type GroupSnapshot = Snapshot<LeaderId, u64, EmptyNode, SnapshotData>;
-pub(crate) type GroupPayload = EntryPayload<Payload, u64, EmptyNode>;
 
 /// Upper bound on an entry's size without its payload, assuming few voters.
 const ENTRY_OVERHEAD: usize = 64;
 
+/// Returns the number of positions that an entry occupies.
+pub(crate) fn position_count(entry: &Entry) -> usize {
+    match &entry.payload {
+        EntryPayload::Normal(payload) => payload.commands.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 1,
+    }
+}
+
 /// Estimates the encoded size of an entry in bytes.
 pub(crate) fn size(entry: &Entry) -> usize {
     match &entry.payload {
-        EntryPayload::Normal(payload) => payload.bytes.len() + ENTRY_OVERHEAD,
+        EntryPayload::Normal(payload) => payload.bytes() + ENTRY_OVERHEAD,
         EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_OVERHEAD,
     }
 }

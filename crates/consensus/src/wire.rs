@@ -9,7 +9,8 @@ use tidegate_replica::GroupId;
 
 use crate::history::History;
 use crate::types::{
-    Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote,
+    ENTRY_COMMANDS_MAX, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta,
+    StoredMembership, Vote,
 };
 
 /// A Raft message as passed to the transport.
@@ -83,8 +84,8 @@ pub(crate) struct MembershipProto {
 pub(crate) struct EntryProto {
     #[prost(message, optional, tag = "1")]
     pub(crate) log_id: Option<LogIdProto>,
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    pub(crate) payload: Option<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub(crate) commands: Vec<Bytes>,
     #[prost(uint64, tag = "3")]
     pub(crate) time: u64,
     #[prost(message, optional, tag = "4")]
@@ -269,7 +270,7 @@ pub(crate) fn entry(entry: &Entry) -> EntryProto {
     match &entry.payload {
         EntryPayload::Blank => {}
         EntryPayload::Normal(payload) => {
-            proto.payload = Some(payload.bytes.clone());
+            proto.commands.clone_from(&payload.commands);
             proto.time = payload.time;
             proto.resets_time = payload.resets_time;
         }
@@ -281,14 +282,14 @@ pub(crate) fn entry(entry: &Entry) -> EntryProto {
 pub(crate) fn read_entry(proto: EntryProto) -> Result<Entry, WireError> {
     let log_id =
         read_log_id(proto.log_id.ok_or_else(|| WireError("entry has no log ID".to_owned()))?);
-    let payload = match (proto.payload, proto.membership) {
-        (Some(bytes), _) => EntryPayload::Normal(Payload {
-            time: proto.time,
-            resets_time: proto.resets_time,
-            bytes,
-        }),
-        (None, Some(m)) => EntryPayload::Membership(read_membership(&m)?),
-        (None, None) => EntryPayload::Blank,
+    let EntryProto { commands, time, resets_time, membership, .. } = proto;
+    if commands.len() > ENTRY_COMMANDS_MAX {
+        return Err(WireError(format!("entry has {} commands", commands.len())));
+    }
+    let payload = match membership {
+        _ if !commands.is_empty() => EntryPayload::Normal(Payload { time, resets_time, commands }),
+        Some(m) => EntryPayload::Membership(read_membership(&m)?),
+        None => EntryPayload::Blank,
     };
     Ok(Entry { log_id, payload })
 }

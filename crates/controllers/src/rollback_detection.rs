@@ -22,6 +22,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_cluster::{Cluster, NodeStatus, forks};
+use tidegate_consensus::Group;
 use tidegate_proto::peer::v1::{
     ReportStoreCounterRequest, ReportStoreCounterResponse, SignedHistory, SignedStoreCounter,
 };
@@ -410,10 +411,14 @@ impl Controller for RollbackDetection {
         let is_due = |last: Option<Duration>| {
             last.is_none_or(|at| now.saturating_sub(at) >= ANNOUNCE_INTERVAL)
         };
-        let commits = cluster.store.committer().commits();
-        let has_changed = commits != self.commits || cluster.forks.has_unsaved();
+        let commits = || cluster.store.committer().commits();
+        let has_changed = commits() != self.commits || cluster.forks.has_unsaved();
         let should_increment = has_changed && is_due(self.last_increment);
         if should_increment {
+            let commits = commits();
+            // This sync also covers the state that Raft groups have applied, so a node that is idle
+            // at a power loss can serve as soon as it restarts.
+            cluster.groups.read().values().for_each(Group::checkpoint);
             let view = cluster.views.load();
             let is_member = |node: u64| view.directory.node(node).is_some();
             let mut batch = Batch::default();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
-use tidegate_service::STORE_CATCHING_UP;
+use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
 
 use super::{Findings, Level, Sample, level};
 
@@ -73,6 +73,8 @@ pub(super) fn check_reachability(
     const RESTART: &str = "check whether the process is running, read its log, and restart it";
     const CATCHING_UP: &str =
         "keep the other nodes running until it responds; its log shows what it is waiting for";
+    const REPLAYING: &str = "the node is running; start a majority of the voters. If they are lost, \
+         run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
     const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
     const WRONG_CLUSTER: &str =
         "another cluster is listening on this address; stop it or use different ports";
@@ -82,6 +84,7 @@ pub(super) fn check_reachability(
     for (name, error) in unreachable {
         let advice = match error {
             _ if is_store_lost(error) => CATCHING_UP,
+            _ if error.contains(LOG_REPLAY) => REPLAYING,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
             _ if error.contains("from this node's clock") => WRONG_CLOCK,
             _ => RESTART,

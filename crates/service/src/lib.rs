@@ -73,7 +73,7 @@ pub use token::{TOKEN_POSITIONS_MAX, Token};
 pub use trusted::{
     UnknownPrincipal, display_role, display_trust_policy, find_principals, find_unknown_principal,
 };
-pub use view::View;
+pub use view::{LOG_REPLAY, View};
 
 /// The status that a node reports while its store is too incomplete to serve decisions.
 pub const STORE_CATCHING_UP: &str =

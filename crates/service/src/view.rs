@@ -9,9 +9,12 @@ use tidegate_model::{
     AccountState, DirectoryState, GroupState, node_local::NodeLocalState, record::Placement,
 };
 use tidegate_policy::{AccountId, Organization};
-use tidegate_replica::{Clock, GroupId, Origin};
+use tidegate_replica::{Clock, Dot, GroupId, Origin};
 
 use crate::{Reason, ServiceError};
+
+/// The status that a node reports for a Raft group in [`View::replaying`].
+pub const LOG_REPLAY: &str = "did not shut down cleanly and is waiting for a leader";
 
 /// An immutable snapshot of the whole cluster's state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +33,9 @@ pub struct View {
     /// Raft groups that a new or restored store has not synced with yet. No decisions are made for
     /// their accounts.
     pub unsynced: OrdSet<GroupId>,
+    /// Raft groups whose state may be older than what this node served before a power loss, each
+    /// with a position that is certain to be new enough. Their accounts are not served before it.
+    pub replaying: OrdMap<GroupId, Dot>,
     /// When the view was published, on the node's monotonic clock.
     pub published_at: Duration,
     /// The cached organization, with the id that it was derived from.
@@ -104,9 +110,37 @@ impl View {
         })
     }
 
+    /// Returns true if a Raft group's state may be older than what this node has served before.
+    pub fn is_replaying(&self, group: GroupId) -> bool {
+        self.replaying.get(&group).is_some_and(|end| !self.positions.covers(*end))
+    }
+
+    /// Rejects a request that depends on a Raft group that [is replaying](Self::is_replaying).
+    ///
+    /// # Errors
+    ///
+    /// [`Reason::AccountFenced`], which clients retry at another node.
+    pub fn check_replayed(
+        &self,
+        groups: impl IntoIterator<Item = GroupId>,
+    ) -> Result<(), ServiceError> {
+        let Some(group) = groups.into_iter().find(|group| self.is_replaying(*group)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "this node {LOG_REPLAY} of Raft group {group}: retry, or use another node. If the \
+             group has lost its quorum, run `tidegate cluster recover` with the recovery key"
+        );
+        Err(ServiceError::new(Reason::AccountFenced, message).with_detail("group", group))
+    }
+
     /// Returns an account's state, unless it is unknown, incomplete or fenced at this node.
     pub fn account(&self, account: AccountId) -> Result<&Arc<AccountState>, ServiceError> {
         let group = self.group_of(account)?;
+        if !self.replaying.is_empty() {
+            // During a migration, the target group may have lost the account's arrival.
+            self.check_replayed(self.groups_of(account))?;
+        }
         if !(self.is_complete(group) && self.is_complete(GroupId::DIRECTORY)) {
             return Err(account_not_found(account));
         }

@@ -26,8 +26,8 @@ const WAITING_MAX: usize = 65_536;
 
 #[derive(Debug, Clone)]
 enum Mode {
-    /// Syncs on a dedicated thread.
-    Thread(mpsc::Sender<Waiter>),
+    /// Syncs on a dedicated thread. `None` requests only [`Engine::write_out`].
+    Thread(mpsc::Sender<Option<Waiter>>),
     /// Syncs in the caller, for the single-threaded simulator.
     Inline,
 }
@@ -94,8 +94,8 @@ impl Committer {
         match &self.mode {
             Mode::Inline => done(sync(&*self.engine, &self.failure)),
             Mode::Thread(queue) => {
-                if let Err(mpsc::error::SendError(Waiter { done, .. })) =
-                    queue.send(Waiter { done, waits_for_space }).await
+                if let Err(mpsc::error::SendError(Some(Waiter { done, .. }))) =
+                    queue.send(Some(Waiter { done, waits_for_space })).await
                 {
                     done(Err(StoreError::Closed));
                 }
@@ -139,6 +139,21 @@ impl Committer {
         self.sync().await
     }
 
+    /// Applies a batch that becomes durable with the next sync. It is written out in the
+    /// background, so it usually survives a crash of the process before then.
+    pub fn commit_lazily(&self, batch: &Batch) -> Result<(), StoreError> {
+        if let Some(error) = self.failure.borrow().clone() {
+            return Err(error);
+        }
+        self.engine.apply(batch)?;
+        self.commits.fetch_add(1, Ordering::AcqRel);
+        if let Mode::Thread(queue) = &self.mode {
+            // If the queue is full, a sync follows anyway.
+            let _is_queued = queue.try_send(None).is_ok();
+        }
+        Ok(())
+    }
+
     /// Marks the store as failed if `error` is an I/O error or corruption. All later syncs then
     /// fail.
     pub fn fail(&self, error: &StoreError) {
@@ -176,18 +191,24 @@ fn sync(
 fn run(
     engine: &dyn Engine,
     failure: &watch::Sender<Option<StoreError>>,
-    mut queue: mpsc::Receiver<Waiter>,
+    mut queue: mpsc::Receiver<Option<Waiter>>,
 ) {
     let mut waiting: Vec<Waiter> = Vec::new();
     loop {
         if waiting.is_empty() {
             let Some(first) = queue.blocking_recv() else { return };
-            waiting.push(first);
+            waiting.extend(first);
         }
         while waiting.len() < WAITING_MAX
             && let Ok(next) = queue.try_recv()
         {
-            waiting.push(next);
+            waiting.extend(next);
+        }
+        if waiting.is_empty() {
+            if let Err(error @ StoreError::Io(_)) = engine.write_out() {
+                fail(failure, &error);
+            }
+            continue;
         }
         let result = sync(engine, failure);
         let full = matches!(result, Err(StoreError::Full { .. }));

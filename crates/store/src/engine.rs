@@ -86,6 +86,11 @@ pub trait Engine: Send + Sync + core::fmt::Debug + 'static {
     fn apply(&self, batch: &Batch) -> Result<(), StoreError>;
     /// Makes all previously applied batches durable.
     fn sync(&self) -> Result<(), StoreError>;
+    /// Hands applied batches to the operating system without waiting for the device. They then
+    /// survive a crash of the process, but not a power loss.
+    fn write_out(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
     /// Returns `true` if space is low and callers should reject new work.
     fn is_nearly_full(&self) -> bool {
         false

@@ -7,8 +7,8 @@
 //! A file is [`MAGIC`] followed by frames. A frame is a length (`u32`), a CRC-32 of the body
 //! (`u32`) and the body, all little-endian. A body is a sequence of rows: a kind byte (1 for put, 0
 //! for delete), the key length (`u32`), the key and, for a put, the value length (`u32`) and the
-//! value. The last frame may be torn, because it was never acknowledged. A torn frame anywhere else
-//! is corruption.
+//! value. In the last file, frames after the last sync may be torn, and reading stops at the first
+//! such frame. A torn frame in any other file is corruption.
 
 use std::{
     fs::{self, File},
@@ -115,6 +115,8 @@ pub(crate) fn recover(dir: &Path) -> Result<(Layer, Vec<PathBuf>), StoreError> {
     let last = files.len().saturating_sub(1);
     for (n, (_, path)) in files.into_iter().enumerate() {
         let bytes = fs::read(&path).map_err(|e| to_store_error(&e))?;
+        // A killed process can leave unsynced frames, whose rows must not outlast them.
+        File::open(&path).and_then(|file| file.sync_data()).map_err(|e| to_store_error(&e))?;
         let is_intact = read_file(bytes.into(), &mut rows);
         if !is_intact && n < last {
             return Err(StoreError::Corrupt(format!("{} is corrupt", path.display())));
@@ -147,6 +149,8 @@ pub(crate) struct Journal {
     file: File,
     /// Length of the file up to the last complete frame.
     length: u64,
+    /// Length of the file at the last sync.
+    synced_length: u64,
 }
 
 impl Journal {
@@ -161,16 +165,28 @@ impl Journal {
             Ok(file)
         };
         let file = create_file().map_err(|e: io::Error| to_store_error(&e))?;
-        Ok(Self { folder: dir.into(), number, file, length: MAGIC.len() as u64 })
+        let length = MAGIC.len() as u64;
+        Ok(Self { folder: dir.into(), number, file, length, synced_length: length })
     }
 
-    /// Appends a frame, and syncs it if `sync` is set.
+    /// Appends a frame unless `body` is empty, and syncs all frames if `sync` is set.
     ///
     /// # Errors
     ///
     /// After [`StoreError::Full`], nothing was appended. After any other error, the state on disk
     /// is unknown.
     pub(crate) fn append(&mut self, body: &[u8], sync: bool) -> Result<(), StoreError> {
+        if !body.is_empty() {
+            self.write_frame(body)?;
+        }
+        if sync && self.synced_length < self.length {
+            self.file.sync_data().map_err(|e| StoreError::Io(e.to_string()))?;
+            self.synced_length = self.length;
+        }
+        Ok(())
+    }
+
+    fn write_frame(&mut self, body: &[u8]) -> Result<(), StoreError> {
         let length = u32::try_from(body.len()).map_err(|_| StoreError::TooLarge(body.len()))?;
         let mut frame = Vec::with_capacity(FRAME_HEADER_BYTES + body.len());
         frame.put_u32_le(length);
@@ -184,9 +200,6 @@ impl Journal {
             return Err(to_store_error(&error));
         }
         self.length += frame.len() as u64;
-        if sync {
-            self.file.sync_data().map_err(|e| StoreError::Io(e.to_string()))?;
-        }
         Ok(())
     }
 

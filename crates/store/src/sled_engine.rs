@@ -276,8 +276,9 @@ impl SledEngine {
         let is_low_on_space =
             self.available() < self.options.reserve_bytes.saturating_add(RETENTION_HEADROOM);
         let retained = if is_low_on_space { 0 } else { RETAINED_JOURNALS };
-        let due =
-            self.log(journal_state)? > self.buffered_max || journal_state.retained.len() > retained;
+        let sync = self.options.sync == SyncMode::Fsync;
+        let due = self.log(journal_state, sync)? > self.buffered_max
+            || journal_state.retained.len() > retained;
         if !due {
             return Ok(());
         }
@@ -294,10 +295,9 @@ impl SledEngine {
         };
         // Rows must reach the journal before the database, because startup replays the journal over
         // it.
-        let sync = self.options.sync == SyncMode::Fsync;
-        let logged =
-            if body.is_empty() { Ok(()) } else { journal_state.journal.append(&body, sync) };
-        let old = logged
+        let old = journal_state
+            .journal
+            .append(&body, sync)
             .and_then(|()| journal_state.journal.rotate())
             .or_else(|e| self.shared.fail(e))?;
         journal_state.retained.push(old);
@@ -311,16 +311,13 @@ impl SledEngine {
     }
 
     /// Appends pending rows to the journal and returns the number of buffered bytes.
-    fn log(&self, journal_state: &mut JournalState) -> Result<usize, StoreError> {
+    fn log(&self, journal_state: &mut JournalState, sync: bool) -> Result<usize, StoreError> {
         self.shared.check_not_failed()?;
         let (body, bytes) = {
             let mut buffer = self.shared.buffer.lock();
             (core::mem::take(&mut buffer.unlogged), buffer.overlay.bytes())
         };
-        if body.is_empty() {
-            return Ok(bytes);
-        }
-        match journal_state.journal.append(&body, self.options.sync == SyncMode::Fsync) {
+        match journal_state.journal.append(&body, sync) {
             Ok(()) => Ok(bytes),
             Err(error @ StoreError::Full { .. }) => {
                 // Nothing was written, so keep the rows in order for the next sync.
@@ -445,6 +442,13 @@ impl Engine for SledEngine {
             return Err(StoreError::Full { available, reserve });
         }
         self.write_back()
+    }
+
+    fn write_out(&self) -> Result<(), StoreError> {
+        if self.is_nearly_full() {
+            return Ok(());
+        }
+        self.log(&mut self.journal_state.lock(), false).map(drop)
     }
 
     fn is_nearly_full(&self) -> bool {

@@ -56,6 +56,8 @@ pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
         return Err(ServiceError::new(Reason::InvalidToken, message));
     }
     let positions = parse_tokens(cluster, tokens.split(',').map(str::trim))?;
+    // This node may have issued the token itself, so it must not report that it has yet to arrive.
+    cluster.views.load().check_replayed(positions.iter().filter_map(|(o, _)| o.group()))?;
     Box::pin(wait_for_positions(cluster, &positions, cx.remaining())).await?;
     // During a key rotation, the join of a single token renews it under the active key. The union
     // may span too many groups for one token.

@@ -2,7 +2,7 @@
 //!
 //! Each append costs the voters a message and an fsync, and each apply step costs a view update and
 //! a signature, regardless of size. When many proposals are in flight, a new one therefore waits
-//! briefly and is submitted together with those that arrive in the meantime.
+//! briefly and shares a log entry with those that arrive in the meantime.
 
 use core::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -18,13 +18,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::{ProposeError, Proposed};
+use super::ProposeError;
 use crate::{
     machine::StateMachineDriver,
-    types::{Payload, Types},
+    types::{Payload, Proposed, Types},
 };
 
-/// Number of entries in flight at which batching starts.
+/// Number of proposals in flight at which batching starts.
 const BUSY_THRESHOLD: usize = 16;
 /// Maximum time to fill a batch. Keeping it short lets several batches be in flight to distant
 /// voters.
@@ -41,7 +41,7 @@ struct QueuedProposal {
 /// The proposal queue of one Raft group.
 #[derive(Default)]
 pub(super) struct ProposalBatcher {
-    /// Entries submitted to Raft that have no result yet.
+    /// Proposals submitted to Raft that have no result yet.
     in_flight: AtomicUsize,
     /// Notified when the Raft group is no longer busy.
     not_busy: Notify,
@@ -49,7 +49,7 @@ pub(super) struct ProposalBatcher {
     next: Mutex<Vec<QueuedProposal>>,
 }
 
-/// Counts entries as in flight until dropped.
+/// Counts proposals as in flight until dropped.
 struct InFlightGuard<'r>(&'r ProposalBatcher, usize);
 
 impl Drop for InFlightGuard<'_> {
@@ -81,8 +81,7 @@ impl ProposalBatcher {
     ) -> Outcome {
         if !self.is_busy() {
             let _in_flight = self.track(1);
-            let written = raft.client_write(entry).await?;
-            return Ok(Proposed { index: written.log_id.index, response: written.data.0 });
+            return raft.client_write(entry).await?.data.0.pop().ok_or(ProposeError::Unknown);
         }
         let (outcome, receiver) = oneshot::channel();
         let is_first = {
@@ -110,18 +109,61 @@ impl ProposalBatcher {
     }
 }
 
-async fn write(raft: &Raft<Types, StateMachineDriver>, batch: Vec<QueuedProposal>) -> Option<()> {
-    let (entries, callers): (Vec<_>, Vec<_>) =
-        batch.into_iter().map(|queued| (queued.entry, queued.outcome)).unzip();
-    let mut results = raft.client_write_many(entries).await.ok()?;
-    for caller in callers {
-        let outcome = match results.next().await?.ok()? {
-            Ok(written) => {
-                Ok(Proposed { index: written.log_id.index, response: written.response.0 })
+/// Packs proposals into as few entries as their order and the limits allow.
+fn pack(proposals: impl IntoIterator<Item = Payload>) -> Vec<Payload> {
+    let mut entries: Vec<Payload> = Vec::new();
+    for proposal in proposals {
+        match entries.last_mut() {
+            Some(entry) if entry.has_room_for(&proposal) => {
+                entry.time = entry.time.max(proposal.time);
+                entry.commands.extend(proposal.commands);
             }
-            Err(error) => Err(RaftError::APIError(error).into()),
+            _ => entries.push(proposal),
+        }
+    }
+    entries
+}
+
+async fn write(raft: &Raft<Types, StateMachineDriver>, batch: Vec<QueuedProposal>) -> Option<()> {
+    let (proposals, callers): (Vec<_>, Vec<_>) =
+        batch.into_iter().map(|queued| (queued.entry, queued.outcome)).unzip();
+    let entries = pack(proposals);
+    let counts: Vec<usize> = entries.iter().map(|entry| entry.commands.len()).collect();
+    let mut results = raft.client_write_many(entries).await.ok()?;
+    let mut callers = callers.into_iter();
+    for count in counts {
+        let outcomes: Vec<Outcome> = match results.next().await?.ok()? {
+            Ok(written) => written.response.0.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(RaftError::APIError(error).into()); count],
         };
-        let _delivered = caller.send(outcome).is_ok();
+        for (outcome, caller) in outcomes.into_iter().zip(&mut callers) {
+            let _delivered = caller.send(outcome).is_ok();
+        }
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ENTRY_MAX;
+
+    /// Packs proposals of the given sizes, where size 0 is a time reset. Returns the number of
+    /// commands and the time of each entry.
+    fn check(sizes: &[usize]) -> Vec<(usize, u64)> {
+        let proposal = |(time, size): (u64, &usize)| Payload {
+            time,
+            resets_time: *size == 0,
+            commands: vec![vec![0; *size].into()],
+        };
+        let entries = pack((1..).zip(sizes).map(proposal));
+        entries.iter().map(|entry| (entry.commands.len(), entry.time)).collect()
+    }
+
+    #[test]
+    fn entries_are_bounded_and_time_resets_stay_alone() {
+        assert_eq!(check(&[1; 70]), [(64, 64), (6, 70)]);
+        assert_eq!(check(&[ENTRY_MAX - 1, 1, 1, ENTRY_MAX]), [(2, 2), (1, 3), (1, 4)]);
+        assert_eq!(check(&[1, 1, 0, 1]), [(2, 2), (1, 3), (1, 4)]);
+    }
 }

@@ -9,7 +9,10 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use super::Group;
-use crate::{log::io_error, machine::applied_index};
+use crate::{
+    durability::CHECKPOINT_KEY,
+    stored::{applied_index, deletion_marker, io_error, is_partially_deleted, known_groups},
+};
 
 /// Rows deleted per batch.
 const DELETE_BATCH_ROWS: usize = 4_096;
@@ -111,7 +114,7 @@ impl Group {
     ) -> Result<(), MembershipError> {
         let timeout = || MembershipError::Timeout;
         let confirmed =
-            tokio::time::timeout(step, self.read_index()).await.map_err(|_| timeout())?;
+            tokio::time::timeout(step, self.read_log_index()).await.map_err(|_| timeout())?;
         let confirmed = confirmed.map_err(|e| MembershipError::Rejected(e.to_string()))?;
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -140,9 +143,10 @@ impl Group {
             && applied >= self.0.server.initial_leader_commit.get().copied()
     }
 
-    /// Returns the index of the last log entry, committed or not.
-    pub fn last_index(&self) -> u64 {
-        self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
+    /// Returns the last position in the log, committed or not, or `None` if the log is changing.
+    pub fn last_position(&self) -> Option<u64> {
+        let last = self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        self.0.log.position(&self.0.history, last)
     }
 
     /// Returns the non-voting members known to this node.
@@ -164,11 +168,7 @@ impl Group {
 
 /// Metadata that is deleted with the log. The vote is kept so that the node never votes twice in a
 /// term.
-const METADATA_KEYS: [&[u8]; 3] = [b"purged", b"committed", b"applied"];
-
-fn deletion_marker(group: GroupId) -> Bytes {
-    NodeStore::group_key(group, b"forgetting")
-}
+const METADATA_KEYS: [&[u8]; 4] = [b"purged", b"committed", b"applied", CHECKPOINT_KEY];
 
 /// Returns `true` if the store has state of this Raft group, even if it is partially deleted.
 ///
@@ -186,26 +186,13 @@ pub fn has_stored_state(group: GroupId, store: &NodeStore) -> io::Result<bool> {
 ///
 /// Fails if the store cannot be read.
 pub fn stored_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
-    let (from, to) = (Bound::Unbounded, Bound::Unbounded);
-    let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io_error)?;
-    let number = |key: &[u8]| key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
-    let known: BTreeSet<GroupId> = rows.iter().filter_map(|(key, _)| number(key)).collect();
     let mut groups = BTreeSet::new();
-    for group in known {
+    for group in known_groups(store)? {
         if applied_index(group, store)? > 0 && !is_partially_deleted(group, store)? {
             groups.insert(group);
         }
     }
     Ok(groups)
-}
-
-/// Returns `true` if [`delete_group_state`] was started but did not finish.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read.
-pub fn is_partially_deleted(group: GroupId, store: &NodeStore) -> io::Result<bool> {
-    Ok(store.engine().get(Tree::Meta, &deletion_marker(group)).map_err(io_error)?.is_some())
 }
 
 /// Deletes the log, position and local rows of a Raft group that this node has left. The group must

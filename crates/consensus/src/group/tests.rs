@@ -465,10 +465,10 @@ impl StoreBuilder<Types, GroupLog, StateMachineDriver, Option<tempfile::TempDir>
             GroupId(1),
             store.clone(),
             Arc::new(RecordingMachine::default()),
-            Arc::new(|| false),
+            None,
         )
         .unwrap();
-        Ok((dir, GroupLog::new(GroupId(1), store), driver))
+        Ok((dir, GroupLog::open(GroupId(1), store).unwrap(), driver))
     }
 }
 

@@ -66,7 +66,7 @@ fn append(prev: Option<u64>, indexes: &[u64]) -> Bytes {
     let id = |index| LogIdProto { term: 1, node: 2, index };
     let entry = |index: &u64| EntryProto {
         log_id: Some(id(*index)),
-        payload: Some("x".into()),
+        commands: vec!["x".into()],
         ..EntryProto::default()
     };
     let vote = VoteProto { term: 1, node: 2, committed: true };

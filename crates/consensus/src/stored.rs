@@ -1,0 +1,134 @@
+//! Reads the stored rows of a Raft group, which need not be running.
+
+use core::ops::Bound;
+use std::{collections::BTreeSet, io};
+
+use bytes::Bytes;
+use tidegate_replica::GroupId;
+use tidegate_store::{NodeStore, Tree};
+
+use crate::{
+    history::History,
+    row,
+    types::{Entry, LogId, position_count},
+    wire::{self, AppliedProto, EntryProto},
+};
+
+pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+    io::Error::other(error)
+}
+
+pub(crate) fn read_applied(group: GroupId, store: &NodeStore) -> io::Result<AppliedProto> {
+    let key = NodeStore::group_key(group, b"applied");
+    let row = store.engine().get(Tree::Meta, &key).map_err(io_error)?;
+    Ok(row.map(|row| row::decode(&row)).transpose()?.unwrap_or_default())
+}
+
+/// Returns the last position that this node applied, or 0 if it was never a voter in the group.
+///
+/// # Errors
+///
+/// Fails if the store cannot be read.
+pub fn applied_index(group: GroupId, store: &NodeStore) -> io::Result<u64> {
+    let AppliedProto { last, history, .. } = read_applied(group, store)?;
+    Ok(last.map_or(0, |id| history.unwrap_or_default().position(id.index)))
+}
+
+/// Returns the time of the last entry that this node applied, in milliseconds since the Unix epoch.
+///
+/// # Errors
+///
+/// Fails if the store cannot be read.
+pub fn applied_time(group: GroupId, store: &NodeStore) -> io::Result<u64> {
+    Ok(read_applied(group, store)?.time)
+}
+
+impl History {
+    /// Reads the applied history from the store. It is empty if the node has no log.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store cannot be read.
+    pub fn read(group: GroupId, store: &NodeStore) -> io::Result<Self> {
+        Ok(read_applied(group, store)?.history.unwrap_or_default())
+    }
+}
+
+pub(crate) fn read_entry(row: &Bytes) -> io::Result<Entry> {
+    wire::read_entry(row::decode::<EntryProto>(row)?).map_err(io_error)
+}
+
+/// Returns the ID of the last entry in the log.
+pub(crate) fn last_log_id(group: GroupId, store: &NodeStore) -> io::Result<Option<LogId>> {
+    let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
+    last.map_err(io_error)?.map(|(_, row)| Ok(read_entry(&row)?.log_id)).transpose()
+}
+
+/// Returns the log entries after log index `after`, in order.
+pub(crate) fn entries_after(
+    group: GroupId,
+    store: &NodeStore,
+    after: u64,
+) -> io::Result<Vec<Entry>> {
+    let key = |index: u64| NodeStore::group_key(group, &index.to_be_bytes());
+    let (from, to) = (key(after), key(u64::MAX));
+    let rows =
+        store.engine().scan(Tree::Log, Bound::Excluded(&from), Bound::Included(&to), usize::MAX);
+    rows.map_err(io_error)?.iter().map(|(_, row)| read_entry(row)).collect()
+}
+
+/// The end of a Raft group's log on this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    /// The term of the last entry.
+    pub term: u64,
+    /// The last position. Of two logs, the one with the higher term, then the higher position,
+    /// contains every acknowledged entry of the other.
+    pub last: u64,
+    /// The last position that this node applied.
+    pub applied: u64,
+}
+
+/// Returns the end of a Raft group's log on this node.
+///
+/// # Errors
+///
+/// Fails if the store cannot be read.
+pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
+    let AppliedProto { last, history, .. } = read_applied(group, store)?;
+    let applied_id = last.map(wire::read_log_id);
+    let applied_index = applied_id.map_or(0, |id| id.index);
+    let applied = history.unwrap_or_default().position(applied_index);
+    let mut tail = entries_after(group, store, applied_index)?;
+    // An installed snapshot can supersede entries that are not purged yet.
+    tail.retain(|entry| Some(entry.log_id) > applied_id);
+    let end = tail.last().map(|entry| entry.log_id).or(applied_id);
+    let unapplied = tail.iter().map(position_count).sum::<usize>() as u64;
+    Ok(LogEnd {
+        term: end.map_or(0, |id| id.leader_id.term),
+        last: applied.saturating_add(unapplied),
+        applied,
+    })
+}
+
+/// Returns the Raft groups of which the store has any metadata.
+pub(crate) fn known_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
+    let (from, to) = (Bound::Unbounded, Bound::Unbounded);
+    let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io_error)?;
+    let number = |key: &[u8]| key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
+    Ok(rows.iter().filter_map(|(key, _)| number(key)).collect())
+}
+
+pub(crate) fn deletion_marker(group: GroupId) -> Bytes {
+    NodeStore::group_key(group, b"forgetting")
+}
+
+/// Returns `true` if [`delete_group_state`](crate::delete_group_state) was started but did not
+/// finish.
+///
+/// # Errors
+///
+/// Fails if the store cannot be read.
+pub fn is_partially_deleted(group: GroupId, store: &NodeStore) -> io::Result<bool> {
+    Ok(store.engine().get(Tree::Meta, &deletion_marker(group)).map_err(io_error)?.is_some())
+}
