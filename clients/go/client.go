@@ -137,6 +137,7 @@ func (c *Client) checkOnStream(
 // Require returns nil if the request is allowed, a [*DeniedError] if it is denied, and an [*Error]
 // if there is no decision.
 func (c *Client) Require(ctx context.Context, r Request, options ...CallOption) error {
+	r.IncludeMessage = true
 	decision, err := c.Check(ctx, r, options...)
 	if err == nil && !decision.Allowed() {
 		return &DeniedError{decision}

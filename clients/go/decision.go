@@ -22,7 +22,8 @@ const (
 // Decision is the result of an authorization request.
 type Decision struct {
 	Effect Effect
-	// Message is the access denied message. It is empty if the request is allowed.
+	// Message is the access denied message. Unless Request.IncludeMessage is set, it is empty if
+	// policies denied the request.
 	Message string
 	// PolicyType is the type of policy that denied the request.
 	PolicyType string

@@ -35,6 +35,9 @@ type Request struct {
 	// ResourceOwner is the ID of the account that owns the resource. It defaults to the account in
 	// the ARN, or else to the principal's account.
 	ResourceOwner string
+
+	// IncludeMessage requests the access denied message. [Client.Require] always sets it.
+	IncludeMessage bool
 }
 
 // Subject is a user of an application who is not an IAM user, such as a customer.
@@ -63,6 +66,7 @@ func (r *Request) toProto() (*decisionv1.AuthorizationRequest, *Error) {
 		Resource:       r.Resource,
 		ResourcePolicy: r.ResourcePolicy,
 		ResourceOwner:  r.ResourceOwner,
+		IncludeMessage: r.IncludeMessage,
 	}
 	if r.Subject != nil {
 		message.Subject = &decisionv1.ExternalSubject{

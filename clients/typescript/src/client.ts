@@ -133,8 +133,17 @@ export class Client {
     resource: string,
     ...rest: Optional<types.CheckOptions>
   ): Promise<types.Decision> {
-    const options = optionsOf(rest, wire.CHECK_KEYS);
+    return this.#check(action, resource, optionsOf(rest, wire.CHECK_KEYS), false);
+  }
+
+  async #check(
+    action: string,
+    resource: string,
+    options: Partial<types.CheckOptions>,
+    includeMessage: boolean,
+  ): Promise<types.Decision> {
     const request = wire.toRequest(action, resource, options);
+    if (options.includeMessage === undefined) request.includeMessage = includeMessage;
     if (wire.requestSize(request) > STREAM_REQUEST_SIZE_MAX) {
       const response = await this.#read(authorize, create(authorize.input, { request }), options);
       return wire.orThrow(wire.fromDecision(response.decision, response.consistencyMetadata));
@@ -152,7 +161,7 @@ export class Client {
     resource: string,
     ...rest: Optional<types.CheckOptions>
   ): Promise<types.Decision> {
-    const decision = await this.check(action, resource, ...rest);
+    const decision = await this.#check(action, resource, optionsOf(rest, wire.CHECK_KEYS), true);
     if (!decision.allowed) throw new AccessDeniedError(decision);
     return decision;
   }

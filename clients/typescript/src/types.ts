@@ -37,6 +37,8 @@ export interface RequestOptions extends Identity {
   readonly resourcePolicy?: string | undefined;
   /** The 12-digit ID of the account that owns the resource. */
   readonly resourceOwner?: string | undefined;
+  /** Requests the access denied message. `require` does so by default. */
+  readonly includeMessage?: boolean | undefined;
 }
 
 /** One request of a batch. */
@@ -100,7 +102,7 @@ export interface Quarantine {
 export interface Decision extends ConsistencyMetadata {
   readonly allowed: boolean;
   readonly effect: "allow" | "implicit_deny" | "explicit_deny";
-  /** The access denied message. Empty if allowed. */
+  /** The access denied message. If policies denied the request, it needs `includeMessage`. */
   readonly message: string;
   readonly statements: readonly Statement[];
   readonly quarantine: Quarantine | undefined;

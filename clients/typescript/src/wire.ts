@@ -10,7 +10,7 @@ import type * as types from "./types.js";
 
 const REQUEST_KEYS = [
   ...["principal", "subject", "webIdentityToken"],
-  ...["context", "resourcePolicy", "resourceOwner"],
+  ...["context", "resourcePolicy", "resourceOwner", "includeMessage"],
 ];
 export const CALL_KEYS = ["consistency", "timeoutMs"];
 export const PLAN_KEYS = [...REQUEST_KEYS, ...CALL_KEYS];
@@ -100,6 +100,7 @@ export function toRequest(
   for (const key of ["resourcePolicy", "resourceOwner"] as const) {
     if (options[key] !== undefined) request[key] = text(key, options[key]);
   }
+  request.includeMessage = options.includeMessage === true;
   if ("subject" in options) request.subject = toSubject(options.subject);
   const add = (key: string, values: string[]) =>
     request.context.push(create(pb.ContextEntrySchema, { key, values }));

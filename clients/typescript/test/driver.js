@@ -13,6 +13,7 @@ const REQUEST_FIELDS = {
   context: "context",
   resource_policy: "resourcePolicy",
   resource_owner: "resourceOwner",
+  include_message: "includeMessage",
 };
 
 function requestOptions(request) {

@@ -21,8 +21,8 @@ use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 pub use tidegate_service::ExternalSubject;
 use tidegate_service::{
-    AuthorizationResponse, Caller, DetailLevel, ProviderKeys, ServiceError, View, detail_level,
-    explain_request, other_account,
+    AuthorizationResponse, Caller, ProviderKeys, ServiceError, View, detail_level, explain_request,
+    other_account,
 };
 
 use self::external_id::limit_guesses;

@@ -12,7 +12,10 @@ from support.tools import free_port
 ALLOW = {"Effect": "Allow", "Action": "docs:Read", "Resource": "*"}
 DENY = ALLOW | {"Effect": "Deny"}
 # Even requests are allowed and odd ones are denied, so that a mismatched response shows.
-MIXED = [READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}"} for n in range(200)]
+MIXED = [
+    READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}", "include_message": True}
+    for n in range(200)
+]
 
 
 @pytest.fixture(scope="module", params=drivers.NAMES)
@@ -209,3 +212,9 @@ def test_reads_are_monotonic_across_failover(driver, cluster, reader):
 
 def test_bench(driver):
     assert driver.ok("bench", request=READ, count=20, concurrency=4)["cpu_seconds"] >= 0
+
+
+def test_only_require_asks_for_the_message_by_default(driver):
+    request = READ | {"resource": f"{DOCUMENT}secret1"} | PATIENT
+    assert driver.ok("check", **request)["message"] == ""
+    assert "is not authorized" in driver.ok("require", **request)["denied"]["message"]

@@ -85,7 +85,7 @@ def outcome(caller, *args, **fields) -> str:
 
 def decide_everywhere(caller, *args, **fields) -> dict:
     """Returns the decision on a request, which must be the same from every method."""
-    request = build(*args, **fields)
+    request = build(*args, include_message=True, **fields)
     decision, *others = (
         caller.call_ok(f"DecisionService/{method}", request=request)["decision"]
         for method in ("Authorize", "AuthorizeStream", "Explain")
@@ -336,3 +336,33 @@ def test_audit_log_names_the_subject_but_not_the_token(env, app, issuer):
     assert common | {"subject": "ada", "provider": issuer.arn} in recorded
     assert common | {"subject": "bob", "tagKeys": ["tier"], "resourceOwner": ACCOUNT} in recorded
     assert token.split(".")[2] not in text + search()
+
+
+def test_only_a_veto_has_a_message_unless_it_is_requested(env, app):
+    user = env.user()
+    arn = env.arn(f"user/{user.name}")
+
+    def messages(caller, principal: str, **fields) -> list[str]:
+        resources = (f"{ORDERS}/1", "arn:aws:audited:::order/1")
+        requests = [build(principal, "shop:Get", resource, **fields) for resource in resources]
+        decisions = caller.call_ok("DecisionService/BatchAuthorize", requests=requests)["decisions"]
+        assert [decision["effect"] for decision in decisions] == [DENY] * 2
+        return [decision.get("message", "") for decision in decisions]
+
+    for caller, principal in ((app, arn), (user, "")):
+        assert messages(caller, principal) == [""] * 2
+        assert all("not authorized" in m for m in messages(caller, principal, include_message=True))
+    env.root.call_ok("UserStatusService/DisableUser", user_name=user.name, reason="Left")
+    assert messages(app, arn) == ["the user is disabled"] * 2
+
+
+def test_permission_to_query_follows_the_tags_of_a_cached_principal(env):
+    app = env.user(
+        {"Action": "tidegate:Authorize"},
+        when("tidegate:Authorize", "aws:ResourceTag/private", "yes") | {"Effect": "Deny"},
+    )
+    user = env.user({"Action": "shop:Get"})
+    arn = env.arn(f"user/{user.name}")
+    assert outcome(app, arn, "shop:Get") == ALLOW
+    env.as_root("TagUser", UserName=user.name, Tags=[{"Key": "private", "Value": "yes"}])
+    assert outcome(app, arn, "shop:Get") == FORBIDDEN

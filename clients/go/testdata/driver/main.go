@@ -34,6 +34,7 @@ type request struct {
 	WebIdentityToken *string `json:"web_identity_token"`
 	ResourcePolicy   string  `json:"resource_policy"`
 	ResourceOwner    string  `json:"resource_owner"`
+	IncludeMessage   bool    `json:"include_message"`
 }
 
 func (r request) convert() tidegate.Request {
@@ -41,6 +42,7 @@ func (r request) convert() tidegate.Request {
 		AsCaller: r.Principal == nil, Subject: r.Subject, WebIdentityToken: r.WebIdentityToken,
 		Action: r.Action, Resource: r.Resource, Tags: r.Tags, Context: r.Context,
 		ResourcePolicy: r.ResourcePolicy, ResourceOwner: r.ResourceOwner,
+		IncludeMessage: r.IncludeMessage,
 	}
 	if r.Principal != nil {
 		converted.Principal = *r.Principal

@@ -103,6 +103,7 @@ class Client(_BaseClient):
             context: Other condition keys, each with a value or a list of values.
             resource_policy: The resource's policy document.
             resource_owner: The ID of the account that owns the resource.
+            include_message: Request the access denied message. `require` does so by default.
             consistency: "eventual", "strong", a maximum age, or `AtLeast(token)`.
             timeout: The deadline in seconds.
 
@@ -113,6 +114,7 @@ class Client(_BaseClient):
 
     def require(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
         """Like `check`, but raises `AccessDenied` unless the request is allowed."""
+        options.setdefault("include_message", True)
         return _require(self.check(action, resource, **options))
 
     def check_batch(
@@ -170,6 +172,7 @@ class AsyncClient(_BaseClient):
 
     async def require(self, action: str, resource: str, **options: Unpack[Options]) -> Decision:
         """See `Client.require`."""
+        options.setdefault("include_message", True)
         return _require(await self.check(action, resource, **options))
 
     async def check_batch(

@@ -40,12 +40,13 @@ Consistency: TypeAlias = Literal["eventual", "strong"] | timedelta | AtLeast
 
 
 class ResourceFields(TypedDict, total=False):
-    """The fields of a request that describe the resource and the context."""
+    """The fields of a request that do not identify the principal."""
 
     tags: Tags | None
     context: Mapping[str, Scalar | Sequence[Scalar]] | None
     resource_policy: str | Mapping[str, Any] | None
     resource_owner: str | None
+    include_message: bool
 
 
 class Identity(TypedDict, total=False):
@@ -130,9 +131,12 @@ def to_request(
     context: Mapping[str, Scalar | Sequence[Scalar]] | None = None,
     resource_policy: str | Mapping[str, Any] | None = None,
     resource_owner: str | None = None,
+    include_message: bool = False,
 ) -> Message:
     try:
         request = _proto.AuthorizationRequest(action=action, resource=resource)
+        if include_message:
+            request.include_message = True
         if principal is not _OMITTED:
             request.principal = _identity("principal", principal)
         if web_identity_token is not _OMITTED:

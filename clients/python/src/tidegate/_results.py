@@ -45,7 +45,8 @@ class Decision:
 
     effect: Effect
     message: str
-    """The reason for a deny. It can name policies, so do not show it to untrusted users."""
+    """The reason for a deny. If policies denied the request, it is set only with `include_message`.
+    It can name policies, so do not show it to untrusted users."""
     statements: tuple[Statement, ...]
     quarantine: Quarantine | None
     token: str
