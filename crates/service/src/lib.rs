@@ -24,6 +24,7 @@ mod decide;
 mod denial;
 mod error;
 mod federation;
+pub mod follower;
 #[cfg(test)]
 mod golden;
 pub mod inactivity;
