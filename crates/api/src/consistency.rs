@@ -166,7 +166,8 @@ impl ReadView {
         self.view.region.usage(now)
     }
 
-    fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
+    /// Returns the staleness bound of `groups`, unless it is unknown.
+    pub(crate) fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
         max_staleness(&self.freshness, cluster.platform.monotonic(), groups)
     }
 

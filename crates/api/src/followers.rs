@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use tidegate_net::fair_limiter::{FairLimiter, Permit};
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_replica::Clock;
 use tidegate_service::{Reason, ServiceError};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// Maximum number of followers that are connected to one node.
 pub const FOLLOWERS_MAX: usize = 1_024;
@@ -34,10 +35,23 @@ pub struct FollowerStatus {
 }
 
 /// The followers that are connected to this node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Followers {
     by_account: Mutex<BTreeMap<AccountId, BTreeMap<String, FollowerStatus>>>,
     changes: watch::Sender<()>,
+    account_slots: Arc<FairLimiter>,
+    slots: Arc<Semaphore>,
+}
+
+impl Default for Followers {
+    fn default() -> Self {
+        Self {
+            by_account: Mutex::default(),
+            changes: watch::Sender::new(()),
+            account_slots: FairLimiter::new(ACCOUNT_FOLLOWERS_MAX),
+            slots: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
+        }
+    }
 }
 
 impl Followers {
@@ -57,30 +71,35 @@ impl Followers {
         self.changes.subscribe()
     }
 
-    /// Lists a follower until the returned value is dropped.
+    /// Reserves capacity for a stream until the returned value is dropped.
     ///
     /// # Errors
-    /// `Overloaded` if the node or the account has too many followers.
-    pub(crate) fn register(
-        self: &Arc<Self>,
-        status: FollowerStatus,
-    ) -> Result<Registered, ServiceError> {
-        let (account, id) = (status.account, status.id.clone());
-        let mut by_account = self.by_account.lock();
-        let full = |owner: &str, limit: usize| {
-            let message = format!("{owner} has reached its limit of {limit} followers");
-            Err(ServiceError::new(Reason::Overloaded, format!("{message}: use another node")))
+    /// `Overloaded` if the node or the account has too many streams.
+    pub(crate) fn admit(&self, account: AccountId) -> Result<Slot, ServiceError> {
+        let full = |scope: &str, limit: usize| {
+            let message = format!("this node already serves {limit} followers{scope}: use another");
+            ServiceError::new(Reason::Overloaded, message)
         };
-        if by_account.get(&account).is_some_and(|own| own.len() >= ACCOUNT_FOLLOWERS_MAX) {
-            return full("at this node, the account", ACCOUNT_FOLLOWERS_MAX);
-        }
-        if by_account.values().map(BTreeMap::len).sum::<usize>() >= FOLLOWERS_MAX {
-            return full("this node", FOLLOWERS_MAX);
-        }
-        by_account.entry(account).or_default().insert(id.clone(), status);
-        self.changes.send_replace(());
-        Ok(Registered { followers: Arc::clone(self), account, id })
+        let own = self.account_slots.try_acquire(account.as_u64());
+        let own = own.ok_or_else(|| full(" of the account", ACCOUNT_FOLLOWERS_MAX))?;
+        let shared = Arc::clone(&self.slots).try_acquire_owned();
+        Ok(Slot { _own: own, _shared: shared.map_err(|_| full("", FOLLOWERS_MAX))? })
     }
+
+    /// Lists a follower until the returned value is dropped.
+    pub(crate) fn register(self: &Arc<Self>, status: FollowerStatus) -> Registered {
+        let (account, id) = (status.account, status.id.clone());
+        self.by_account.lock().entry(account).or_default().insert(id.clone(), status);
+        self.changes.send_replace(());
+        Registered { followers: Arc::clone(self), account, id }
+    }
+}
+
+/// One stream's share of the limits on followers.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    _own: Permit,
+    _shared: OwnedSemaphorePermit,
 }
 
 /// A follower's entry in the registry.
@@ -121,31 +140,17 @@ impl Drop for Registered {
 mod tests {
     use super::*;
 
-    fn register(followers: &Arc<Followers>, account: u64, id: usize) -> Option<Registered> {
-        let status = FollowerStatus {
-            id: id.to_string(),
-            name: String::new(),
-            account: AccountId::from_u64(account).unwrap(),
-            principal: String::new(),
-            connected: UnixMillis(0),
-            acknowledged: Clock::default(),
-            acknowledged_at: None,
-        };
-        followers.register(status).ok()
-    }
-
     #[test]
     fn limits_followers_per_account_and_per_node() {
-        let followers = Arc::new(Followers::default());
+        let followers = Followers::default();
         let fill = |account| -> Vec<_> {
-            (0..FOLLOWERS_MAX).filter_map(|id| register(&followers, account, id)).collect()
+            let account = AccountId::from_u64(account).unwrap();
+            (0..FOLLOWERS_MAX).filter_map(|_| followers.admit(account).ok()).collect()
         };
         let mut accounts: Vec<_> = (1..=5).map(fill).collect();
         let counts: Vec<_> = accounts.iter().map(Vec::len).collect();
         assert_eq!(counts, [256, 256, 256, 256, 0]);
         accounts[0].pop();
         assert_eq!(fill(5).len(), 1);
-        drop(accounts);
-        assert!(followers.all().is_empty());
     }
 }

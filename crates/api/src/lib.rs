@@ -20,6 +20,7 @@ pub mod consistency;
 pub mod context;
 pub mod decide;
 mod error;
+pub mod followers;
 pub mod forward;
 pub mod jwks_cache;
 pub mod limits;

@@ -71,6 +71,10 @@ pub enum Queue {
     Decisions,
     /// Policy analysis, for the console and the Access Analyzer API.
     Analysis,
+    /// The changes for followers.
+    FollowerUpdates,
+    /// The chunks of followers' snapshots.
+    FollowerSnapshots,
 }
 
 /// A deviation from the default: a signed, cheap request that needs a permission.

@@ -8,6 +8,7 @@ pub(crate) mod cloudtrail;
 pub(crate) mod compliance;
 pub(crate) mod decision;
 pub mod federation;
+pub(crate) mod follower;
 pub(crate) mod gateway;
 pub(crate) mod hardware_tokens;
 pub(crate) mod iam;

@@ -12,8 +12,8 @@ use tidegate_service::{Reason, ServiceError};
 use tokio::sync::watch;
 
 use crate::{
-    challenge::Challenge, condition_keys::GlobalKeys, jwks_cache::JwksCache, limits::Limits,
-    usage::Usage,
+    challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, jwks_cache::JwksCache,
+    limits::Limits, usage::Usage,
 };
 
 /// The limits and caches for client requests, and handles to the layers below.
@@ -34,6 +34,8 @@ pub struct Api {
     pub jwks: JwksCache,
     /// The condition keys that all requests in the current second share.
     pub global_keys: GlobalKeys,
+    /// The followers that are connected to this node.
+    pub followers: Arc<Followers>,
     /// Last-used data that has not been written yet.
     pub usage: Arc<Usage>,
     /// The bearer tokens whose signatures have been verified.
@@ -61,6 +63,7 @@ impl Api {
                 &cluster.health.certificates,
             )?,
             global_keys: GlobalKeys::default(),
+            followers: Arc::default(),
             usage: Arc::default(),
             bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),

@@ -36,7 +36,8 @@ pub use state::{
     is_quarantine_obsolete, is_revocation_obsolete,
 };
 pub use status::{
-    Claim, ClaimFilter, active_quarantines, find_quarantine, is_session_revoked, revoked_before,
+    Claim, ClaimFilter, active_quarantines, find_quarantine, is_session_revoked, quarantine_claims,
+    revoked_before,
 };
 
 #[cfg(test)]

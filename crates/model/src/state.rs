@@ -162,6 +162,11 @@ impl AccountState {
         self.roles.get(name.to_ascii_lowercase().as_str())
     }
 
+    /// Looks up a customer managed policy by name, ignoring case.
+    pub fn policy_by_name(&self, name: &str) -> Option<&Arc<PolicyState>> {
+        self.policies.get(name.to_ascii_lowercase().as_str())
+    }
+
     /// Looks up a customer managed policy by its exact ARN.
     pub fn policy(&self, arn: &str) -> Option<&Arc<PolicyState>> {
         let policy = self.policies.get(policy_name(arn)?.as_str())?;

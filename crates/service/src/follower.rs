@@ -22,7 +22,7 @@ mod replica;
 pub use cursor::Cursor;
 pub use fold::{Fold, FoldError};
 pub use profile::{AuditSelector, NodeSettings};
-pub use projection::{Entry, is_projected, project, snapshot};
+pub use projection::{Entry, project, snapshot};
 pub use projector::Projector;
 pub use replica::{NeedsNode, Replica};
 

@@ -442,6 +442,20 @@ impl NodeStore {
         Ok(page)
     }
 
+    /// Returns the next keys whose last write is later than `after` in its origin; none at the end.
+    /// `row` tracks the progress, and starts as `None`.
+    pub fn keys_written_after(
+        &self,
+        after: Dot,
+        row: &mut Option<Bytes>,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let step = self.index_step(after.origin, after.sequence, row.as_ref())?.unwrap_or_default();
+        if let Some(last) = step.last() {
+            *row = Some(last.row.clone());
+        }
+        Ok(step.into_iter().map(|row| row.key).collect())
+    }
+
     /// Returns the merged position of one origin.
     pub fn position(&self, origin: Origin) -> Result<u64, StoreError> {
         match self.engine.get(Tree::Clock, &origin.to_bytes())? {

@@ -33,6 +33,8 @@ pub struct WorkQueues {
     simulations: FairQueue,
     decisions: FairQueue,
     analysis: FairQueue,
+    follower_updates: FairQueue,
+    follower_snapshots: FairQueue,
 }
 
 impl core::fmt::Debug for WorkQueues {
@@ -49,6 +51,8 @@ impl WorkQueues {
             simulations: FairQueue::default(),
             decisions: FairQueue::default(),
             analysis: FairQueue::default(),
+            follower_updates: FairQueue::default(),
+            follower_snapshots: FairQueue::default(),
         }
     }
 
@@ -90,6 +94,8 @@ impl WorkQueues {
             Queue::Simulations => &self.simulations,
             Queue::Decisions => &self.decisions,
             Queue::Analysis => &self.analysis,
+            Queue::FollowerUpdates => &self.follower_updates,
+            Queue::FollowerSnapshots => &self.follower_snapshots,
         };
         let permit = queue.acquire(payer).await;
         let (_cancel_on_drop, mut receiver) = watch::channel(());

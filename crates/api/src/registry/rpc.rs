@@ -16,8 +16,8 @@ use crate::{
         admin::{
             accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
         },
-        audit, compliance, decision, gateway, hardware_tokens, propagation, quarantine, resources,
-        service_definitions, sign_in, workload,
+        audit, compliance, decision, follower, gateway, hardware_tokens, propagation, quarantine,
+        resources, service_definitions, sign_in, workload,
     },
 };
 
@@ -107,6 +107,9 @@ operations! {
         Tidegate Explain => unary decision::explain,
             Read, UnsignedPayload, CustomAuthorization, Expensive(Simulations);
         Tidegate PlanResources => unary decision::plan_resources, Decision, UnsignedPayload;
+    }
+    follower.FollowerService {
+        Tidegate Follow => bidirectional follower::follow, Read, UnsignedPayload, StreamingInput;
     }
     gateway.GatewayService {
         Tidegate AuthorizeSignedRequest => unary gateway::authorize_signed_request,

@@ -49,7 +49,7 @@ fn flags_are_consistent() {
         assert!(changes_nothing || !row.has(Flag::UnsignedPayload), "{row:?}");
         // Queues are per account, and a stream cannot be buffered for forwarding.
         assert!(row.queue().is_none() || !row.has(Flag::Unsigned), "{row:?}");
-        assert!(row.kind == Kind::Decision || !row.has(Flag::StreamingInput), "{row:?}");
+        assert!(changes_nothing || !row.has(Flag::StreamingInput), "{row:?}");
         assert!(row.kind == Kind::Decision || !row.has(Flag::Bearer), "{row:?}");
         assert!(row.kind == Kind::Session || !row.has(Flag::CrossAccount), "{row:?}");
     }

@@ -27,7 +27,7 @@ pub enum Claim<'a> {
 pub type ClaimFilter<'a> = &'a dyn Fn(Claim<'_>) -> bool;
 
 /// Returns an account's node-local and imported quarantines.
-fn claims<'a>(
+pub fn quarantine_claims<'a>(
     local: Option<&'a NodeLocalState>,
     account: &'a AccountState,
 ) -> impl Iterator<Item = (&'a Arc<Quarantine>, Claim<'a>)> {
@@ -49,8 +49,10 @@ pub fn active_quarantines<'a>(
     now: u64,
     is_trusted: ClaimFilter<'_>,
 ) -> Vec<&'a Arc<Quarantine>> {
-    let mut active: Vec<_> =
-        claims(local, account).filter(|(_, claim)| is_trusted(*claim)).map(|(q, _)| q).collect();
+    let mut active: Vec<_> = quarantine_claims(local, account)
+        .filter(|(_, claim)| is_trusted(*claim))
+        .map(|(q, _)| q)
+        .collect();
     if active.is_empty() {
         return active;
     }
@@ -75,7 +77,7 @@ pub fn find_quarantine<'a>(
     is_trusted: ClaimFilter<'_>,
 ) -> Option<&'a Arc<Quarantine>> {
     // Check trust last, because few quarantines cover any given subject.
-    let matching = claims(local, account).filter(|(q, claim)| {
+    let matching = quarantine_claims(local, account).filter(|(q, claim)| {
         q.covers(subject) && q.is_active(now) && !account.has_lifted(&q.id) && is_trusted(*claim)
     });
     matching.map(|(q, _)| q).max()
@@ -128,6 +130,11 @@ impl AccountState {
     /// Returns `true` if the quarantine with this ID was lifted.
     pub fn has_lifted(&self, id: &str) -> bool {
         self.lifted.contains_key(id)
+    }
+
+    /// Returns the IDs of the lifted quarantines.
+    pub fn lifted_quarantines(&self) -> impl Iterator<Item = &str> {
+        self.lifted.keys().map(|id| &**id)
     }
 
     /// Returns `true` if the access key, role or other entity that a last-used record refers to

@@ -1,5 +1,6 @@
 //! A node's metrics. Values use base units, and no label names a principal or an account.
 
+mod followers;
 mod requests;
 mod status;
 
@@ -17,6 +18,7 @@ use prometheus_client::{
 };
 
 pub use self::{
+    followers::FollowerMetrics,
     requests::{KindLabel, RequestLabels, RequestMetrics},
     status::{InfoLabels, StatusMetrics},
 };
@@ -107,6 +109,8 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     /// The node's identity, clock, disk and leadership.
     pub status: StatusMetrics,
+    /// The streams to followers.
+    pub followers: FollowerMetrics,
     /// Authorization decisions, by effect.
     pub decision_histogram: Family<EffectLabel, Counter>,
     /// Time to evaluate a decision, excluding the network.
@@ -182,6 +186,7 @@ impl Metrics {
         let mut metrics = Self {
             requests: RequestMetrics::new(&mut registry),
             status: StatusMetrics::new(&mut registry),
+            followers: FollowerMetrics::new(&mut registry),
             registry,
             decision_histogram: Family::default(),
             decision_duration: decision_histogram(),

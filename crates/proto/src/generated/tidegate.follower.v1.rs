@@ -12,7 +12,8 @@ pub struct FollowRequest {
     /// The sequence number of the checkpoint that the follower now decides on, or 0.
     #[prost(uint64, tag = "3")]
     pub acknowledged: u64,
-    /// Consistency tokens, at most 64. A later checkpoint reports each as covered or rejected.
+    /// Consistency tokens, at most 64. A later checkpoint reports each as covered or rejected, except
+    /// one that is longer than 1,024 bytes or exceeds 256 rejections per checkpoint.
     #[prost(string, repeated, tag = "4")]
     pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Uses for last-used data, at most 1,000.

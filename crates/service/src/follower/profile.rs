@@ -10,7 +10,7 @@ use tidegate_model::{
     record::Cluster,
     sign_in::sign_in_session_name,
 };
-use tidegate_policy::AccountId;
+use tidegate_policy::{AccountId, Context};
 
 use crate::{Caller, View, is_operator};
 
@@ -86,13 +86,19 @@ impl Profile {
         // Requests for those resources go to a node anyway.
         settings.audited.retain(|selector| {
             let literal = selector.resource.split(['*', '?']).next().unwrap_or_default();
-            literal.matches(':').count() < 5 || !names_other_account(literal, caller.account)
+            !names_other_account(literal, caller.account)
         });
         let mut reference = caller.reference.clone();
         // Decisions read only the sign-in, and other entries can name other accounts.
-        reference.lineage.retain(|entry| sign_in_session_name(core::slice::from_ref(entry)).is_some());
-        let mut context = caller.context.clone();
-        context.retain(|key| !matches!(key, "aws:currenttime" | "aws:epochtime"));
+        reference
+            .lineage
+            .retain(|entry| sign_in_session_name(core::slice::from_ref(entry)).is_some());
+        let mut context = Context::default();
+        for (key, value) in caller.context.iter() {
+            if !matches!(key, "aws:currenttime" | "aws:epochtime") {
+                context.insert(key, value.clone());
+            }
+        }
         let key = caller.state.access_key(&reference.access_key);
         Self {
             cluster: cluster.unwrap_or_default(),
@@ -128,6 +134,5 @@ fn expiration(caller: &Caller) -> Option<u64> {
 
 /// Returns true if the account field of `arn` is the ID of an account other than `own`.
 pub(super) fn names_other_account(arn: &str, own: AccountId) -> bool {
-    let field = arn.split(':').nth(4).unwrap_or_default();
-    field != own.as_str() && !field.is_empty() && field.bytes().all(|byte| byte.is_ascii_digit())
+    AccountId::in_arn(arn).is_some_and(|account| account != own)
 }

@@ -47,24 +47,8 @@ impl Entry {
     }
 }
 
-/// Returns true if followers receive the account's record with this key.
-pub fn is_projected(key: &Key) -> bool {
-    match key {
-        Key::Account(_)
-        | Key::User(..)
-        | Key::Group(..)
-        | Key::Role(..)
-        | Key::Policy(..)
-        | Key::PolicyVersion(..)
-        | Key::Inline(..)
-        | Key::Attachment(..)
-        | Key::Member(..) => true,
-        Key::Resource(_, kind, _) => RESOURCE_KINDS.contains(kind),
-        _ => false,
-    }
-}
-
 /// Returns the entries that bring a follower's copy of one of the account's records up to date.
+/// There are none for a kind that followers do not receive.
 pub fn project(state: &AccountState, key: &Key) -> Vec<Entry> {
     let edge = |exists: bool| Entry::new(key, exists.then(Edge::default));
     vec![match key {

@@ -1,0 +1,71 @@
+//! `Follow`: streams the caller's account to a follower (ADR 41).
+
+mod delta;
+mod session;
+mod tokens;
+mod update;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use tidegate_net::platform::random_id;
+use tidegate_proto::follower::v1 as pb;
+use tidegate_replica::Clock;
+use tidegate_service::follower::{Cursor, NAME_BYTES_MAX};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use self::session::Session;
+use super::wire::MessageStream;
+use crate::{
+    consistency::wait_for_positions, context::Context, error::ApiError, followers::FollowerStatus,
+};
+
+const ACTION: &str = "tidegate:Follow";
+/// How long a node waits for the first message, and then to catch up with its cursor.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn follow(
+    cx: &Context,
+    mut input: MessageStream<pb::FollowRequest>,
+) -> Result<MessageStream<pb::FollowResponse>, ApiError> {
+    cx.authorize(ACTION, "*")?;
+    let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
+    // The audit record covers only the opening of the stream.
+    caller.checks = None;
+    let slot = api.followers.admit(caller.account)?;
+    let first = tokio::time::timeout(START_TIMEOUT, input.next()).await.ok().flatten();
+    let mut first = first.transpose()?.unwrap_or_default();
+    let Some(pb::Start { name, cursor }) = first.start.take() else {
+        return Err(ApiError::invalid("the stream must begin with a message that has `start`"));
+    };
+    if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return Err(ApiError::invalid(format!(
+            "a follower's name must have at most {NAME_BYTES_MAX} printable ASCII characters"
+        )));
+    }
+    let cluster = &api.cluster;
+    let cursor = Cursor::parse(&cursor, &cluster.views.load(), caller.account)?;
+    let required = cursor.required(&cluster.views.load());
+    wait_for_positions(cluster, &required, START_TIMEOUT.min(cx.remaining())).await?;
+
+    let registered = api.followers.register(FollowerStatus {
+        id: hex::encode(random_id(cluster.platform.as_ref())),
+        name,
+        account: caller.account,
+        principal: caller.resolved.principal.arn.to_string(),
+        connected: cx.now(),
+        acknowledged: Clock::default(),
+        acknowledged_at: None,
+    });
+    // The response is not polled while the follower reads nothing, so only a task can time out.
+    let (output, messages) = mpsc::channel(1);
+    let session = Session::new(Arc::clone(api), caller, cursor, registered, input, output);
+    let task = tokio::spawn(session.run(first));
+    let last_messages = stream::once(async move {
+        // Unread messages take memory until the response is dropped, even after the task has ended.
+        let _slot = slot;
+        stream::iter(task.await.unwrap_or_else(|error| vec![Err(ApiError::internal(error))]))
+    });
+    Ok(ReceiverStream::new(messages).map(Ok).chain(last_messages.flatten()).boxed())
+}
