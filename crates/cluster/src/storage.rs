@@ -1,27 +1,25 @@
 //! Reads a node's keys, opens its store, verifies the store's owner and loads its records.
 
+mod load;
+
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES, recovery_public_key};
-use tidegate_model::node_local::NodeLocalState;
 use tidegate_net::platform::Platform;
-use tidegate_replica::{GroupId, NodeId, RegionName, RegionNameError};
+use tidegate_replica::{NodeId, RegionName, RegionNameError};
 use tidegate_service::View;
 use tidegate_store::{
     Committer, Engine, NodeStore, SledEngine, StoreError, Tree, back_up_before_wipe,
     check_data_directory, init_data_directory,
 };
 
-use crate::{
-    cluster_keys,
-    config::NodeConfig,
-    state_machine::{AnyGroupState, StateHashes, joining},
-};
+use crate::{cluster_keys, config::NodeConfig, state_machine::StateHashes};
+
+pub(crate) use load::load;
 
 /// Store key of the id of the node that owns the store.
 const OWNER_KEY: &str = "node";
@@ -99,7 +97,8 @@ impl Storage {
             // The node already belongs to a cluster and must never bootstrap another.
             config.bootstrap = None;
         }
-        let (view, digests) = load(&store)?;
+        // A simulated node must stay on the simulator's thread.
+        let (view, digests) = load(&store, platform.engine().is_none())?;
         if !store.clock()?.is_empty() {
             let previous = cluster_keys::recorded(&store)?;
             cluster_keys::check_change(&previous, &cluster_key, &view).map_err(|reason| {
@@ -175,61 +174,4 @@ async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Resu
             Ok(store.committer().commit(&batch).await?)
         }
     }
-}
-
-/// Drops origins that have records beyond the stored clock. Such records come from an interrupted
-/// catch-up that has already overwritten older ones, so the origin is fetched again in full.
-fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
-    let clock = store.clock()?;
-    let mut unfinished = BTreeSet::new();
-    store.for_each_record(|record| {
-        if record.dot.sequence > clock.get(record.dot.origin) {
-            unfinished.insert(record.dot.origin);
-        }
-    })?;
-    for origin in unfinished {
-        tracing::warn!(%origin, "restarting interrupted catch-up");
-        store.engine().apply(&store.remove_origin(origin)?)?;
-    }
-    Ok(())
-}
-
-/// Builds the view and the state hashes from the stored records.
-pub(crate) fn load(store: &NodeStore) -> Result<(View, StateHashes), StoreError> {
-    drop_unfinished(store)?;
-    joining::delete_reached(store)?;
-    let mut states: BTreeMap<GroupId, AnyGroupState> = BTreeMap::new();
-    let digests = StateHashes::default();
-    let mut region = NodeLocalState::default();
-    store.for_each_record(|record| {
-        let Some(group) = record.dot.origin.group() else {
-            if let Err(error) = region.apply_record(&record) {
-                tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
-            }
-            return;
-        };
-        let state = states.entry(group).or_insert_with(|| AnyGroupState::new(group));
-        if let Err(error) = state.apply_record(&record) {
-            tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
-        }
-        digests.apply_changes(&[tidegate_store::RecordChange { old: None, new: record }]);
-    })?;
-    let mut view = View { positions: store.clock()?, region, ..View::default() };
-    let loaded = digests.current(view.positions.iter().filter_map(|(o, _)| o.group()));
-    digests.publish(&view.positions, &loaded);
-    for (group, state) in states {
-        match state {
-            AnyGroupState::Directory(state) => view.directory = state,
-            AnyGroupState::Accounts(state) => drop(view.groups.insert(group.0, state)),
-        }
-    }
-    if view.positions.latest_of_group(GroupId::DIRECTORY).is_none() {
-        // A resync was interrupted. The old directory still decides whose data to trust.
-        for record in store.retained()? {
-            if let Err(error) = view.directory.apply_record(&record) {
-                tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
-            }
-        }
-    }
-    Ok((view, digests))
 }

@@ -130,7 +130,7 @@ impl Inactivity {
             && let Some(id) = self.queue.pop_front()
         {
             let Some((group, account)) = led_account(cluster, view, id) else { continue };
-            examined += 1 + account.users().count() + account.all_access_keys().count();
+            examined += 1 + account.users().len() + account.all_access_keys().len();
             let due = next_work(account);
             if now < due {
                 self.idle.insert(id, (Arc::downgrade(account), due));

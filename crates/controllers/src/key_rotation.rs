@@ -51,8 +51,8 @@ fn complete_accounts(state: &GroupState) -> impl Iterator<Item = &Arc<AccountSta
 pub fn count_secrets_by_key(view: &View) -> BTreeMap<Option<u32>, u64> {
     let mut counts = BTreeMap::new();
     for account in view.groups.values().flat_map(complete_accounts) {
-        for secret in account.sealed_secrets() {
-            *counts.entry(sealing_key_id(secret.sealed)).or_default() += 1;
+        for (header, count) in account.sealed_headers() {
+            *counts.entry(sealing_key_id(header)).or_default() += count as u64;
         }
     }
     counts
@@ -183,6 +183,9 @@ async fn reseal(
     account: &AccountState,
     progress: &mut ScanProgress,
 ) -> Result<usize, ServiceError> {
+    if account.sealed_headers().all(|(header, _)| sealing_key_id(header) == Some(progress.key)) {
+        return Ok(0);
+    }
     let stale: Vec<SealedSecret<'_>> = account
         .sealed_secrets()
         .filter(|s| sealing_key_id(s.sealed) != Some(progress.key))

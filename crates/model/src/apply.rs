@@ -267,20 +267,15 @@ impl GroupState {
         if let Some(outcome) = self.requests.lookup(envelope) {
             return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
-        let before = self.clone();
         let result = self.execute(index, time, envelope).and_then(|(records, reply)| {
             let revision = records.first().map_or(index, |r| r.stamp.revision);
             let outcome = Outcome::new(Ok(VersionedReply { reply: Some(reply), revision }));
             check_sizes(&records, &outcome)?;
-            for record in &records {
-                self.apply_record(record).map_err(|error| Rejection::invalid(error.to_string()))?;
-            }
+            self.apply_records(&records).map_err(|error| Rejection::invalid(error.to_string()))?;
             Ok((records, outcome))
         });
-        let (records, outcome) = result.unwrap_or_else(|rejection| {
-            *self = before;
-            (Vec::new(), Outcome::new(Err(rejection)))
-        });
+        let (records, outcome) =
+            result.unwrap_or_else(|rejection| (Vec::new(), Outcome::new(Err(rejection))));
         // Rejections are not recorded for idempotency, because a retry may succeed.
         let local = if records.is_empty() {
             Vec::new()

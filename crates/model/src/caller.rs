@@ -7,6 +7,8 @@ mod origins;
 mod role_search;
 mod session;
 
+pub(crate) use administrator::may_allow_iam_or_sts;
+
 use core::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -253,7 +255,7 @@ impl AccountState {
 
     fn policies_of(&self, kind: EntityKind, name: &str) -> Vec<Arc<CompiledPolicy>> {
         // Fail closed: a policy that this build cannot parse might contain a deny.
-        let inline = self.inline_states(kind, name).map(|i| i.compiled.clone());
+        let inline = self.inline_states(kind, name).map(|i| i.compiled(kind, name));
         let managed = self.attached(kind, name).map(|arn| self.managed(arn));
         inline.chain(managed).filter_map(|policy| policy.or_else(deny_everything)).collect()
     }

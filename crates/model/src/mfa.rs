@@ -6,6 +6,7 @@
 //! sent to several nodes concurrently.
 
 use core::ops::RangeInclusive;
+use std::sync::Arc;
 
 use prost::Message;
 
@@ -200,8 +201,14 @@ impl AccountState {
 
     /// Returns a user's devices. An empty name means the root user.
     pub fn mfa_devices_of(&self, user: &str) -> impl Iterator<Item = (&Resource, &MfaDevice)> {
-        let user = user.to_ascii_lowercase();
-        self.mfa_devices().filter(move |(_, d)| d.user.as_deref() == Some(user.as_str()))
+        let user: Arc<str> = user.to_ascii_lowercase().into();
+        let from = (Arc::clone(&user), Arc::default());
+        let names = self.indexes.mfa_devices.range(from..).take_while(move |(u, _)| *u == user);
+        names.filter_map(|(_, name)| {
+            let key = (ResourceKind::MfaDevice, Arc::clone(name));
+            let resource = &self.resources.get(&key)?.value;
+            Some((resource, as_mfa_device(resource)?))
+        })
     }
 }
 

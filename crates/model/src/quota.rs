@@ -9,6 +9,9 @@ pub use adjustable::{Quota, SetQuota};
 pub const USERS_MAX: usize = 5_000;
 /// Maximum number of IAM groups that a user can belong to.
 pub const GROUPS_PER_USER_MAX: usize = 10;
+/// Maximum number of users in an IAM group that is renamed. One log entry rewrites all of its
+/// memberships.
+pub const RENAMED_GROUP_USERS_MAX: usize = 10_000;
 /// Maximum number of access keys per user, including the root user.
 pub const ACCESS_KEYS_MAX: usize = 2;
 /// Maximum number of versions per managed policy.

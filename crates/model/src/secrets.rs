@@ -69,7 +69,24 @@ pub struct ResealedSecret {
     pub sealed: Vec<u8>,
 }
 
+/// Returns the start of a sealed secret, which contains its format and the ID of its key.
+pub(crate) fn sealed_header(sealed: &[u8]) -> &[u8] {
+    /// The format of `tidegate_authn` that has no key ID.
+    const FORMAT_UNNAMED_KEY: u8 = 2;
+    let length = if sealed.first() == Some(&FORMAT_UNNAMED_KEY) { 1 } else { 5 };
+    sealed.get(..length).unwrap_or(sealed)
+}
+
 impl AccountState {
+    /// Returns the headers of the sealed secrets, each with a number of secrets that have it. A
+    /// header identifies the key, and can repeat. Unlike [`Self::sealed_secrets`], this does not
+    /// visit every access key.
+    pub fn sealed_headers(&self) -> impl Iterator<Item = (&[u8], usize)> {
+        let keys = self.indexes.sealed_headers.0.iter().map(|(header, n)| (header.as_slice(), *n));
+        let others = self.other_secrets().map(|secret| (sealed_header(secret.sealed), 1));
+        keys.chain(others).filter(|(header, _)| !header.is_empty())
+    }
+
     /// Returns all sealed secrets, in a deterministic order.
     pub fn sealed_secrets(&self) -> impl Iterator<Item = SealedSecret<'_>> {
         let keys = self.access_keys.values().map(|key| SealedSecret {
@@ -78,6 +95,11 @@ impl AccountState {
             owner: key.id.clone(),
             sealed: &key.sealed_secret,
         });
+        keys.chain(self.other_secrets()).filter(|secret| !secret.sealed.is_empty())
+    }
+
+    /// Returns the secrets that do not belong to access keys.
+    fn other_secrets(&self) -> impl Iterator<Item = SealedSecret<'_>> {
         let devices = self.resources(ResourceKind::MfaDevice).filter_map(|entity| {
             let resource = &entity.value;
             Some(SealedSecret {
@@ -109,11 +131,7 @@ impl AccountState {
             owner: resource.id.clone(),
             sealed: &provider.sealed_secret,
         });
-        keys.chain(devices)
-            .chain(outbound)
-            .chain(sinks)
-            .chain(providers)
-            .filter(|secret| !secret.sealed.is_empty())
+        devices.chain(outbound).chain(sinks).chain(providers)
     }
 }
 

@@ -3,8 +3,11 @@
 
 mod equal;
 mod group;
+mod indexes;
 mod partition;
 mod placement;
+mod policy_cache;
+mod records;
 
 use std::sync::Arc;
 
@@ -25,12 +28,14 @@ use crate::{
     node_local::{Lift, Quarantine, SessionRevocation},
     record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
     resource::Resource,
-    trusted::CompiledTrustPolicy,
+    trusted::TrustState,
     validate::compile_policy,
 };
 
 pub use group::GroupState;
+use indexes::Indexes;
 pub use placement::LocalPlacement;
+pub(crate) use policy_cache::CacheKey;
 
 /// The error for a record that cannot be applied. The state is left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +50,7 @@ pub struct Entity<T> {
     pub revision: u64,
 }
 
-/// A managed policy with its versions, compiled for evaluation.
+/// A managed policy with its versions.
 #[derive(Clone, Debug)]
 pub struct PolicyState {
     /// The policy's metadata.
@@ -53,16 +58,36 @@ pub struct PolicyState {
     /// Revision at which the policy last changed.
     pub revision: u64,
     /// Versions by number.
-    pub versions: OrdMap<u32, Arc<PolicyVersion>>,
-    /// The compiled default version, or `None` until its record has arrived.
-    pub compiled: Option<Arc<CompiledPolicy>>,
+    pub versions: Versions,
+    /// Identifies the compiled default version.
+    cache_key: CacheKey,
 }
 
-/// An inline policy, compiled for evaluation.
+type Versions = std::collections::BTreeMap<u32, Arc<PolicyVersion>>;
+
+impl PolicyState {
+    /// Returns the document of the default version, or `None` until its record has arrived.
+    pub(crate) fn document(&self) -> Option<&str> {
+        Some(&self.versions.get(&self.meta.default_version)?.document)
+    }
+}
+
+/// An inline policy.
 #[derive(Clone, Debug)]
 pub(crate) struct InlinePolicyState {
     pub(crate) value: InlinePolicy,
-    pub(crate) compiled: Option<Arc<CompiledPolicy>>,
+    cache_key: CacheKey,
+}
+
+impl InlinePolicyState {
+    /// Returns the compiled policy, or `None` if this build cannot parse it. `kind` and the
+    /// lowercase name `entity` identify its owner.
+    pub(crate) fn compiled(&self, kind: EntityKind, entity: &str) -> Option<Arc<CompiledPolicy>> {
+        self.cache_key.get_or_compile(|| {
+            let source = inline_source(kind, entity, &self.value.name);
+            compile_policy(&self.value.document, PolicyKind::Identity, source)
+        })
+    }
 }
 
 type PolicyEdges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
@@ -80,16 +105,15 @@ pub struct AccountState {
     pub(crate) groups: OrdMap<Arc<str>, Arc<Entity<Group>>>,
     pub(crate) roles: OrdMap<Arc<str>, Arc<Entity<Role>>>,
     pub(crate) role_ids: OrdMap<Arc<str>, Arc<str>>,
-    pub(crate) trusts: OrdMap<Arc<str>, CompiledTrustPolicy>,
+    pub(crate) trusts: OrdMap<Arc<str>, Arc<TrustState>>,
     pub(crate) policies: OrdMap<Arc<str>, Arc<PolicyState>>,
     pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<InlinePolicyState>>,
-    /// Keys of the inline policies that allow granting permissions. Usually there are few.
-    pub(crate) granting: PolicyEdges,
     pub(crate) attachments: PolicyEdges,
     /// Pairs of user name and group name.
     pub(crate) memberships: OrdSet<(Arc<str>, Arc<str>)>,
     pub(crate) access_keys: OrdMap<Arc<str>, Arc<AccessKey>>,
     pub(crate) resources: OrdMap<(ResourceKind, Arc<str>), Arc<Entity<Resource>>>,
+    pub(crate) indexes: Indexes,
     /// The parsed form of the service definitions in `resources`.
     pub(crate) service_definitions: ServiceDefinitions,
     /// Quarantines imported from node-local logs, by ID.
@@ -125,11 +149,11 @@ impl AccountState {
             trusts: OrdMap::new(),
             policies: OrdMap::new(),
             inline: OrdMap::new(),
-            granting: OrdSet::new(),
             attachments: OrdSet::new(),
             memberships: OrdSet::new(),
             access_keys: OrdMap::new(),
             resources: OrdMap::new(),
+            indexes: Indexes::default(),
             service_definitions: ServiceDefinitions::default(),
             imported: OrdMap::new(),
             lifted: OrdMap::new(),
@@ -172,33 +196,42 @@ impl AccountState {
     }
 
     /// Returns all users, ordered by name.
-    pub fn users(&self) -> impl Iterator<Item = &Arc<Entity<User>>> {
+    pub fn users(&self) -> impl ExactSizeIterator<Item = &Arc<Entity<User>>> {
         self.users.values()
     }
 
     /// Returns all IAM groups, ordered by name.
-    pub fn groups(&self) -> impl Iterator<Item = &Arc<Entity<Group>>> {
+    pub fn groups(&self) -> impl ExactSizeIterator<Item = &Arc<Entity<Group>>> {
         self.groups.values()
     }
 
     /// Returns all roles, ordered by name.
-    pub fn roles(&self) -> impl Iterator<Item = &Arc<Entity<Role>>> {
+    pub fn roles(&self) -> impl ExactSizeIterator<Item = &Arc<Entity<Role>>> {
         self.roles.values()
     }
 
     /// Returns all customer managed policies, ordered by name.
-    pub fn policies(&self) -> impl Iterator<Item = &Arc<PolicyState>> {
+    pub fn policies(&self) -> impl ExactSizeIterator<Item = &Arc<PolicyState>> {
         self.policies.values()
     }
 
     /// Returns a user's access keys. An empty name means the root user.
     pub fn access_keys<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<AccessKey>> {
-        let user = user.to_ascii_lowercase();
-        self.access_keys.values().filter(move |k| k.user == user)
+        self.indexes.access_keys(user.to_ascii_lowercase())
+    }
+
+    /// Returns `true` if any access key has an inactivity warning.
+    pub fn has_warned_access_keys(&self) -> bool {
+        self.indexes.warned_keys > 0
+    }
+
+    /// Returns the users that have a [`User::status`], ordered by name.
+    pub fn users_with_status(&self) -> impl Iterator<Item = &Arc<Entity<User>>> {
+        self.indexes.users_with_status.iter().filter_map(|name| self.users.get(name))
     }
 
     /// Returns all access keys, ordered by ID.
-    pub fn all_access_keys(&self) -> impl Iterator<Item = &Arc<AccessKey>> {
+    pub fn all_access_keys(&self) -> impl ExactSizeIterator<Item = &Arc<AccessKey>> {
         self.access_keys.values()
     }
 
@@ -216,6 +249,11 @@ impl AccountState {
     pub fn resources(&self, kind: ResourceKind) -> impl Iterator<Item = &Arc<Entity<Resource>>> {
         let from = (kind, Arc::default());
         self.resources.range(from..).take_while(move |((k, _), _)| *k == kind).map(|(_, r)| r)
+    }
+
+    /// Returns the number of resources of a kind.
+    pub fn resource_count(&self, kind: ResourceKind) -> usize {
+        self.indexes.resource_counts.0.get(&kind).copied().unwrap_or(0)
     }
 
     /// Returns the sorted ARNs of the managed policies attached to an entity.
@@ -237,7 +275,21 @@ impl AccountState {
         &'a self,
         arn: &'a str,
     ) -> impl Iterator<Item = (EntityKind, &'a Arc<str>)> {
-        self.attachments.iter().filter(move |(_, _, a)| **a == *arn).map(|(k, n, _)| (*k, n))
+        self.indexes.attached.get(arn).map(|(kind, name)| (*kind, name))
+    }
+
+    /// Returns the users and roles that have a managed policy as their permissions boundary.
+    pub fn entities_bounded_by<'a>(
+        &'a self,
+        arn: &'a str,
+    ) -> impl Iterator<Item = (EntityKind, &'a Arc<str>)> {
+        self.indexes.bounded.get(arn).map(|(kind, name)| (*kind, name))
+    }
+
+    /// Returns how many entities have a managed policy attached, and how many have it as their
+    /// permissions boundary.
+    pub fn policy_usage(&self, arn: &str) -> (usize, usize) {
+        (self.indexes.attached.count(arn), self.indexes.bounded.count(arn))
     }
 
     /// Returns an entity's inline policies, ordered by name.
@@ -271,8 +323,7 @@ impl AccountState {
 
     /// Returns the lowercase names of an IAM group's users.
     pub fn members_of<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a Arc<str>> {
-        let group = group.to_ascii_lowercase();
-        self.memberships.iter().filter(move |(_, g)| **g == *group).map(|(u, _)| u)
+        self.indexes.members.get(&group.to_ascii_lowercase())
     }
 
     /// Returns the ARN of a user, group or role in this account.
@@ -288,18 +339,22 @@ impl AccountState {
     /// Returns a compiled AWS managed or customer managed policy.
     pub(crate) fn managed(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
         if let Some(name) = self.aws_managed(arn) {
-            aws_managed::compiled(&name)
-        } else {
-            self.policy(arn)?.compiled.clone()
+            return aws_managed::compiled(&name);
         }
+        let policy = self.policy(arn)?;
+        policy.cache_key.get_or_compile(|| {
+            let source = PolicySource::Managed(Arn::parse(arn).ok()?);
+            compile_policy(policy.document()?, PolicyKind::Identity, source)
+        })
     }
 
-    /// Returns the compiled trust policy of a role.
+    /// Returns the compiled trust policy of a role, or `None` if the role does not exist or this
+    /// build cannot parse the policy.
     pub fn trust(&self, role: &str) -> Option<Arc<CompiledPolicy>> {
-        self.trusts.get(role.to_ascii_lowercase().as_str())?.compiled.clone()
+        let name = role.to_ascii_lowercase();
+        self.trusts.get(name.as_str())?.compiled(&self.roles.get(name.as_str())?.value)
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm per kind of key")]
     pub(crate) fn apply_record(
         &mut self,
         key: &Key,
@@ -309,73 +364,28 @@ impl AccountState {
         let arc = |s: &String| -> Arc<str> { s.as_str().into() };
         match key {
             Key::Account(_) => self.account = value.map(decode).transpose()?,
-            Key::User(_, n) => {
-                let user: Option<User> = value.map(decode).transpose()?;
-                let old = self.users.remove(n.as_str());
-                // Gossip can deliver a renamed user's new record before it deletes the old one.
-                if let Some(old) =
-                    old.filter(|old| self.user_ids.get(&*old.value.id) == Some(&arc(n)))
-                {
-                    self.user_ids.remove(old.value.id.as_str());
-                }
-                if let Some(user) = user {
-                    self.user_ids.insert(arc(&user.id), arc(n));
-                    self.users.insert(arc(n), Arc::new(Entity { value: user, revision }));
-                }
+            Key::User(_, n) => self.set_user(n, value.map(decode).transpose()?, revision),
+            Key::Group(_, n) => self.set_group(n, value.map(decode).transpose()?, revision),
+            Key::Role(_, n) => self.set_role(n, value.map(decode).transpose()?, revision),
+            Key::Policy(_, n) => self.set_policy(n, value.map(decode).transpose()?, revision),
+            Key::PolicyVersion(_, n, number) => {
+                self.set_policy_version(n, *number, value.map(decode).transpose()?);
             }
-            Key::Group(_, n) => {
-                let group: Option<Group> = value.map(decode).transpose()?;
-                match group {
-                    Some(value) => {
-                        drop(self.groups.insert(arc(n), Arc::new(Entity { value, revision })));
-                    }
-                    None => drop(self.groups.remove(n.as_str())),
-                }
-            }
-            Key::Role(_, n) => self.apply_role(n, value, revision)?,
-            Key::Policy(_, n) => self.apply_policy(n, value, revision)?,
-            Key::PolicyVersion(_, n, number) => self.apply_policy_version(n, *number, value)?,
             Key::Inline(_, kind, entity, n) => {
-                let map_key = (*kind, arc(entity), arc(n));
-                let inline = value.map(decode::<InlinePolicy>).transpose()?.map(|value| {
-                    let source = inline_source(*kind, &arc(entity), &value.name);
-                    let compiled = compile_policy(&value.document, PolicyKind::Identity, source);
-                    Arc::new(InlinePolicyState { value, compiled })
-                });
-                self.update_granting_index(
-                    &map_key,
-                    inline.as_ref().and_then(|state| state.compiled.as_ref()),
-                );
-                match inline {
-                    Some(inline) => drop(self.inline.insert(map_key, inline)),
-                    None => drop(self.inline.remove(&map_key)),
-                }
+                self.set_inline(*kind, entity, n, value.map(decode).transpose()?);
             }
-            Key::Attachment(_, kind, entity, policy) => {
-                let map_key = (*kind, arc(entity), arc(policy));
-                match value.map(decode::<Edge>).transpose()? {
-                    Some(_) => drop(self.attachments.insert(map_key)),
-                    None => drop(self.attachments.remove(&map_key)),
-                }
+            Key::Attachment(_, kind, entity, arn) => {
+                let edge = value.map(decode::<Edge>).transpose()?;
+                self.set_attached(*kind, entity, arn, edge.is_some());
             }
             Key::Member(_, group, user) => {
-                let map_key = (arc(user), arc(group));
-                match value.map(decode::<Edge>).transpose()? {
-                    Some(_) => drop(self.memberships.insert(map_key)),
-                    None => drop(self.memberships.remove(&map_key)),
-                }
+                let edge = value.map(decode::<Edge>).transpose()?;
+                self.set_member(group, user, edge.is_some());
             }
-            Key::AccessKey(_, id) => match value.map(decode::<AccessKey>).transpose()? {
-                Some(value) => drop(self.access_keys.insert(arc(id), Arc::new(value))),
-                None => drop(self.access_keys.remove(id.as_str())),
-            },
-            Key::Resource(_, kind, n) => match value.map(decode::<Resource>).transpose()? {
-                Some(value) => {
-                    let entity = Arc::new(Entity { value, revision });
-                    drop(self.resources.insert((*kind, arc(n)), entity));
-                }
-                None => drop(self.resources.remove(&(*kind, arc(n)))),
-            },
+            Key::AccessKey(_, id) => self.set_access_key(id, value.map(decode).transpose()?),
+            Key::Resource(_, kind, n) => {
+                self.set_resource(*kind, n, value.map(decode).transpose()?, revision);
+            }
             Key::ImportedQuarantine(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
             Key::Lift(_, id) => apply_entry(&mut self.lifted, arc(id), value)?,
             Key::SessionRevocation(_, role) => {
@@ -394,83 +404,6 @@ impl AccountState {
         self.memo = Memo::default();
         Ok(())
     }
-
-    fn apply_role(
-        &mut self,
-        n: &str,
-        value: Option<&Bytes>,
-        revision: u64,
-    ) -> Result<(), BadRecord> {
-        let role: Option<Role> = value.map(decode).transpose()?;
-        if let Some(old) = self.roles.remove(n) {
-            self.role_ids.remove(old.value.id.as_str());
-            self.trusts.remove(n);
-        }
-        if let Some(value) = role {
-            let name: Arc<str> = n.into();
-            self.role_ids.insert(value.id.as_str().into(), Arc::clone(&name));
-            self.trusts.insert(Arc::clone(&name), CompiledTrustPolicy::from_role(&value));
-            self.roles.insert(name, Arc::new(Entity { value, revision }));
-        }
-        Ok(())
-    }
-
-    fn apply_policy(
-        &mut self,
-        n: &str,
-        value: Option<&Bytes>,
-        revision: u64,
-    ) -> Result<(), BadRecord> {
-        let Some(meta) = value.map(decode::<Policy>).transpose()? else {
-            self.policies.remove(n);
-            return Ok(());
-        };
-        let versions = self.policies.get(n).map(|p| p.versions.clone()).unwrap_or_default();
-        let mut policy = PolicyState { meta, revision, versions, compiled: None };
-        self.compile_default(&mut policy);
-        self.policies.insert(n.into(), Arc::new(policy));
-        Ok(())
-    }
-
-    /// A version can arrive before its policy: frames are ordered by log index, but the records
-    /// within a frame are not.
-    fn apply_policy_version(
-        &mut self,
-        n: &str,
-        number: u32,
-        value: Option<&Bytes>,
-    ) -> Result<(), BadRecord> {
-        let version: Option<PolicyVersion> = value.map(decode).transpose()?;
-        let mut policy = match self.policies.get(n) {
-            Some(policy) => PolicyState::clone(policy),
-            None if version.is_none() => return Ok(()),
-            None => PolicyState {
-                meta: Policy::default(),
-                revision: 0,
-                versions: OrdMap::new(),
-                compiled: None,
-            },
-        };
-        match version {
-            Some(version) => drop(policy.versions.insert(number, Arc::new(version))),
-            None => drop(policy.versions.remove(&number)),
-        }
-        self.compile_default(&mut policy);
-        if policy.versions.is_empty() && policy.meta.name.is_empty() {
-            self.policies.remove(n);
-        } else {
-            self.policies.insert(n.into(), Arc::new(policy));
-        }
-        Ok(())
-    }
-
-    fn compile_default(&self, policy: &mut PolicyState) {
-        let arn = Arn::parse(&self.policy_arn(&policy.meta)).ok();
-        let version = policy.versions.get(&policy.meta.default_version);
-        policy.compiled = arn.zip(version).and_then(|(arn, v)| {
-            compile_policy(&v.document, PolicyKind::Identity, PolicySource::Managed(arn))
-        });
-    }
 }
 
 /// Inserts the decoded value under `name`, or removes the entry if `value` is `None`.
@@ -486,8 +419,8 @@ fn apply_entry<M: Message + Default>(
     Ok(())
 }
 
-fn inline_source(kind: EntityKind, entity: &Arc<str>, name: &str) -> PolicySource {
-    let (entity, name): (Arc<str>, Arc<str>) = (Arc::clone(entity), name.into());
+fn inline_source(kind: EntityKind, entity: &str, name: &str) -> PolicySource {
+    let (entity, name): (Arc<str>, Arc<str>) = (entity.into(), name.into());
     match kind {
         EntityKind::User => PolicySource::UserInline { user: entity, name },
         EntityKind::Group => PolicySource::GroupInline { group: entity, name },

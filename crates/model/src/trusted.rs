@@ -3,13 +3,14 @@
 //! Trust policies are bound to unique IDs, not names. A principal that is deleted and recreated
 //! with the same name has a new ID and is no longer trusted.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{
     AccountState, EntityKind,
     record::{Role, TrustedPrincipal},
+    state::CacheKey,
 };
 
 /// Unique ID prefixes of users and roles.
@@ -68,8 +69,9 @@ impl AccountState {
     /// Returns the ARNs of roles whose trust policies have principals that are not bound to a
     /// unique ID.
     pub fn roles_trusting_names(&self) -> impl Iterator<Item = String> {
-        let roles = self.trusts.iter().filter(|(_, trust)| trust.by_name);
-        let roles = roles.filter_map(|(name, _)| self.roles.get(name)).map(|role| &role.value);
+        let roles = self.roles.iter().filter_map(|(name, role)| {
+            self.trusts.get(name)?.trusts_names(&role.value).then_some(&role.value)
+        });
         roles.map(|role| self.arn(EntityKind::Role, &role.path, &role.name))
     }
 }
@@ -81,25 +83,37 @@ impl Role {
     }
 }
 
-/// A trust policy, compiled for evaluation.
-#[derive(Clone, Debug)]
-pub(crate) struct CompiledTrustPolicy {
-    /// `None` if this build cannot parse the policy, in which case it trusts no principal.
-    pub(crate) compiled: Option<Arc<CompiledPolicy>>,
-    /// `true` if any user, role or session is trusted by name instead of by unique ID.
-    by_name: bool,
+/// Values that are derived from a role's trust policy on first use.
+#[derive(Debug)]
+pub(crate) struct TrustState {
+    cache_key: CacheKey,
+    trusts_names: OnceLock<bool>,
 }
 
-impl CompiledTrustPolicy {
-    pub(crate) fn from_role(role: &Role) -> Self {
-        let Ok(document) = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust) else {
-            return Self { compiled: None, by_name: false };
-        };
-        let is_name = |name: &str| is_entity(name) && role.trusted_principal(name).is_none();
-        let by_name = document.aws_principals().any(is_name);
-        let by_id =
-            document.with_renamed_principals(|name| Some(&*role.trusted_principal(name)?.id));
-        let source = PolicySource::Trust(role.name.as_str().into());
-        Self { compiled: Some(Arc::new(CompiledPolicy::compile(source, &by_id))), by_name }
+impl Default for TrustState {
+    fn default() -> Self {
+        Self { cache_key: CacheKey::unique(), trusts_names: OnceLock::new() }
+    }
+}
+
+impl TrustState {
+    /// Returns `None` if this build cannot parse the policy, in which case it trusts no principal.
+    pub(crate) fn compiled(&self, role: &Role) -> Option<Arc<CompiledPolicy>> {
+        self.cache_key.get_or_compile(|| {
+            let document = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust).ok()?;
+            let by_id =
+                document.with_renamed_principals(|name| Some(&*role.trusted_principal(name)?.id));
+            let source = PolicySource::Trust(role.name.as_str().into());
+            Some(Arc::new(CompiledPolicy::compile(source, &by_id)))
+        })
+    }
+
+    /// Returns `true` if any user, role or session is trusted by name instead of by unique ID.
+    fn trusts_names(&self, role: &Role) -> bool {
+        *self.trusts_names.get_or_init(|| {
+            let is_name = |name: &str| is_entity(name) && role.trusted_principal(name).is_none();
+            PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust)
+                .is_ok_and(|document| document.aws_principals().any(is_name))
+        })
     }
 }

@@ -65,7 +65,7 @@ pub enum SyncMode {
 /// Options for opening a [`SledEngine`].
 #[derive(Clone, Copy, Debug)]
 pub struct SledOptions {
-    /// Cache size in bytes. It need not exceed the working set.
+    /// Cache size in bytes of encoded pages, which take several times as much memory.
     pub cache_bytes: u64,
     /// Disk space to keep free, in bytes, so that sled itself never hits a full disk.
     pub reserve_bytes: u64,
@@ -74,7 +74,7 @@ pub struct SledOptions {
 
 impl Default for SledOptions {
     fn default() -> Self {
-        Self { cache_bytes: 128 << 20, reserve_bytes: 64 << 20, sync: SyncMode::Fsync }
+        Self { cache_bytes: 32 << 20, reserve_bytes: 64 << 20, sync: SyncMode::Fsync }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tidegate_model::{BadRecord, node_local::NodeLocalKey};
+use tidegate_model::{BadRecord, GroupState, node_local::NodeLocalKey};
 use tidegate_replica::{GroupId, NodeId, Record};
 use tidegate_service::View;
 use tidegate_store::StoreError;
@@ -20,15 +20,7 @@ pub(super) fn apply_record(view: &mut View, record: &Record) -> Result<(), BadRe
     if group == GroupId::DIRECTORY {
         return view.directory.apply_record(record);
     }
-    let mut state = match view.groups.remove(&group.0) {
-        Some(state) => AnyGroupState::Accounts(state),
-        None => AnyGroupState::new(group),
-    };
-    let result = state.apply_record(record);
-    if let AnyGroupState::Accounts(state) = state {
-        view.groups.insert(group.0, state);
-    }
-    result
+    view.groups.entry(group.0).or_insert_with(|| GroupState::new(group)).apply_record(record)
 }
 
 /// Removes a Raft group's state from a view.

@@ -35,6 +35,13 @@ impl StateHashes {
         self.published.lock().get(&group).copied()
     }
 
+    /// Adds a stored record to the hash of its group, if it has one.
+    pub(crate) fn add(&self, record: &Record) {
+        if let Some(group) = record.dot.origin.group() {
+            self.groups.lock().entry(group).or_default().add(record);
+        }
+    }
+
     /// Updates the hashes for records that were written or replaced.
     pub fn apply_changes(&self, changes: &[RecordChange]) {
         let mut digests = self.groups.lock();

@@ -42,11 +42,9 @@ pub fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String
     let accounts = view.groups.values().flat_map(tidegate_model::GroupState::accounts);
     let mut names = accounts
         .flat_map(|account| {
-            account
-                .users()
-                .map(|u| &*u.value.name)
-                .chain([""])
-                .flat_map(|user| account.passkeys(user))
+            let states = account.resources(tidegate_model::ResourceKind::SignInState);
+            let users = states.filter_map(|state| account.user_name(&state.value.name));
+            users.flat_map(|user| account.passkeys(user))
         })
         .map(|passkey| &passkey.console);
     match names.find(|old| **old != name && !config.console.former_names.contains(old)) {

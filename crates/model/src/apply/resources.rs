@@ -275,7 +275,7 @@ impl ApplyContext<'_> {
         } else if !kind.is_user_owned() {
             let (quota, default) = kind.quota();
             let max = self.account.raised_quota(quota).unwrap_or(default);
-            if self.account.resources(kind).count() >= max {
+            if self.account.resource_count(kind) >= max {
                 return Err(Rejection::limit(quota, max));
             }
         }

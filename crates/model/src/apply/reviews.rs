@@ -175,10 +175,11 @@ impl<'a> ApplyContext<'a> {
         }
         let id = account.reviews().next_back().map_or(0, |latest| latest.id) + 1;
         let review = Review { id, started: self.time, ..review };
-        let entries = account.review_entries(&review);
-        if entries.len() > ITEMS_MAX {
-            return Err(Rejection::limit("IdentitiesPerAccessReview", ITEMS_MAX));
-        }
+        // Count the users first, because inspecting all of a large account takes seconds.
+        let entries = (account.users.len() <= ITEMS_MAX)
+            .then(|| account.review_entries(&review))
+            .filter(|entries| entries.len() <= ITEMS_MAX)
+            .ok_or_else(|| Rejection::limit("IdentitiesPerAccessReview", ITEMS_MAX))?;
         for entry in entries {
             self.put_item(&review, Item { baseline: entry.fingerprint, ..entry.item });
         }

@@ -303,7 +303,7 @@ impl ApplyContext<'_> {
 
     fn check_resource_quota(&self, kind: ResourceKind) -> Result<(), Rejection> {
         let (quota, max) = kind.quota();
-        if self.account.resources(kind).count() < max {
+        if self.account.resource_count(kind) < max {
             Ok(())
         } else {
             Err(Rejection::limit(quota, max))

@@ -3,7 +3,7 @@
 use tidegate_policy::TagKeyCase;
 
 use crate::{
-    EntityKind, Key, ObjectKind, Reply,
+    EntityKind, Key, ObjectKind, RENAMED_GROUP_USERS_MAX, Reply,
     apply::{ApplyContext, ApplyResult, resources::no_such_resource},
     record::{Edge, Group, Role, Tag, User},
     rejection::{Rejection, RejectionKind},
@@ -86,6 +86,9 @@ impl ApplyContext<'_> {
         }
         group.name.clone_from(&c.new_name);
         if renamed != lower {
+            if self.account.indexes.members.count(&lower) > RENAMED_GROUP_USERS_MAX {
+                return Err(Rejection::limit("UsersPerRenamedGroup", RENAMED_GROUP_USERS_MAX));
+            }
             self.move_group(&lower, &renamed);
         }
         self.changes.put(Key::Group(self.account_id, renamed), &group);

@@ -1,9 +1,13 @@
 //! Identifies principals that can grant permissions, for the alarm on changes to their policies.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, LazyLock},
+};
 
 use tidegate_policy::{Action, CompiledPolicy, Context, Effect, Principal, Request};
 
+use super::role_search::may_assume;
 use crate::{AccountState, EntityKind, record::User};
 
 /// Actions that allow a principal to grant arbitrary permissions.
@@ -18,8 +22,37 @@ const GRANTING_ACTIONS: [&str; 7] = [
 ];
 /// Maximum number of attached entities to examine for a managed policy.
 const ATTACHED_ENTITIES_MAX: usize = 64;
-/// Largest set of granting policies that is searched with a linear scan.
-const LINEAR_SCAN_MAX: usize = 8;
+
+/// Returns `false` if no statement of a valid policy document can match an IAM or STS action. This
+/// is much cheaper than parsing the document, and errs toward `true`.
+pub(crate) fn may_allow_iam_or_sts(document: &str) -> bool {
+    let may_match = |pattern: &str| {
+        let mut letters = pattern.trim_start().bytes().map(|b| b.to_ascii_lowercase());
+        match (letters.next(), letters.next()) {
+            (Some(b'i'), Some(b'a' | b'*' | b'?')) | (Some(b's'), Some(b't' | b'*' | b'?')) => true,
+            (Some(first), Some(_)) => !first.is_ascii_alphanumeric(),
+            _ => true,
+        }
+    };
+    // Without escape sequences, the text between the quotes alternates between strings and syntax.
+    if document.contains('\\') {
+        return true;
+    }
+    let mut parts = document.split('"').skip(1);
+    let (mut is_in_action, mut has_action) = (false, false);
+    while let (Some(string), Some(syntax)) = (parts.next(), parts.next()) {
+        if syntax.trim_start().starts_with(':') {
+            if string.eq_ignore_ascii_case("NotAction") {
+                return true;
+            }
+            is_in_action = string.eq_ignore_ascii_case("Action");
+            has_action |= is_in_action;
+        } else if is_in_action && may_match(string) {
+            return true;
+        }
+    }
+    !has_action
+}
 
 fn allows_granting(policy: &Arc<CompiledPolicy>) -> bool {
     static PROBE: LazyLock<(Principal, Vec<Action>, Context)> = LazyLock::new(|| {
@@ -82,30 +115,44 @@ impl AccountState {
         arn.contains(":policy/") && self.managed(arn).iter().any(allows_granting)
     }
 
-    /// Updates `granting` after an inline policy changes. `policy` is `None` if it was deleted or
-    /// cannot be parsed.
-    pub(crate) fn update_granting_index(
-        &mut self,
-        key: &(EntityKind, Arc<str>, Arc<str>),
-        policy: Option<&Arc<CompiledPolicy>>,
-    ) {
-        if policy.is_some_and(allows_granting) {
-            self.granting.insert(key.clone());
-        } else if self.granting.contains(key) {
-            self.granting.remove(key);
+    /// Returns a superset of the users for whom [`Self::administers`] is true, ordered by name. It
+    /// examines the roles and the attached managed policies, but not every user.
+    pub(crate) fn administrator_candidates(&self) -> impl Iterator<Item = &User> {
+        let is_privileged = |arn: &&Arc<str>| {
+            let document = self.policy(arn).and_then(|policy| policy.document());
+            document.is_none_or(may_allow_iam_or_sts)
+                && self.managed(arn).is_some_and(|policy| {
+                    allows_granting(&policy) || may_assume(&Principal::anonymous(), &[policy], None)
+                })
+        };
+        let managed = self.indexes.attached.0.keys().filter(is_privileged);
+        let inline = self.indexes.privileged.iter().map(|(kind, name, _)| (*kind, name));
+        let mut names: BTreeSet<&Arc<str>> = BTreeSet::new();
+        let mut groups = BTreeSet::new();
+        for (kind, name) in managed.flat_map(|arn| self.entities_for(arn)).chain(inline) {
+            match kind {
+                EntityKind::User => names.extend([name]),
+                EntityKind::Group => groups.extend([name]),
+                EntityKind::Role => {}
+            }
         }
+        names.extend(groups.into_iter().flat_map(|group| self.members_of(group)));
+        let trusted = self.roles().flat_map(|role| &role.value.trusted);
+        names.extend(trusted.filter_map(|t| self.user_ids.get(t.id.split(':').next()?)));
+        names.into_iter().filter_map(|name| Some(&self.users.get(name)?.value))
     }
 
     /// Returns `true` if one of the entity's inline policies allows granting permissions.
     fn inline_policy_can_grant(&self, kind: EntityKind, name: &str) -> bool {
-        let is_match = |(entity_kind, entity, _): &(EntityKind, Arc<str>, Arc<str>)| {
-            *entity_kind == kind && entity.eq_ignore_ascii_case(name)
-        };
-        if self.granting.len() <= LINEAR_SCAN_MAX {
-            return !self.granting.is_empty() && self.granting.iter().any(is_match);
+        if self.indexes.privileged.is_empty() {
+            return false;
         }
-        let from = (kind, name.to_ascii_lowercase().into(), Arc::default());
-        self.granting.range(from..).next().is_some_and(is_match)
+        let name: Arc<str> = name.to_ascii_lowercase().into();
+        let from = (kind, Arc::clone(&name), Arc::default());
+        let keys = self.indexes.privileged.range(from..);
+        keys.take_while(|(k, entity, _)| *k == kind && *entity == name)
+            .filter_map(|key| self.inline.get(key)?.compiled(kind, &name))
+            .any(|policy| allows_granting(&policy))
     }
 
     /// Skips empty sets explicitly: searching them is not free, and this runs twice per policy

@@ -16,7 +16,11 @@ const ROLES_MAX: usize = 256;
 
 /// Returns `true` if a policy may allow assuming the role with this ARN, or any role if it is
 /// `None`.
-fn may_assume(principal: &Principal, policies: &[Arc<CompiledPolicy>], arn: Option<&str>) -> bool {
+pub(super) fn may_assume(
+    principal: &Principal,
+    policies: &[Arc<CompiledPolicy>],
+    arn: Option<&str>,
+) -> bool {
     static PROBE: LazyLock<(Option<Action>, Context)> =
         LazyLock::new(|| (Action::parse("sts:AssumeRole").ok(), Context::default()));
     let (Some(action), context) = &*PROBE else { return true };

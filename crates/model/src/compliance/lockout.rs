@@ -64,7 +64,7 @@ impl<'a> LockoutCheck<'a> {
     /// Returns the administrator users who can authenticate.
     pub(crate) fn administrators(self) -> impl Iterator<Item = &'a User> {
         let account = self.account;
-        account.users().map(|user| &user.value).filter(move |user| {
+        account.administrator_candidates().filter(move |user| {
             self.has_access(user, &account.user_status(&user.id)) && account.administers(user)
         })
     }

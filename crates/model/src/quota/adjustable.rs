@@ -23,13 +23,13 @@ pub struct Quota {
 
 impl Quota {
     /// Users per account. Not adjustable in AWS.
-    pub const USERS: Self = Self::new("UsersPerAccount", crate::USERS_MAX, 10_000);
+    pub const USERS: Self = Self::new("UsersPerAccount", crate::USERS_MAX, 2_000_000);
     /// IAM groups per account. AWS allows up to 500.
     pub const GROUPS: Self = Self::new("GroupsPerAccount", 300, 10_000);
     /// Roles per account.
     pub const ROLES: Self = Self::new("RolesPerAccount", 1_000, 10_000);
-    /// Customer managed policies per account.
-    pub const POLICIES: Self = Self::new("PoliciesPerAccount", 1_500, 10_000);
+    /// Customer managed policies per account. AWS allows up to 10,000.
+    pub const POLICIES: Self = Self::new("PoliciesPerAccount", 1_500, 2_000_000);
     /// Instance profiles per account.
     pub const INSTANCE_PROFILES: Self = Self::new("InstanceProfilesPerAccount", 1_000, 10_000);
     /// OIDC providers per account.

@@ -27,6 +27,7 @@ impl PartialEq for AccountState {
             && self.memberships == other.memberships
             && self.access_keys == other.access_keys
             && self.resources == other.resources
+            && self.indexes == other.indexes
             && self.imported == other.imported
             && self.lifted == other.lifted
             && self.revocations == other.revocations

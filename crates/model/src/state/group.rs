@@ -1,5 +1,6 @@
 //! The state of an account Raft group, which routes each record to its account.
 
+use core::cmp::Ordering;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -83,27 +84,43 @@ impl GroupState {
             _ => return Err(BadRecord("directory key found in an account Raft group".to_owned())),
         };
         let id = AccountId::from_u64(account_id).map_err(|e| BadRecord(e.to_string()))?;
-        let mut account = match self.accounts.get(&account_id) {
+        let (value, revision) = (record.value.as_ref(), record.stamp.revision);
+        match self.placement(id).map(|placement| placement.epoch.cmp(&epoch)) {
             // Ignore leftover records from an earlier placement epoch.
-            Some(account) if account.placement.epoch > epoch => return Ok(()),
-            Some(account) if account.placement.epoch == epoch => AccountState::clone(account),
-            _ => AccountState {
-                placement: LocalPlacement { epoch, ..LocalPlacement::default() },
-                ..AccountState::new(id)
-            },
-        };
-        account.apply_record(&key, record.value.as_ref(), record.stamp.revision)?;
-        if account.placement.fence.is_some() {
-            self.fenced.insert(account_id);
-        } else {
-            self.fenced.remove(&account_id);
+            Some(Ordering::Greater) => return Ok(()),
+            Some(Ordering::Equal) => {
+                if let Some(account) = self.accounts.get_mut(&account_id) {
+                    // This copies the account only if a view still shares it.
+                    Arc::make_mut(account).apply_record(&key, value, revision)?;
+                }
+            }
+            Some(Ordering::Less) | None => {
+                let mut account = AccountState::new(id);
+                account.placement = LocalPlacement { epoch, ..LocalPlacement::default() };
+                account.apply_record(&key, value, revision)?;
+                self.accounts.insert(account_id, Arc::new(account));
+            }
         }
-        if record.value.is_none() && account.is_empty() && account.placement.fence.is_none() {
+        if self.placement(id).is_some_and(|placement| placement.fence.is_some()) {
+            self.fenced.insert(account_id);
+            return Ok(());
+        }
+        self.fenced.remove(&account_id);
+        if value.is_none() && self.accounts.get(&account_id).is_some_and(|a| a.is_empty()) {
             self.accounts.remove(&account_id);
-        } else {
-            self.accounts.insert(account_id, Arc::new(account));
         }
         Ok(())
+    }
+
+    /// Applies all of the records, or none if one is invalid.
+    pub(crate) fn apply_records(&mut self, records: &[Record]) -> Result<(), BadRecord> {
+        // A single record is atomic by itself, and a copy would prevent changing the maps in place.
+        let before = (records.len() > 1).then(|| self.clone());
+        let result = records.iter().try_for_each(|record| self.apply_record(record));
+        if let (Err(_), Some(before)) = (&result, before) {
+            *self = before;
+        }
+        result
     }
 
     /// Restores a row that was previously returned in [`super::ApplyOutput::local`].

@@ -24,12 +24,10 @@ pub struct Plan {
 /// Returns the earliest time at which an account can have a [`Plan`] with commands, unless the
 /// account changes first.
 pub fn next_work(account: &AccountState) -> u64 {
-    if account.controls().is_on(Control::Inactivity)
-        || account.all_access_keys().any(|key| key.inactivity_warning.is_some())
-    {
+    if account.controls().is_on(Control::Inactivity) || account.has_warned_access_keys() {
         return 0;
     }
-    let statuses = account.users().filter_map(|user| user.value.status.as_deref());
+    let statuses = account.users_with_status().filter_map(|user| user.value.status.as_deref());
     let times = statuses.filter_map(|status| match status.inactivity_warning {
         Some(_) => Some(0),
         None => (status.end_date != 0 && status.disabled.is_none()).then_some(status.end_date),

@@ -131,9 +131,8 @@ pub(crate) fn role_last_used(uses: LastUses<'_>, account: &AccountState, id: &st
 /// Counts a policy's attachments and its uses as a boundary.
 fn usage(account: &AccountState, arn: &str) -> (u32, u32) {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    let users = account.users().filter(|u| u.value.boundary == arn).count();
-    let roles = account.roles().filter(|r| r.value.boundary == arn).count();
-    (count(account.entities_for(arn).count()), count(users + roles))
+    let (attached, boundaries) = account.policy_usage(arn);
+    (count(attached), count(boundaries))
 }
 
 fn with_usage(fields: Fields, account: &AccountState, arn: &str) -> Fields {

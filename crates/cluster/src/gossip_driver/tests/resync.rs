@@ -16,7 +16,7 @@ async fn deliver(driver: &mut GossipDriver, message: Message) {
 fn resync_and_restart(driver: &mut GossipDriver, group: GroupId) {
     driver.handle_input(GossipInput::Resync(group));
     driver.start_pending_resyncs();
-    let (loaded, _) = storage::load(&driver.store).unwrap();
+    let (loaded, _) = storage::load(&driver.store, true).unwrap();
     driver.pending = PendingMerges::resume(&driver.store, &loaded).unwrap();
     driver.views.publish(|view| *view = loaded);
 }
@@ -84,6 +84,6 @@ async fn interrupted_resync_is_marked_complete_at_the_old_position() {
     let mut batch = Batch::default();
     joining::write(&mut batch, GroupId(1), 2);
     driver.store.engine().apply(&batch).unwrap();
-    storage::load(&driver.store).unwrap();
+    storage::load(&driver.store, true).unwrap();
     assert!(!joining::any(&driver.store).unwrap());
 }

@@ -32,7 +32,7 @@ fn rejects_quota_outside_aws_range() {
     for (name, value) in [
         ("PoliciesPerRole", 9),
         ("PoliciesPerRole", 26),
-        ("UsersPerAccount", 10_001),
+        ("UsersPerAccount", 2_000_001),
         ("KeysPerUser", 1),
     ] {
         assert_eq!(kind(set(&mut world, name, value)), RejectionKind::ValidationError);

@@ -1,10 +1,7 @@
 //! Summarizes and fingerprints the current access of users and roles.
 
 use core::fmt::Write as _;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use sha2::{Digest as _, Sha256};
 
@@ -93,22 +90,14 @@ fn list_policies(access: &mut Access, names: &[String], group: Option<&str>) {
 /// linear in the size of the account.
 pub(crate) struct Inspector<'a> {
     pub(super) account: &'a AccountState,
-    /// The IDs of active access keys, by lowercase user name.
-    keys: BTreeMap<&'a str, Vec<String>>,
     /// The names of SSH keys, certificates and service credentials, by lowercase user name.
     other_credentials: BTreeMap<String, Vec<&'a str>>,
-    /// The lowercase names of the users that have an MFA device.
-    with_device: BTreeSet<&'a str>,
     managed: BTreeMap<&'a str, [u8; 32]>,
     groups: BTreeMap<&'a str, Policies>,
 }
 
 impl<'a> Inspector<'a> {
     pub(crate) fn new(account: &'a AccountState) -> Self {
-        let mut keys = BTreeMap::<_, Vec<_>>::new();
-        for key in account.all_access_keys().filter(|key| key.active) {
-            keys.entry(key.user.as_str()).or_default().push(key.id.clone());
-        }
         let mut other_credentials = BTreeMap::<_, Vec<_>>::new();
         let owned = ResourceKind::ALL.iter().filter(|kind| kind.is_user_owned());
         for stored in owned.flat_map(|kind| account.resources(*kind)) {
@@ -116,10 +105,8 @@ impl<'a> Inspector<'a> {
             let owner = split_owned_name(name).0.to_ascii_lowercase();
             other_credentials.entry(owner).or_default().push(name);
         }
-        let with_device =
-            account.mfa_devices().filter_map(|(_, device)| device.user.as_deref()).collect();
         let (managed, groups) = (BTreeMap::new(), BTreeMap::new());
-        Self { account, keys, other_credentials, with_device, managed, groups }
+        Self { account, other_credentials, managed, groups }
     }
 
     /// Returns the user or role with the unique ID `id`.
@@ -211,7 +198,8 @@ impl<'a> Inspector<'a> {
             access.groups.push(group.to_owned());
             list_policies(&mut access, &inherited.names, Some(group));
         }
-        access.access_keys = self.keys.get(name.as_str()).cloned().unwrap_or_default();
+        let keys = account.access_keys(&name).filter(|key| key.active);
+        access.access_keys = keys.map(|key| key.id.clone()).collect();
         add(&mut hasher, "keys", access.access_keys.join(" "));
         for credential in self.other_credentials.get(&name).into_iter().flatten() {
             add(&mut hasher, "credential", credential);
@@ -220,7 +208,7 @@ impl<'a> Inspector<'a> {
         let login = account.resource(ResourceKind::LoginProfile, &name);
         access.has_password =
             login.is_some_and(|r| matches!(r.value.body, Some(ResourceBody::LoginProfile(_))));
-        access.has_mfa = self.with_device.contains(name.as_str())
+        access.has_mfa = account.mfa_devices_of(&name).next().is_some()
             || account.sign_in_state(&name).is_some_and(|state| !state.passkeys.is_empty());
         access.is_disabled = status.disabled.is_some();
         let flags = [access.has_password, access.has_mfa, access.is_disabled, status.is_service];

@@ -38,15 +38,15 @@ const FIXED: [(&str, usize); 9] = [
 
 pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let count = |kind| account.resources(kind).count();
+    let count = |kind| account.resource_count(kind);
     let providers =
         count(model::ResourceKind::OidcProvider) + count(model::ResourceKind::SamlProvider);
     let usage = [
         ("AccountPasswordPresent", usize::from(account.password("").is_some())),
-        ("Users", account.users().count()),
-        ("Groups", account.groups().count()),
-        ("Roles", account.roles().count()),
-        ("Policies", account.policies().count()),
+        ("Users", account.users().len()),
+        ("Groups", account.groups().len()),
+        ("Roles", account.roles().len()),
+        ("Policies", account.policies().len()),
         ("PolicyVersionsInUse", account.policies().map(|p| p.versions.len()).sum()),
         ("AccountAccessKeysPresent", usize::from(account.access_keys("").next().is_some())),
         ("ServerCertificates", count(model::ResourceKind::ServerCertificate)),

@@ -213,10 +213,7 @@ fn entities(account: &AccountState, arn: &str, usage: &str) -> BTreeSet<(EntityK
         all.extend(account.entities_for(arn).map(|(kind, name)| (kind, name.to_string())));
     }
     if usage != "PermissionsPolicy" {
-        let users = account.users().filter(|u| u.value.boundary == arn).map(|u| &u.value.name);
-        let roles = account.roles().filter(|r| r.value.boundary == arn).map(|r| &r.value.name);
-        all.extend(users.map(|n| (EntityKind::User, n.to_ascii_lowercase())));
-        all.extend(roles.map(|n| (EntityKind::Role, n.to_ascii_lowercase())));
+        all.extend(account.entities_bounded_by(arn).map(|(kind, name)| (kind, name.to_string())));
     }
     all
 }

@@ -1,0 +1,116 @@
+//! Builds the view and the state hashes from the stored records, in one pass over the store.
+
+use std::{collections::BTreeSet, sync::mpsc, thread};
+
+use tidegate_model::GroupState;
+use tidegate_replica::{GroupId, Origin, Record};
+use tidegate_service::View;
+use tidegate_store::{NodeStore, StoreError};
+
+use crate::state_machine::{StateHashes, joining};
+
+/// Records that are read and applied together.
+const PAGE_RECORDS: usize = 1_024;
+/// Pages by which the reading thread can be ahead.
+const QUEUED_PAGES_MAX: usize = 16;
+/// The length of a key's kind and account.
+const KEY_PREFIX_BYTES: usize = 9;
+
+/// Loads the store. If `is_parallel`, a second thread reads and hashes the records.
+pub(crate) fn load(
+    store: &NodeStore,
+    is_parallel: bool,
+) -> Result<(View, StateHashes), StoreError> {
+    let (mut view, mut scan) = build_view(store, is_parallel)?;
+    if !scan.unfinished.is_empty() {
+        for origin in scan.unfinished {
+            tracing::warn!(%origin, "restarting interrupted catch-up");
+            store.engine().apply(&store.remove_origin(origin)?)?;
+        }
+        drop(view);
+        (view, scan) = build_view(store, is_parallel)?;
+    }
+    joining::delete_reached(store)?;
+    view.positions = store.clock()?;
+    let digests = scan.digests;
+    let loaded = digests.current(view.positions.iter().filter_map(|(o, _)| o.group()));
+    digests.publish(&view.positions, &loaded);
+    if view.positions.latest_of_group(GroupId::DIRECTORY).is_none() {
+        // A resync was interrupted. The old directory still decides whose data to trust.
+        for record in store.retained()? {
+            if let Err(error) = view.directory.apply_record(&record) {
+                tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
+            }
+        }
+    }
+    Ok((view, digests))
+}
+
+/// The results of reading all records.
+#[derive(Default)]
+struct Scan {
+    /// Recomputed at every start, because comparing them with a signed hash detects corruption.
+    digests: StateHashes,
+    /// Origins that have records beyond the stored clock. Such records come from an interrupted
+    /// catch-up that has already overwritten older ones, so the origin is fetched again in full.
+    unfinished: BTreeSet<Origin>,
+}
+
+fn build_view(store: &NodeStore, is_parallel: bool) -> Result<(View, Scan), StoreError> {
+    let mut view = View::default();
+    let scan = if is_parallel {
+        thread::scope(|scope| {
+            let (sender, pages) = mpsc::sync_channel(QUEUED_PAGES_MAX);
+            let reader = scope.spawn(move || scan(store, |page| drop(sender.send(page))));
+            for page in pages {
+                apply_page(&mut view, &page);
+            }
+            reader.join().unwrap_or(Err(StoreError::Closed))
+        })
+    } else {
+        scan(store, |page| apply_page(&mut view, &page))
+    };
+    Ok((view, scan?))
+}
+
+/// Passes all records to `visit` in key order.
+fn scan(store: &NodeStore, mut visit: impl FnMut(Vec<Record>)) -> Result<Scan, StoreError> {
+    let clock = store.clock()?;
+    let (mut scan, mut page) = (Scan::default(), Vec::new());
+    store.for_each_record(|record| {
+        if record.dot.sequence > clock.get(record.dot.origin) {
+            scan.unfinished.insert(record.dot.origin);
+        }
+        scan.digests.add(&record);
+        page.push(record);
+        if page.len() == PAGE_RECORDS {
+            visit(core::mem::replace(&mut page, Vec::with_capacity(PAGE_RECORDS)));
+        }
+    })?;
+    visit(page);
+    Ok(scan)
+}
+
+/// Inserting keys in ascending order leaves the nodes of a B-tree half empty. Inserting every other
+/// key first, and then the rest, fills them. The live records of one kind and account can be
+/// applied in any order.
+fn apply_page(view: &mut View, page: &[Record]) {
+    let prefix = page.first().and_then(|first| first.key.get(..KEY_PREFIX_BYTES));
+    let is_uniform = prefix.is_some_and(|prefix| {
+        page.iter().all(|record| record.value.is_some() && record.key.starts_with(prefix))
+    });
+    let passes = if is_uniform { 2 } else { 1 };
+    for record in (0..passes).flat_map(|pass| page.iter().skip(pass).step_by(passes)) {
+        let result = match record.dot.origin.group() {
+            None => view.region.apply_record(record),
+            Some(GroupId::DIRECTORY) => view.directory.apply_record(record),
+            Some(group) => {
+                let state = view.groups.entry(group.0).or_insert_with(|| GroupState::new(group));
+                state.apply_record(record)
+            }
+        };
+        if let Err(error) = result {
+            tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
+        }
+    }
+}
