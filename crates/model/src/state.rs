@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
-use parking_lot::Mutex;
 use prost::Message;
 use tidegate_policy::{
     AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed,
@@ -23,7 +22,7 @@ use tidegate_replica::Record;
 
 use crate::{
     EntityKind, Key, ResourceKind,
-    caller::ResolvedCaller,
+    caller::Stamps,
     federation::Outbound,
     node_local::{Lift, Quarantine, SessionRevocation},
     record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
@@ -92,9 +91,6 @@ impl InlinePolicyState {
 
 type PolicyEdges = OrdSet<(EntityKind, Arc<str>, Arc<str>)>;
 
-/// A cache of resolved callers. It is replaced whenever the account changes.
-type Memo = Arc<Mutex<std::collections::BTreeMap<String, Arc<ResolvedCaller>>>>;
-
 /// The state of one account.
 #[derive(Clone, Debug)]
 pub struct AccountState {
@@ -122,7 +118,8 @@ pub struct AccountState {
     pub(crate) revocations: OrdMap<Arc<str>, Arc<SessionRevocation>>,
     pub(crate) placement: LocalPlacement,
     pub(crate) outbound: Option<Arc<Outbound>>,
-    pub(crate) memo: Memo,
+    /// Validates cached principals. Every change to a record must update it.
+    pub(crate) stamps: Stamps,
 }
 
 fn decode<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
@@ -160,7 +157,7 @@ impl AccountState {
             revocations: OrdMap::new(),
             placement: LocalPlacement::default(),
             outbound: None,
-            memo: Memo::default(),
+            stamps: Stamps::default(),
         }
     }
 
@@ -361,6 +358,7 @@ impl AccountState {
         value: Option<&Bytes>,
         revision: u64,
     ) -> Result<(), BadRecord> {
+        self.stamps.invalidate(key);
         let arc = |s: &String| -> Arc<str> { s.as_str().into() };
         match key {
             Key::Account(_) => self.account = value.map(decode).transpose()?,
@@ -401,7 +399,6 @@ impl AccountState {
         if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {
             self.reparse_service_definition(prefix);
         }
-        self.memo = Memo::default();
         Ok(())
     }
 }

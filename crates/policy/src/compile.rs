@@ -55,6 +55,13 @@ impl CompiledPolicy {
         &self.text
     }
 
+    /// Returns a generous estimate of the policy's size in memory, including its index.
+    pub fn estimated_bytes(&self) -> usize {
+        // Each of these starts a statement, a list item, a variable or a segment of a pattern.
+        let parts = self.text.bytes().filter(|b| matches!(b, b'{' | b',' | b'*' | b'?')).count();
+        1_536 + 4 * self.text.len() + 256 * parts
+    }
+
     /// Returns the number of statements.
     pub fn len(&self) -> usize {
         self.statements.len()

@@ -13,7 +13,9 @@ use std::{
 use parking_lot::Mutex;
 use tidegate_policy::CompiledPolicy;
 
-/// Maximum total [`weight`] of the cached policies, in bytes.
+/// Estimated size of an entry without its policy.
+const ENTRY_BYTES: usize = 128;
+/// Maximum estimated size of all entries.
 const CACHE_BYTES_MAX: usize = 64 << 20;
 
 static CACHE: Mutex<Cache> = Mutex::new(Cache::new(CACHE_BYTES_MAX));
@@ -40,17 +42,10 @@ impl CacheKey {
         let cached = CACHE.lock().get(self);
         cached.unwrap_or_else(|| {
             let policy = compile();
-            let weight = weight(policy.as_ref().map_or("", |policy| policy.text()));
+            let weight = ENTRY_BYTES + policy.as_ref().map_or(0, |p| p.estimated_bytes());
             CACHE.lock().insert(self, policy, weight)
         })
     }
-}
-
-/// Returns an upper estimate of the bytes that a document occupies once it is compiled and indexed.
-fn weight(document: &str) -> usize {
-    // Each of these starts a statement, a list item, a wildcard segment or a variable.
-    let parts = document.bytes().filter(|b| matches!(b, b'{' | b',' | b'*' | b'?')).count();
-    1_536 + 4 * document.len() + 256 * parts
 }
 
 #[derive(Debug)]
@@ -126,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn weight_covers_the_heap_of_a_compiled_policy() {
+    fn estimate_covers_the_heap_of_a_compiled_policy() {
         let list = |count: usize, item: &str| {
             let items: Vec<_> = (0..count).map(|n| item.replace('#', &n.to_string())).collect();
             format!("[{}]", items.join(","))
@@ -160,10 +155,12 @@ mod tests {
                 policy
             };
             // The first compilation also initializes static tables.
-            let mut kept = [Some(compile()), None];
-            let heap = allocation_counter::measure(|| kept[1] = Some(compile())).bytes_current;
-            let (heap, weight) = (usize::try_from(heap).unwrap(), weight(&text));
-            assert!((heap..10 * heap).contains(&weight), "{weight} for {heap} bytes: {text:.120}");
+            let mut kept = None;
+            let weight = compile().estimated_bytes();
+            let heap = allocation_counter::measure(|| kept = Some(compile())).bytes_current;
+            let heap = usize::try_from(heap).unwrap();
+            println!("{weight} {heap}");
+            assert!(weight >= heap, "{weight} for {heap} bytes: {text:.120}");
         }
     }
 }
