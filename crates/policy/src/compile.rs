@@ -57,7 +57,9 @@ impl CompiledPolicy {
 
     /// Returns a generous estimate of the policy's size in memory, including its index.
     pub fn estimated_bytes(&self) -> usize {
-        1_024 + 16 * self.text.len()
+        // Each of these starts a statement, a list item, a variable or a segment of a pattern.
+        let parts = self.text.bytes().filter(|b| matches!(b, b'{' | b',' | b'*' | b'?')).count();
+        1_536 + 4 * self.text.len() + 256 * parts
     }
 
     /// Returns the number of statements.
