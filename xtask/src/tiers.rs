@@ -169,7 +169,7 @@ pub(crate) const RELEASE: &[Step] = &[
                    sim --world pure --seeds 0..100000 --require-coverage
                    sim --world nodes --seeds 0..2000 --seconds 300 --require-coverage
                    for name in operator-errors majority-store-loss hostile-peer \
-                       password-guessing wrong-clocks inactivity; do
+                       password-guessing wrong-clocks inactivity power-loss; do
                      sim --scenario crates/sim/scenarios/$name.toml --seeds 0..500
                    done"#,
         requires: &[],

@@ -180,8 +180,13 @@ pub(crate) fn run(
 
     let is_partitioned = random.random_bool(0.5);
     stage.isolate(witness, is_partitioned);
-    for (node, _) in NODES.into_iter().filter(|(node, _)| !is_partitioned || *node != witness) {
+    for (node, _) in NODES.into_iter().filter(|(node, _)| *node != witness) {
         stage.cluster.cut_power(stage.sim, node, 0);
+    }
+    if !is_partitioned {
+        // The witness syncs its state first. Otherwise, it would serve nothing without a leader.
+        stage.advance(2_500)?;
+        stage.cluster.cut_power(stage.sim, witness, 0);
     }
     for (node, mut copy) in copies {
         if Some(node) != lagging && random.random_bool(0.2) {

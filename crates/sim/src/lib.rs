@@ -31,6 +31,7 @@ pub mod operator;
 pub mod outcome;
 mod password_guessing;
 pub mod plan;
+mod power_loss;
 pub mod pure;
 pub mod run;
 pub mod scenario;

@@ -16,6 +16,7 @@ use crate::{
     outcome::Outcome,
     password_guessing,
     plan::{self, FaultEvent},
+    power_loss,
     scenario::{Scenario, ScenarioError, Script},
     workload::{self, Observations, SharedObservations},
     world::{CLIENTS_HOST, KeyFiles, NodeBug, SimCluster},
@@ -95,6 +96,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::PasswordGuessing) => {
             return password_guessing::run(&mut sim, &mut cluster, seed);
         }
+        Some(Script::PowerLoss) => return power_loss::run(&mut sim, &mut cluster, seed),
         Some(Script::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
         Some(Script::WrongClocks) => return wrong_clocks::run(&mut sim, &mut cluster, seed),
         Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),

@@ -23,6 +23,8 @@ pub enum WorldKind {
 pub enum Script {
     /// A majority of voters lose acknowledged writes.
     MajorityStoreLoss,
+    /// Voters lose power before they have synced the deletion of an access key.
+    PowerLoss,
     /// An adversary controls a node and attacks the peer API.
     HostilePeer,
     /// Browsers guess a password on all nodes during power failures and partitions.

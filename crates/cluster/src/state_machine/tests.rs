@@ -262,13 +262,14 @@ fn splits_frames_by_size_and_trace() {
         stamp: Stamp::default(),
         dot: Dot { origin, sequence },
     };
-    let mut frames = Vec::new();
+    let mut builder = FrameBuilder::default();
     let traced = || Some("00-1-2-01".to_owned());
     for (index, trace) in
         [(5, None), (6, None), (7, None), (8, traced()), (9, traced()), (10, None)]
     {
-        append_to_frames(&mut frames, origin, index, &[record(index)], trace);
+        builder.push(origin, index, &[record(index)], trace);
     }
+    let frames = builder.frames;
     let ranges: Vec<_> =
         frames.iter().map(|f| (f.after, f.upto, f.records.len(), f.trace.is_some())).collect();
     let expected = [(4, 6, 2, false), (6, 7, 1, false), (7, 9, 2, true), (9, 10, 1, false)];

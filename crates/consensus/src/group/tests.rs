@@ -167,11 +167,21 @@ impl Cluster {
         self.transport.0.lock()[&node].clone()
     }
 
+    /// Cuts a node's power.
     async fn stop_node(&self, node: NodeId) {
         let group = self.transport.0.lock().remove(&node).unwrap();
+        let durable = self.engines[&node].snapshot();
         group.shutdown().await;
         drop(group);
-        self.engines[&node].lose_unsynced(0);
+        self.engines[&node].restore(durable);
+    }
+
+    /// Returns the unsynced tails that a node would find after a power loss now.
+    fn tails(&self, node: NodeId) -> Vec<(GroupId, u64)> {
+        let engine = Arc::new(MemoryEngine::default());
+        engine.restore(self.engines[&node].snapshot());
+        let store = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap();
+        crate::unsynced_tails(&store).unwrap()
     }
 
     /// Waits until a node has applied `index` and returns its rows.
@@ -441,6 +451,96 @@ async fn each_batched_caller_gets_its_own_outcome() {
     for lost in propose_many(&group, Duration::from_millis(100)).await {
         assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NoQuorum)), "{lost:?}");
     }
+}
+
+/// Positions stay consecutive and equal on all voters across a snapshot and a power loss.
+#[tokio::test(start_paused = true)]
+async fn commands_that_share_an_entry_have_their_own_positions() {
+    let mut cluster = Cluster::start().await;
+    let first = cluster.propose("first").await.index;
+    let leader = cluster.leader();
+    let group = cluster.group(leader);
+    let lagging = VOTERS.into_iter().find(|n| *n != leader).unwrap();
+    cluster.stop_node(lagging).await;
+    let done = propose_many(&group, Duration::from_secs(9)).await;
+    let positions: Vec<u64> = done.into_iter().map(|done| done.unwrap().index).collect();
+    assert_eq!(positions, (first + 1..=first + 200).collect::<Vec<_>>());
+    let log_index = group.0.history.lock().log_index();
+    assert!(log_index < first + 50, "the commands took {log_index} entries");
+    assert_eq!(group.read_index().await, Ok(first + 200));
+    assert_eq!(group.snapshot().await.unwrap().index, first + 200);
+
+    cluster.purge(log_index).await;
+    cluster.start_node(lagging).await;
+    let done = propose_many(&group, Duration::from_secs(9)).await;
+    let last = done.into_iter().map(|done| done.unwrap().index).max().unwrap();
+    let expected = cluster.rows(leader, last).await;
+    assert_eq!(cluster.rows(lagging, last).await, expected);
+    assert!(cluster.machines[&lagging].restored.load(Ordering::Relaxed));
+    for node in VOTERS {
+        cluster.stop_node(node).await;
+    }
+    for node in VOTERS {
+        cluster.start_node(node).await;
+    }
+    for node in VOTERS {
+        assert_eq!(cluster.rows(node, last).await, expected, "{node}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_syncs_only_the_log_and_leaves_a_tail() {
+    let cluster = Cluster::start().await;
+    cluster.propose("first").await;
+    let written = cluster.propose("second").await.index;
+    for node in VOTERS {
+        cluster.rows(node, written).await;
+        assert_eq!(cluster.tails(node), [(GroupId(1), written)], "{node}");
+        cluster.engines[&node].sync().unwrap();
+        assert_eq!(cluster.tails(node), [], "{node}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_covers_an_uncommitted_entry_until_its_state_is_synced() {
+    let cluster = Cluster::start().await;
+    let written = cluster.propose("first").await.index;
+    let leader = cluster.leader();
+    let group = cluster.group(leader);
+    let nodes = core::mem::take(&mut *cluster.transport.0.lock());
+    let pending = group.propose("pending".into(), Duration::from_millis(10)).await;
+    assert_eq!(pending, Err(ProposeError::Unknown));
+    assert_eq!(cluster.tails(leader), [(GroupId(1), written + 1)]);
+    group.checkpoint();
+    cluster.engines[&leader].sync().unwrap();
+    assert_eq!(cluster.tails(leader), []);
+
+    *cluster.transport.0.lock() = nodes;
+    cluster.rows(leader, written + 1).await;
+    let durable = MemoryEngine::default();
+    durable.restore(cluster.engines[&leader].snapshot());
+    let rows = RecordingMachine::read(&durable).rows.into_inner();
+    assert_eq!(rows.last().map(|(_, _, bytes)| &**bytes), Some(&b"pending"[..]));
+
+    cluster.propose("last").await;
+    group.shutdown().await;
+    assert_eq!(cluster.tails(leader), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_is_not_publishable_before_its_entry_is_durable() {
+    use futures::FutureExt as _;
+    let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+    let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
+    let durability = GroupLog::open(GroupId(1), store).unwrap().durability;
+    let is_publishable = |index| durability.wait_until_publishable(index).now_or_never().is_some();
+    durability.on_append(1, 3);
+    assert!(!is_publishable(1));
+    durability.on_flush(3);
+    assert!(is_publishable(3));
+    // A new leader replaces the last two entries.
+    durability.on_append(2, 2);
+    assert!(is_publishable(1) && !is_publishable(2));
 }
 
 struct Build {

@@ -128,6 +128,18 @@ fn faults_do_not_grant_extra_sign_in_attempts() {
 
 #[test]
 #[ignore = "integration tier"]
+fn deleted_keys_stay_deleted_after_power_loss() {
+    let scenario = "scenarios/power-loss.toml";
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..1"]]);
+    let stdout = stdout_text(&output);
+    assert!(output.status.success(), "{stdout}");
+    for outcome in ["restarts that waited for a leader", "restarts that served without a leader"] {
+        assert!(stdout.contains(outcome), "no {outcome}:\n{stdout}");
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn only_inactive_users_are_disabled() {
     let scenario = "scenarios/inactivity.toml";
     let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);

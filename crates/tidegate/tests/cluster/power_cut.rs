@@ -9,13 +9,19 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use rustix::process::{Pid, Signal, kill_process};
+use tidegate_client::{Credentials, Retries};
+use tidegate_proto::{
+    iam::v1::{CreateAccessKeyRequest, DeleteAccessKeyRequest},
+    sts::v1::GetCallerIdentityRequest,
+};
 use toml::Value;
 
 use crate::{
     audit::{self, Sessions},
     disk::{self, Mounted},
     flood::{self, Flood},
-    harness::{Cluster, seed_or, users_strong},
+    harness::{Cluster, NODES, create_user, eventually, seed_or, setup, until, users_strong},
     kill_nine::Writers,
 };
 
@@ -144,6 +150,58 @@ async fn survives_power_cuts(rounds: usize, flood_writers: usize) {
     assert!(acknowledged.len() > 10 * rounds, "only {} were acknowledged", acknowledged.len());
 }
 
+/// Returns the reason with which n1 rejects a deleted key, or `None` if n1 is not ready.
+async fn rejection_of(cluster: &Cluster, key: &Credentials) -> Option<String> {
+    let client = cluster.profile.connect_as(1, key.clone()).await?;
+    let client = client.with_retries(Retries { max_attempts: 1, ..Retries::default() });
+    let error = client.send(&GetCallerIdentityRequest {}).await.expect_err("a deleted key works");
+    let reason = error.reason().to_owned();
+    ["INVALID_CLIENT_TOKEN_ID", "ACCOUNT_FENCED"].contains(&&*reason).then_some(reason)
+}
+
+/// Deletes an access key at n1, cuts its power at once, and restarts it alone and then with the
+/// others. Returns `true` if its stored state lacked the deletion, so that it had to wait for them.
+async fn cut_power_after_deletion(cluster: &mut Cluster, outer_fs: &Mounted, round: usize) -> bool {
+    let (image, here) = (outer_fs.path.join("disk.img"), cluster.path().join("here"));
+    let mounted = disk::mount(&image, &here, MOUNT_OPTIONS).unwrap();
+    cluster.start_all().await;
+    let (client, user_name) = (cluster.client(1).await, format!("user{round}"));
+    create_user(&client, &user_name).await;
+    let create = CreateAccessKeyRequest { user_name: user_name.clone(), ..Default::default() };
+    let created = setup(&client, &create).await.access_key.unwrap();
+    let access_key_id = created.access_key.unwrap().access_key_id;
+    let key = Credentials {
+        access_key_id: access_key_id.clone(),
+        secret_access_key: created.secret_access_key,
+        session_token: None,
+    };
+    let delete = DeleteAccessKeyRequest { user_name, access_key_id, ..Default::default() };
+    setup(&client, &delete).await;
+    let pid = Pid::from_raw(cluster.pid(1).try_into().unwrap()).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    let copy = cluster.path().join("copy.img");
+    disk::while_frozen(outer_fs, || disk::copy(&image, &copy));
+    for node in NODES {
+        cluster.kill_nine(node);
+    }
+    drop(mounted);
+    disk::copy(&copy, &image);
+
+    let _mounted = disk::mount(&image, &here, MOUNT_OPTIONS).unwrap();
+    cluster.start(1);
+    let alone = until("n1 responds", async || rejection_of(cluster, &key).await).await;
+    cluster.start(2);
+    cluster.start(3);
+    eventually("n1 has caught up", async || {
+        rejection_of(cluster, &key).await.is_some_and(|reason| reason != "ACCOUNT_FENCED")
+    })
+    .await;
+    for node in 1..=3 {
+        cluster.kill_nine(node);
+    }
+    alone == "ACCOUNT_FENCED"
+}
+
 mod privileged {
     use super::*;
 
@@ -152,6 +210,30 @@ mod privileged {
     async fn acknowledged_writes_survive_power_loss() {
         // The second cut hits a store that has recovered from the first.
         survives_power_cuts(2, 0).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn a_deleted_key_never_works_after_power_loss() {
+        const ROUNDS: usize = 5;
+        let mut cluster = Cluster::configured().await;
+        let outer = cluster.path().join("below.img");
+        let outer_fs = disk::create(&outer, 1024 * MIB, &cluster.path().join("below"), "noatime");
+        disk::make_image(&outer_fs.path.join("disk.img"), 384 * MIB).unwrap();
+        let data = cluster.path().join("here/store").to_str().unwrap().to_owned();
+        // Keep the audit log on another disk, so that its fsyncs do not flush the store.
+        let audit = format!("directory = '{}'", cluster.path().join("audit-log").display());
+        cluster.configure(1, |settings| {
+            settings.insert("audit".to_owned(), Value::Table(audit.parse().unwrap()));
+            settings.insert("data".to_owned(), Value::String(data));
+        });
+        // An unrelated sync can happen to cover the deletion.
+        for round in 0..ROUNDS {
+            if cut_power_after_deletion(&mut cluster, &outer_fs, round).await {
+                return;
+            }
+        }
+        panic!("{ROUNDS} power cuts all kept the deletion: the test cannot detect its loss");
     }
 
     /// Release builds reject `fsync = false`.
