@@ -28,6 +28,7 @@ mod audit;
 mod call;
 mod decision;
 mod error;
+mod follow;
 mod operation;
 mod propagation;
 mod quarantine;
@@ -252,13 +253,14 @@ impl Client {
         &self.nodes[index % self.nodes.len()]
     }
 
-    fn current(&self) -> usize {
+    /// Returns the index of the node that receives requests.
+    pub fn current(&self) -> usize {
         self.current.load(Ordering::Relaxed)
     }
 
     /// Switches from node `index` to the next one. If several calls fail on the same node, only the
     /// first one switches.
-    fn fail_over(&self, index: usize) {
+    pub fn fail_over(&self, index: usize) {
         let next = (index + 1) % self.nodes.len();
         let _moved =
             self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);

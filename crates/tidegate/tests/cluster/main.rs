@@ -33,6 +33,7 @@ mod disk;
 mod disk_replacement;
 mod doctor;
 mod flood;
+mod follower;
 mod forks;
 mod full_disk;
 mod harness;

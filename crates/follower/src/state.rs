@@ -1,0 +1,154 @@
+//! The state that the background task publishes and decisions read.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
+use tidegate_client::Client;
+use tidegate_policy::{Context, UnixMillis};
+use tidegate_service::{Caller, DetailLevel, Reason, ServiceError, follower::Replica};
+use tokio::time::Instant;
+
+use crate::{decision::Source, tokens::CoveredTokens, uses::Uses};
+
+/// A reading of both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    pub(crate) monotonic: Instant,
+    pub(crate) wall: SystemTime,
+}
+
+impl Moment {
+    pub(crate) fn now(client: &Client) -> Self {
+        Self { monotonic: Instant::now(), wall: client.now() }
+    }
+
+    /// Returns the longer of the two clocks' intervals. The monotonic clock stops while the machine
+    /// is suspended, and the wall clock can be set back.
+    fn since(self, earlier: Self) -> Duration {
+        let wall = self.wall.duration_since(earlier.wall).unwrap_or_default();
+        self.monotonic.saturating_duration_since(earlier.monotonic).max(wall)
+    }
+
+    pub(crate) fn unix_millis(self) -> UnixMillis {
+        let since = self.wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+/// A node's staleness bound, and a moment before the node read it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Freshness {
+    pub(crate) bound: Duration,
+    pub(crate) pinged: Moment,
+}
+
+impl Freshness {
+    pub(crate) fn staleness(self, now: Moment) -> Duration {
+        self.bound.saturating_add(now.since(self.pinged))
+    }
+}
+
+/// The inputs that all decisions on one checkpoint share for one second.
+#[derive(Debug)]
+pub(crate) struct SharedInputs {
+    pub(crate) second: u64,
+    pub(crate) caller: Caller,
+    pub(crate) detail: DetailLevel,
+    pub(crate) global_keys: Arc<Context>,
+}
+
+/// The account's state at a checkpoint.
+#[derive(Debug)]
+pub(crate) struct Checkpoint {
+    /// Counts the checkpoints of all streams.
+    pub(crate) number: u64,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) source: Arc<Source>,
+    pub(crate) freshness: Option<Freshness>,
+    pub(crate) inputs: ArcSwapOption<SharedInputs>,
+}
+
+/// The state that a follower's handles and its background task share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    /// The client with the current credentials. It has no tokens.
+    pub(crate) client: ArcSwap<Client>,
+    pub(crate) max_staleness: Duration,
+    pub(crate) checkpoint: ArcSwapOption<Checkpoint>,
+    /// Set while the follower has lost access.
+    pub(crate) revocation: ArcSwapOption<ServiceError>,
+    pub(crate) is_shut_down: AtomicBool,
+    pub(crate) tokens: Mutex<CoveredTokens>,
+    pub(crate) uses: Mutex<Uses>,
+    pub(crate) local_decisions: AtomicU64,
+    pub(crate) forwarded_decisions: AtomicU64,
+}
+
+pub(crate) fn shut_down() -> ServiceError {
+    ServiceError::new(Reason::NotReady, "the follower has been shut down")
+}
+
+impl Shared {
+    pub(crate) fn new(client: &Client, max_staleness: Duration) -> Self {
+        Self {
+            client: ArcSwap::from_pointee(client.empty_session()),
+            max_staleness,
+            checkpoint: ArcSwapOption::empty(),
+            revocation: ArcSwapOption::empty(),
+            is_shut_down: AtomicBool::new(false),
+            tokens: Mutex::default(),
+            uses: Mutex::default(),
+            local_decisions: AtomicU64::new(0),
+            forwarded_decisions: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Moment {
+        Moment::now(&self.client.load())
+    }
+
+    /// Returns the latest checkpoint, unless the follower must not decide.
+    pub(crate) fn current(&self) -> Result<Arc<Checkpoint>, ServiceError> {
+        if self.is_shut_down.load(Ordering::Acquire) {
+            return Err(shut_down());
+        }
+        if let Some(error) = self.revocation.load().as_deref() {
+            return Err(error.clone());
+        }
+        self.checkpoint.load_full().ok_or_else(|| {
+            ServiceError::new(Reason::NotReady, "the follower has not yet received its account")
+        })
+    }
+
+    /// Returns true if the latest checkpoint is known to cover `token`.
+    pub(crate) fn covers(&self, token: &str) -> bool {
+        let number = self.checkpoint.load().as_deref().map(|checkpoint| checkpoint.number);
+        number.is_some_and(|number| self.tokens.lock().covers(number, token))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn staleness_follows_the_clock_that_advanced_more() {
+        let seconds = Duration::from_secs;
+        let start = Instant::now();
+        let at = |monotonic, wall| Moment {
+            monotonic: start + seconds(monotonic),
+            wall: SystemTime::UNIX_EPOCH + seconds(wall),
+        };
+        let freshness = Freshness { bound: seconds(1), pinged: at(0, 100) };
+        assert_eq!(freshness.staleness(at(5, 105)), seconds(6));
+        assert_eq!(freshness.staleness(at(5, 0)), seconds(6), "the wall clock was set back");
+        assert_eq!(freshness.staleness(at(5, 200)), seconds(101), "the machine was suspended");
+    }
+}

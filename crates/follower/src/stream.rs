@@ -1,0 +1,212 @@
+//! The follower's side of one `Follow` stream, without I/O.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use tidegate_proto::follower::v1::{self as pb, FollowRequest};
+use tidegate_service::follower::{TOKENS_PER_MESSAGE_MAX, USES_PER_MESSAGE_MAX};
+use tokio::sync::oneshot;
+
+use crate::{
+    state::Moment,
+    uses::{Use, Uses},
+};
+
+/// Maximum number of unanswered pings whose send times are kept.
+const PINGS_MAX: usize = 64;
+/// Maximum number of tokens that callers can wait for at once.
+pub(crate) const AWAITED_TOKENS_MAX: usize = 1_024;
+/// How long uses are collected before they are reported, unless they fill a message.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A caller's question whether the follower's state covers a token.
+#[derive(Debug)]
+pub(crate) struct TokenQuery {
+    pub(crate) token: String,
+    /// Receives true once a checkpoint covers the token, or false if the node rejects it.
+    pub(crate) reply: oneshot::Sender<bool>,
+}
+
+/// The messages that a follower has yet to send, and those that the node has yet to answer.
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    /// Send times, starting with the latest ping that a checkpoint has named.
+    pings: VecDeque<(u64, Moment)>,
+    last_ping: u64,
+    pub(crate) is_ping_due: bool,
+    /// The checkpoint to acknowledge, or 0.
+    acknowledgment: u64,
+    waiters: BTreeMap<String, Vec<oneshot::Sender<bool>>>,
+    unsent_tokens: Vec<String>,
+    /// Reported uses. The node has received them once a checkpoint names `uses_ping`.
+    pub(crate) unconfirmed_uses: Vec<Use>,
+    uses_ping: u64,
+    last_report: Moment,
+}
+
+impl Exchange {
+    /// `now` must precede the stream's first message, which counts as ping 0.
+    pub(crate) fn new(now: Moment) -> Self {
+        Self {
+            pings: VecDeque::from([(0, now)]),
+            last_ping: 0,
+            is_ping_due: false,
+            acknowledgment: 0,
+            waiters: BTreeMap::new(),
+            unsent_tokens: Vec::new(),
+            unconfirmed_uses: Vec::new(),
+            uses_ping: 0,
+            last_report: now,
+        }
+    }
+
+    pub(crate) fn has_message(&self) -> bool {
+        self.is_ping_due || self.acknowledgment != 0 || !self.unsent_tokens.is_empty()
+    }
+
+    /// Returns the next message. With `flush`, it reports uses without waiting for more.
+    pub(crate) fn next_message(
+        &mut self,
+        uses: &mut Uses,
+        flush: bool,
+        now: Moment,
+    ) -> FollowRequest {
+        let count = self.unsent_tokens.len().min(TOKENS_PER_MESSAGE_MAX);
+        let mut message = FollowRequest {
+            acknowledged: core::mem::take(&mut self.acknowledgment),
+            tokens: self.unsent_tokens.drain(..count).collect(),
+            ..FollowRequest::default()
+        };
+        let is_report_due = flush
+            || uses.len() >= USES_PER_MESSAGE_MAX
+            || now.monotonic >= self.last_report.monotonic + REPORT_INTERVAL;
+        if is_report_due && self.unconfirmed_uses.is_empty() {
+            self.unconfirmed_uses = uses.take();
+            (self.uses_ping, self.last_report) = (self.last_ping + 1, now);
+            let to_wire = |(entity, service): &Use| pb::Use {
+                entity_id: entity.to_string(),
+                service: (*service).to_owned(),
+            };
+            message.uses = self.unconfirmed_uses.iter().map(to_wire).collect();
+        }
+        if core::mem::take(&mut self.is_ping_due) || !message.uses.is_empty() {
+            self.last_ping += 1;
+            message.ping = self.last_ping;
+            if self.pings.len() < PINGS_MAX {
+                self.pings.push_back((self.last_ping, now));
+            }
+        }
+        message
+    }
+
+    /// Records that the node has received `ping`. Returns a moment no later than its send time.
+    pub(crate) fn confirm(&mut self, ping: u64) -> Option<Moment> {
+        if ping >= self.uses_ping {
+            self.unconfirmed_uses.clear();
+        }
+        while self.pings.get(1).is_some_and(|(number, _)| *number <= ping) {
+            self.pings.pop_front();
+        }
+        self.pings.front().filter(|(number, _)| *number <= ping).map(|(_, sent)| *sent)
+    }
+
+    /// Acknowledges a published checkpoint, and answers the callers that wait for it.
+    pub(crate) fn acknowledge(&mut self, checkpoint: &pb::Checkpoint) {
+        self.acknowledgment = checkpoint.sequence;
+        let covered = checkpoint.covered_tokens.iter().map(|token| (token, true));
+        let rejected = checkpoint.rejected_tokens.iter().map(|token| (token, false));
+        for (token, is_covered) in covered.chain(rejected) {
+            for waiter in self.waiters.remove(token).unwrap_or_default() {
+                let _ = waiter.send(is_covered);
+            }
+        }
+    }
+
+    pub(crate) fn can_ask(&self) -> bool {
+        self.waiters.len() < AWAITED_TOKENS_MAX && self.unsent_tokens.len() < AWAITED_TOKENS_MAX
+    }
+
+    pub(crate) fn ask(&mut self, TokenQuery { token, reply }: TokenQuery) {
+        if !self.waiters.contains_key(&token) {
+            self.unsent_tokens.push(token.clone());
+        }
+        self.waiters.entry(token).or_default().push(reply);
+    }
+
+    /// Forgets the callers that have stopped waiting.
+    pub(crate) fn prune(&mut self) {
+        self.waiters.retain(|_, waiters| {
+            waiters.retain(|waiter| !waiter.is_closed());
+            !waiters.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Returns a clock that counts seconds.
+    fn clock() -> impl Fn(u64) -> Moment {
+        let start = Instant::now();
+        move |seconds| {
+            let elapsed = Duration::from_secs(seconds);
+            Moment { monotonic: start + elapsed, wall: SystemTime::UNIX_EPOCH + elapsed }
+        }
+    }
+
+    #[test]
+    fn a_ping_is_never_dated_later_than_it_was_sent() {
+        let at = clock();
+        let mut exchange = Exchange::new(at(0));
+        for second in 1..=100 {
+            exchange.is_ping_due = true;
+            assert_eq!(exchange.next_message(&mut Uses::default(), false, at(second)).ping, second);
+        }
+        let mut sent = |ping| exchange.confirm(ping).map(|sent| sent.unix_millis().0 / 1000);
+        assert_eq!([0, 7, 7, 90, 6].map(&mut sent), [Some(0), Some(7), Some(7), Some(63), None]);
+    }
+
+    #[test]
+    fn uses_are_kept_until_the_node_has_received_them() {
+        let (at, mut uses) = (clock(), Uses::default());
+        let mut exchange = Exchange::new(at(0));
+        uses.insert(("AIDA1".into(), "s3"));
+        assert!(exchange.next_message(&mut uses, false, at(9)).uses.is_empty());
+        let report = exchange.next_message(&mut uses, false, at(10));
+        assert_eq!((report.uses.len(), report.ping), (1, 1));
+        uses.insert(("AIDA2".into(), "s3"));
+        exchange.confirm(0);
+        assert!(exchange.next_message(&mut uses, true, at(11)).uses.is_empty());
+        exchange.confirm(1);
+        assert_eq!(exchange.next_message(&mut uses, true, at(11)).uses[0].entity_id, "AIDA2");
+    }
+
+    #[test]
+    fn callers_share_one_question_about_a_token() {
+        let at = clock();
+        let mut exchange = Exchange::new(at(0));
+        let answers = ["a", "a", "b", "c"].map(|token| {
+            let (reply, answer) = oneshot::channel();
+            exchange.ask(TokenQuery { token: token.to_owned(), reply });
+            answer
+        });
+        let message = exchange.next_message(&mut Uses::default(), false, at(0));
+        assert_eq!(message.tokens, ["a", "b", "c"]);
+        exchange.acknowledge(&pb::Checkpoint {
+            covered_tokens: vec!["a".to_owned()],
+            rejected_tokens: vec!["b".to_owned()],
+            ..pb::Checkpoint::default()
+        });
+        let answers = answers.map(|mut answer| answer.try_recv().ok());
+        assert_eq!(answers, [Some(true), Some(true), Some(false), None]);
+        exchange.prune();
+        assert!(exchange.waiters.is_empty());
+    }
+}
