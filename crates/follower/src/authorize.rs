@@ -124,8 +124,11 @@ impl Follower {
         let can_wait = matches!(result, Err(DecideError::NeedsNode(_)))
             && mode != Some(&Mode::Strong(true))
             && self.link.borrow().is_connected;
-        let all = tokens.iter().chain(tokens_of(mode));
-        if can_wait && Box::pin(self.cover(all, COVER_TIMEOUT)).await.is_ok() {
+        if can_wait
+            && Box::pin(self.cover(&[tokens, tokens_of(mode)].concat(), COVER_TIMEOUT))
+                .await
+                .is_ok()
+        {
             return Decider::new(&self.shared, tokens, mode);
         }
         result

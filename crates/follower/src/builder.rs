@@ -54,7 +54,7 @@ impl Builder {
     /// Panics outside a Tokio runtime.
     pub fn start(self) -> Follower {
         let shared = Arc::new(Shared::new(&self.client, self.max_staleness));
-        let (control, control_receiver) = watch::channel(());
+        let (control, control_receiver) = watch::channel(0);
         let (queries, query_receiver) = mpsc::channel(AWAITED_TOKENS_MAX);
         let (link_sender, link) = watch::channel(Link::default());
         let task = Task {
@@ -65,7 +65,8 @@ impl Builder {
             link: link_sender,
             fold: Fold::default(),
             cursor: Bytes::new(),
-            are_credentials_known: false,
+            generation: 0,
+            accepted_generation: None,
         };
         tokio::spawn(task.run());
         Follower { shared, control, queries, link }

@@ -28,7 +28,7 @@ const TOKEN_BYTES_MAX: usize = 1_024;
 #[derive(Clone)]
 pub struct Follower {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) control: watch::Sender<()>,
+    pub(crate) control: watch::Sender<u64>,
     pub(crate) queries: mpsc::Sender<TokenQuery>,
     pub(crate) link: watch::Receiver<Link>,
 }
@@ -105,13 +105,13 @@ impl Follower {
     /// `INVALID_TOKEN`, or `NOT_YET_PROPAGATED` after the client's total timeout.
     pub async fn wait_for(&self, tokens: &[String]) -> Result<(), CallError> {
         let timeout = self.shared.client.load().retries().total_timeout;
-        self.cover(tokens.iter(), timeout).await.map_err(|error| call_error(&error))
+        self.cover(tokens, timeout).await.map_err(|error| call_error(&error))
     }
 
     /// Asks the node about each token that is not known to be covered, and waits for the answers.
     pub(crate) async fn cover(
         &self,
-        tokens: impl Iterator<Item = &String>,
+        tokens: &[String],
         timeout: Duration,
     ) -> Result<(), ServiceError> {
         let rejected = || ServiceError::new(Reason::InvalidToken, "a node rejected the token");
@@ -154,7 +154,8 @@ impl Follower {
         let nodes = u32::try_from(client.node_count()).unwrap_or(u32::MAX);
         let attempts = client.retries().max_attempts.max(nodes);
         let final_error = |link: &Link| {
-            let status = link.last_error.as_ref()?;
+            let is_current = link.generation == *self.control.borrow();
+            let status = link.last_error.as_ref().filter(|_| is_current)?;
             let (error, is_exhausted) =
                 (CallError::from_status(status.clone()), link.failures >= attempts);
             let is_final = if denial(status).is_some() {
@@ -198,7 +199,7 @@ impl Follower {
     pub fn set_credentials(&self, credentials: Credentials) {
         let client = self.shared.client.load().with_credentials(credentials);
         self.shared.client.store(Arc::new(client));
-        self.control.send_replace(());
+        self.control.send_modify(|generation| *generation += 1);
     }
 
     /// Returns the follower's health and counters.
@@ -226,7 +227,7 @@ impl Follower {
     /// seconds, and closes the stream. [`Self::authorize`] then forwards every request.
     pub async fn shutdown(&self) {
         self.shared.is_shut_down.store(true, Ordering::Release);
-        self.control.send_replace(());
+        self.control.send_modify(|_| ());
         self.control.closed().await;
     }
 }

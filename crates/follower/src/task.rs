@@ -52,9 +52,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Link {
     /// True if the current stream has delivered a checkpoint.
     pub(crate) is_connected: bool,
-    /// The number of streams that have failed since the last checkpoint or new credentials.
+    /// The number of streams that have failed since the last checkpoint.
     pub(crate) failures: u32,
     pub(crate) last_error: Option<Status>,
+    /// The generation of the credentials that those streams used.
+    pub(crate) generation: u64,
 }
 
 /// The progress of the current stream.
@@ -72,14 +74,17 @@ struct Progress {
 pub(crate) struct Task {
     pub(crate) shared: Arc<Shared>,
     pub(crate) name: String,
-    /// Changes with the credentials and on shutdown. It closes when the last handle is dropped.
-    pub(crate) control: watch::Receiver<()>,
+    /// Counts changes of the credentials. It also signals a shutdown, and closes when the last
+    /// handle is dropped.
+    pub(crate) control: watch::Receiver<u64>,
     pub(crate) queries: mpsc::Receiver<TokenQuery>,
     pub(crate) link: watch::Sender<Link>,
     pub(crate) fold: Fold,
     pub(crate) cursor: Bytes,
-    /// True once a node has sent a checkpoint for the current credentials.
-    pub(crate) are_credentials_known: bool,
+    /// The generation of the credentials of the current stream.
+    pub(crate) generation: u64,
+    /// The generation of the credentials of the latest checkpoint.
+    pub(crate) accepted_generation: Option<u64>,
 }
 
 fn invalid_update(error: &FoldError) -> Status {
@@ -104,8 +109,15 @@ pub(crate) fn denial(status: &Status) -> Option<Reason> {
 impl Task {
     pub(crate) async fn run(mut self) {
         let mut attempts = 0_u32;
-        while !self.is_closed() {
-            self.control.mark_unchanged();
+        loop {
+            let generation = *self.control.borrow_and_update();
+            if self.is_closed() {
+                break;
+            }
+            if core::mem::replace(&mut self.generation, generation) != generation {
+                attempts = 0;
+                self.link.send_replace(Link::default());
+            }
             let client = self.shared.client.load_full();
             let (node, started) = (client.current(), self.shared.now());
             let mut progress = Progress {
@@ -131,10 +143,6 @@ impl Task {
                     () = sleep(client.backoff(attempts).max(INTERVAL_MIN)) => {}
                 }
             }
-            if !Arc::ptr_eq(&client, &self.shared.client.load()) {
-                (attempts, self.are_credentials_known) = (0, false);
-                self.link.send_replace(Link::default());
-            }
         }
         self.link.send_replace(Link::default());
     }
@@ -147,7 +155,8 @@ impl Task {
         let denial = denial(&status);
         // A new key may not have reached this node yet.
         let is_unknown_key = denial == Some(Reason::InvalidClientTokenId);
-        if let Some(reason) = denial.filter(|_| self.are_credentials_known || !is_unknown_key) {
+        let was_accepted = self.accepted_generation == Some(self.generation);
+        if let Some(reason) = denial.filter(|_| was_accepted || !is_unknown_key) {
             self.revoke(reason, status.message());
         }
         // Another node may not have seen the cause of a denial.
@@ -159,7 +168,12 @@ impl Task {
                 tracing::warn!(error = status.message(), "follower disconnected; retrying");
             }
             let failures = link.failures.saturating_add(1);
-            *link = Link { is_connected: false, failures, last_error: Some(status) };
+            *link = Link {
+                is_connected: false,
+                failures,
+                last_error: Some(status),
+                generation: self.generation,
+            };
         });
     }
 
@@ -292,7 +306,7 @@ impl Task {
         shared.checkpoint.store(Some(Arc::new(published)));
         shared.revocation.store(None);
         self.cursor.clone_from(&checkpoint.cursor);
-        (progress.has_checkpoint, self.are_credentials_known) = (true, true);
+        (progress.has_checkpoint, self.accepted_generation) = (true, Some(self.generation));
         self.link.send_replace(Link { is_connected: true, ..Link::default() });
         progress.exchange.acknowledge(checkpoint);
         Ok(())

@@ -14,6 +14,7 @@ use tidegate_follower::{DecideError, Follower};
 use tidegate_proto::{
     common::v1::{ErrorReason, consistency::Mode},
     decision::v1::Effect,
+    iam::v1::PutRolePolicyRequest,
     region::v1::RevokeSessionsBeforeRequest,
 };
 use tokio::{
@@ -146,7 +147,7 @@ async fn a_follower_stops_when_its_session_ends_even_while_disconnected() {
     let cluster = Cluster::running().await;
     let root = cluster.client(1).await;
     let as_ada = root.with_credentials(with_role(&cluster, &root).await);
-    let allow = tidegate_proto::iam::v1::PutRolePolicyRequest {
+    let allow = PutRolePolicyRequest {
         role_name: "worker".to_owned(),
         policy_name: "follow".to_owned(),
         policy_document: r#"{"Version":"2012-10-17",
@@ -171,7 +172,7 @@ async fn a_follower_stops_when_its_session_ends_even_while_disconnected() {
     disconnect(&follower, &[&proxy]).await;
     assert!(follower.decide(&get_order()).unwrap().is_allowed());
     ahead.store(7_200, Ordering::SeqCst);
-    assert_eq!(wait_until_stopped(&follower).await, "EXPIRED_TOKEN");
+    assert_eq!(wait_until_stopped(&follower).await, "INVALID_CLIENT_TOKEN_ID");
     ahead.store(0, Ordering::SeqCst);
     assert!(follower.decide(&get_order()).unwrap().is_allowed());
 
