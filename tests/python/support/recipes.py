@@ -54,6 +54,7 @@ RELEASE_PAGES = {
     "docs/guides/decisions.md",
     "docs/guides/envoy.md",
     "docs/guides/federation.md",
+    "docs/guides/followers.md",
     "docs/guides/gateway.md",
     "docs/guides/key-rotation.md",
     "docs/guides/kubernetes-authentication.md",

@@ -45,6 +45,7 @@ fn request(principal: &str, action: &str, resource: &str) -> AuthorizationReques
         principal: principal.to_owned(),
         action: action.to_owned(),
         resource: resource.to_owned(),
+        include_message: true,
         ..AuthorizationRequest::default()
     }
 }
