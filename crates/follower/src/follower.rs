@@ -61,8 +61,8 @@ pub struct Status {
 }
 
 impl Follower {
-    /// Decides a request in this process. It does no I/O, needs no async runtime, and gives up after
-    /// about a millisecond of evaluation.
+    /// Decides a request in this process. It does no I/O, needs no async runtime, and gives up
+    /// after about a millisecond of evaluation.
     ///
     /// # Errors
     ///

@@ -9,7 +9,8 @@
 //!
 //! use tidegate_follower::{AuthorizationRequest, Follower};
 //!
-//! let follower = Follower::builder(client).max_staleness(Duration::from_secs(60)).connect().await?;
+//! let limit = Duration::from_secs(60);
+//! let follower = Follower::builder(client).max_staleness(limit).connect().await?;
 //! let decision = follower.decide(&AuthorizationRequest {
 //!     principal: "arn:aws:iam::123456789012:user/ada".into(),
 //!     action: "shop:GetOrder".into(),
