@@ -214,8 +214,8 @@ fn check_unsigned_payload(api: &Api, head: &RequestHead) -> Result<(), ServiceEr
         return Ok(());
     } else {
         format!(
-            "only authorization requests may use {UNSIGNED_PAYLOAD}, and only over TLS; \
-             sign the payload of this request"
+            "only authorization requests and followers may use {UNSIGNED_PAYLOAD}, and only over \
+             TLS; sign the payload of this request"
         )
     };
     Err(ServiceError::new(Reason::IncompleteSignature, message))

@@ -31,6 +31,7 @@ const DECISIONS: &str = "/tidegate.decision.v1.DecisionService/";
 /// RPCs that accept an unsigned payload.
 const UNSIGNED: [&str; 5] =
     ["Authorize", "BatchAuthorize", "AuthorizeStream", "Explain", "PlanResources"];
+const FOLLOW: &str = "/tidegate.follower.v1.FollowerService/Follow";
 /// This service's requests include their own credentials and are not signed.
 const UNAUTHENTICATED_SERVICE: &str = "/tidegate.workload.v1.WorkloadService/";
 /// The recovery key authenticates this method, so an access key's signature is ignored.
@@ -197,8 +198,8 @@ async fn check_captured_headers(cluster: &Cluster, client: &Client) {
             assert_eq!(error.code(), Code::PermissionDenied, "{path} with an access key");
             continue;
         }
-        let accepts_unsigned =
-            path.strip_prefix(DECISIONS).is_some_and(|name| UNSIGNED.contains(&name));
+        let accepts_unsigned = path == FOLLOW
+            || path.strip_prefix(DECISIONS).is_some_and(|name| UNSIGNED.contains(&name));
         let mut swapped = client.sign(path, request_for("", "s3:GetObject")).unwrap();
         other.clone_into(swapped.get_mut());
         let unsigned = client.sign_stream(path, other.clone()).unwrap();

@@ -435,6 +435,7 @@ def only_grpc(e: Entities) -> dict:
         "DecisionService/PlanResources": lambda: {
             "request": authz["request"] | {"action": "docs:Read", "resource": "arn:aws:docs:::a/"}
         },
+        "FollowerService/Follow": lambda: {"start": {}},
         "GatewayService/AuthorizeSignedRequest": lambda: {"anonymous": True},
         "GatewayService/VerifySignatures": lambda: {"credential": {}, "signed": [{}]},
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
