@@ -87,9 +87,11 @@ fn step() -> impl Strategy<Value = Step> {
     let (team, entity) = (|| select(&["red", "blue"][..]), || select(&ENTITIES[..]));
     let (flag, rare, statement) = (any::<bool>, || prop::bool::weighted(0.2), 0..STATEMENTS.len());
     prop_oneof![
-        3 => (team(), rare(), rare(), rare()).prop_map(|(team, has_boundary, is_disabled, has_ended)| {
-            Step::User { team, has_boundary, is_disabled, has_ended }
-        }),
+        3 => (team(), rare(), rare(), rare()).prop_map(
+            |(team, has_boundary, is_disabled, has_ended)| {
+                Step::User { team, has_boundary, is_disabled, has_ended }
+            }
+        ),
         1 => prop_oneof![Just(Step::DeleteUser), team().prop_map(Step::Role)],
         4 => (entity(), prop::option::weighted(0.8, statement.clone()))
             .prop_map(|(entity, statement)| Step::Inline(entity, statement)),
@@ -101,8 +103,9 @@ fn step() -> impl Strategy<Value = Step> {
             prop::option::of(team()).prop_map(Step::Provider),
             flag().prop_map(Step::PasswordPolicy),
         ],
-        2 => (prop::option::of(select(&[ACCOUNT, OTHER][..])), flag(), flag())
-            .prop_map(|(owner, is_active, has_policy)| Step::Bucket { owner, is_active, has_policy }),
+        2 => (prop::option::of(select(&[ACCOUNT, OTHER][..])), flag(), flag()).prop_map(
+            |(owner, is_active, has_policy)| Step::Bucket { owner, is_active, has_policy }
+        ),
         2 => prop_oneof![
             (0..3_u8).prop_map(|n| Step::Quarantine(n, if n == 0 { "AROAw" } else { "AIDAAda" })),
             (0..3_u8).prop_map(Step::Lift),
