@@ -98,10 +98,12 @@ impl ForwardedRequests {
             (&self.frontend.api, RequestHead::new(protocol, operation, parts, source));
         let verified = Box::pin(verify_signature(api, &head, &body, api.cluster.wait_max())).await;
         let (_, signature) = verified.map_err(|error| match error.service().reason {
+            // This node cannot verify the signature now, but another may.
+            Reason::NotReady | Reason::AccountFenced => {
+                Status::failed_precondition(error.to_string())
+            }
             // A standby may be behind the node that asks, so it cannot rule out a key.
-            Reason::NotReady | Reason::InvalidClientTokenId | Reason::AccountFenced
-                if api.cluster.is_read_replica() =>
-            {
+            Reason::InvalidClientTokenId if api.cluster.is_read_replica() => {
                 Status::failed_precondition(error.to_string())
             }
             _ => Status::unauthenticated(error.to_string()),

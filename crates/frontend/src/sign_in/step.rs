@@ -71,6 +71,7 @@ impl<'a> StepContext<'a> {
         }
         let positions = cluster.read_index(group, QUORUM_TIMEOUT).await?;
         wait_for_positions(cluster, &positions, self.cx.remaining()).await?;
+        cluster.views.load().check_replayed([group])?;
         Ok(self.account(account))
     }
 

@@ -54,7 +54,9 @@ pub fn serve_document(api: &Api, method: &Method, path: &str) -> Option<Response
     let view = api.cluster.views.load();
     // Keys stay published after the feature is disabled, so that issued tokens can be verified.
     let outbound = view.account(account).ok().and_then(|state| state.outbound());
+    let is_available = view.check_replayed(view.groups_of(account)).is_ok();
     let (status, body) = match (outbound, document) {
+        _ if !is_available => (StatusCode::SERVICE_UNAVAILABLE, json!({ "error": "unavailable" })),
         (Some(outbound), "openid-configuration") => (StatusCode::OK, discovery(outbound)),
         (Some(outbound), "jwks.json") => (StatusCode::OK, keys(outbound)),
         _ => (StatusCode::NOT_FOUND, json!({ "error": "not_found" })),
@@ -63,7 +65,8 @@ pub fn serve_document(api: &Api, method: &Method, path: &str) -> Option<Response
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public, max-age=60"));
+    let caching = if is_available { "public, max-age=60" } else { "no-store" };
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
     Some(response)
 }
 
