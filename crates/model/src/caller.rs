@@ -16,6 +16,7 @@ use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
 };
 
+pub(crate) use self::administrator::may_allow_iam_or_sts;
 pub use self::resolved::ResolvedCaller;
 pub(crate) use self::stamps::Stamps;
 use self::{
@@ -193,7 +194,7 @@ impl AccountState {
         read: &mut Vec<Slot>,
     ) -> Vec<Arc<CompiledPolicy>> {
         read.push(Slot::entity(kind, name));
-        let inline = self.inline_states(kind, name).map(|i| i.compiled.clone());
+        let inline = self.inline_states(kind, name).map(|i| i.compiled(kind, name));
         let managed = self.attached(kind, name).map(|arn| self.read_managed(arn, read));
         // Fail closed: a policy that this build cannot parse might contain a deny.
         inline.chain(managed).filter_map(|policy| policy.or_else(deny_everything)).collect()
