@@ -211,6 +211,7 @@ operations! {
 
     propagation "tidegate.propagation.v1.PropagationService" {
         plain GetReplicationStatus GetReplicationStatusRequest GetReplicationStatusResponse;
+        plain ListFollowers ListFollowersRequest ListFollowersResponse;
     }
 
     cluster "tidegate.cluster.v1.ClusterService" {

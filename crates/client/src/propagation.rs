@@ -6,9 +6,9 @@ use std::{
 };
 
 use tidegate_proto::propagation::v1::{
-    NodeArrival, Scope, WaitForPropagationRequest, WaitForPropagationResponse,
+    Finished, FollowerProgress, Followers, NodeArrival, Scope, WaitForPropagationRequest, WaitForPropagationResponse,
     WatchPropagationRequest, WatchPropagationResponse,
-    propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
+    propagation_service_client::PropagationServiceClient, scope::Scope as ScopeKind, wait_for_propagation_response::Event,
 };
 use tonic::{Status, Streaming};
 
@@ -38,8 +38,21 @@ pub struct PropagationResult {
     pub covered: bool,
     /// Nodes that have the change.
     pub reached: Vec<String>,
-    /// Nodes that have not confirmed the change.
+    /// Nodes that have not confirmed the change, or whose followers are unknown.
     pub missing: Vec<String>,
+    /// The followers that were waited for. Empty unless the scope includes followers.
+    pub followers: Vec<FollowerProgress>,
+}
+
+impl From<Finished> for PropagationResult {
+    fn from(Finished { covered, reached, missing, followers }: Finished) -> Self {
+        Self { covered, reached, missing, followers }
+    }
+}
+
+/// Returns the scope of all nodes and the connected followers of the caller's account.
+pub fn followers_scope() -> Scope {
+    Scope { scope: Some(ScopeKind::Followers(Followers::default())) }
 }
 
 /// An update from a propagation wait.
@@ -134,13 +147,27 @@ impl PropagationWait {
             }
             Some(Event::Finished(f)) => {
                 self.is_finished = true;
-                let (covered, reached, missing) = (f.covered, f.reached, f.missing);
-                Some(Progress::Finished(PropagationResult { covered, reached, missing }))
+                Some(Progress::Finished(f.into()))
+            }
+            Some(Event::Follower(follower)) => {
+                self.track_follower(follower);
+                None
             }
             Some(Event::Arrival(_)) | None => None,
         };
         self.events = Some(events);
         Ok(progress)
+    }
+
+    /// Names the followers that are behind in the scope, so that a continued wait includes them
+    /// even if they have disconnected.
+    fn track_follower(&mut self, follower: FollowerProgress) {
+        if let Some(Scope { scope: Some(ScopeKind::Followers(scope)) }) = &mut self.scope {
+            scope.follower_ids.retain(|id| *id != follower.follower_id);
+            if !follower.reached {
+                scope.follower_ids.push(follower.follower_id);
+            }
+        }
     }
 
     /// Fails over to the next node, or returns the error if it cannot be retried.
@@ -162,7 +189,8 @@ impl Client {
     /// Waits until the changes of `token` have taken effect throughout `scope` (all nodes if
     /// `None`) or `timeout` expires, reporting each node along the way.
     ///
-    /// No request is sent until the first call to [`PropagationWait::next`].
+    /// Pass [`followers_scope`] to wait for followers too. No request is sent until the
+    /// first call to [`PropagationWait::next`].
     pub fn propagation(
         &self,
         token: &str,

@@ -43,10 +43,7 @@ impl QuarantineStream {
                     QuarantineEvent::Accepted(Box::new(quarantine))
                 }
                 Some(Event::Acknowledged(arrival)) => QuarantineEvent::Acknowledged(arrival.into()),
-                Some(Event::Finished(f)) => {
-                    let (covered, reached, missing) = (f.covered, f.reached, f.missing);
-                    QuarantineEvent::Finished(PropagationResult { covered, reached, missing })
-                }
+                Some(Event::Finished(end)) => QuarantineEvent::Finished(end.into()),
                 // Skip event types added by newer servers.
                 None => continue,
             }));

@@ -71,6 +71,9 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::ReadClockResponse>(),
         Format::message::<peer::ReadVoterStatusRequest>(),
         Format::message::<peer::ReadVoterStatusResponse>(),
+        Format::message::<peer::ReadFollowersRequest>(),
+        Format::message::<peer::ReadFollowersResponse>(),
+        Format::message::<peer::FollowerStream>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let protocol = dir.join("../../proto/tidegate/peer/v1/peer.proto");

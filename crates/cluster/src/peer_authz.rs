@@ -16,11 +16,11 @@ use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, Endpoint, ForwardCallRequest, ForwardRequest, GossipRequest,
     GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest, ReadClockRequest,
-    ReadIndexRequest, ReadVoterStatusRequest, RecoverRequest, RejoinRequest,
+    ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverRequest, RejoinRequest,
     ReportStoreCounterRequest, TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
-use tidegate_service::View;
+use tidegate_service::{TOKEN_POSITIONS_MAX, View};
 use tonic::{Request, Status, Streaming};
 
 pub use crate::peer_activity::{PeerAuthz, ResyncState};
@@ -204,6 +204,13 @@ impl PeerRule for ReadClockRequest {
 impl PeerRule for ReadVoterStatusRequest {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
         Ok(())
+    }
+}
+
+/// The caller has authorized its client, and limits the response to that client's account.
+impl PeerRule for ReadFollowersRequest {
+    fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
+        require(self.positions.len() <= TOKEN_POSITIONS_MAX, "too many positions in one request")
     }
 }
 

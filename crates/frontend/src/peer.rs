@@ -35,7 +35,7 @@ use tidegate_proto::peer::v1::{
     ForwardCallResponse, ForwardRequest, ForwardResponse, GossipRequest, GossipResponse,
     GrantRequest, GrantResponse, GroupPosition, IntroduceRequest, IntroduceResponse,
     PullAuditLogRequest, PullAuditLogResponse, RaftRequest, RaftResponse, ReadClockRequest,
-    ReadClockResponse, ReadIndexRequest, ReadIndexResponse, ReadVoterStatusRequest,
+    ReadClockResponse, ReadFollowersRequest, ReadFollowersResponse, ReadIndexRequest, ReadIndexResponse, ReadVoterStatusRequest,
     ReadVoterStatusResponse, RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse,
     ReportStoreCounterRequest, ReportStoreCounterResponse, TransferLeaderRequest,
     TransferLeaderResponse,
@@ -188,6 +188,7 @@ guarded! {
     read_index(ReadIndexRequest) -> ReadIndexResponse;
     read_clock(ReadClockRequest) -> ReadClockResponse;
     read_voter_status(ReadVoterStatusRequest) -> ReadVoterStatusResponse;
+    read_followers(ReadFollowersRequest) -> ReadFollowersResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     account_digests(AccountDigestsRequest) -> AccountDigestsResponse;
     recover(RecoverRequest) -> RecoverResponse;
@@ -340,6 +341,15 @@ impl PeerHandler {
     ) -> Result<Response<ReadVoterStatusResponse>, Status> {
         let available = health::available_groups(&self.cluster).iter().map(|g| g.0).collect();
         Ok(Response::new(ReadVoterStatusResponse { available }))
+    }
+
+    async fn read_followers(
+        &self,
+        _: NodeId,
+        request: Request<ReadFollowersRequest>,
+    ) -> Result<Response<ReadFollowersResponse>, Status> {
+        let response = tidegate_api::read_followers(&self.api, request.get_ref());
+        response.map(Response::new).ok_or_else(|| Status::invalid_argument("invalid position"))
     }
 
     async fn transfer_leader(

@@ -7,6 +7,7 @@ use crate::{
     guarantee::Guarantee,
     log::{Event, EventKind, Log, ReadConsistency, State},
     registers::{FinalState, History, Op, OpKind, Report, Violation, WriteId, analyze, rule},
+    servers,
 };
 
 /// A violation of a guarantee.
@@ -25,6 +26,8 @@ pub struct Finding {
 pub struct Verdict {
     /// How often each guarantee was exercised. Guarantees that were never exercised are absent.
     pub exercised: BTreeMap<Guarantee, u64>,
+    /// How often each guarantee constrained a follower's decision.
+    pub exercised_on_followers: BTreeMap<Guarantee, u64>,
     /// The violations found.
     pub findings: Vec<Finding>,
 }
@@ -121,6 +124,7 @@ fn translate(log: &Log) -> Translated {
                 }
             }
             EventKind::Propagated { id } => OpKind::Propagated { id: *id },
+            &EventKind::ReachedFollower { id, follower } => OpKind::ReachedFollower { id, follower },
             EventKind::FinalRead { register, state } => {
                 let last = finals.entry(event.node).or_default();
                 match writers.observed(*register, state, event) {
@@ -224,6 +228,9 @@ impl<'a> LogIndex<'a> {
             Some(OpKind::Read { floor, .. }) => floor.as_slice(),
             _ => &[],
         };
+        let is_earlier_report = |op: &Op, id: &WriteId| {
+            *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
+        };
         let mut retained: Vec<usize> = Vec::new();
         let mut witness: Option<usize> = None;
         for (index, op) in ops.iter().enumerate() {
@@ -253,7 +260,10 @@ impl<'a> LogIndex<'a> {
                         && revision(seen) >= *wanted
                 }
                 OpKind::Propagated { id } => {
-                    *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
+                    !servers::is_follower(*node) && is_earlier_report(op, id)
+                }
+                OpKind::ReachedFollower { id, follower } => {
+                    follower == node && is_earlier_report(op, id)
                 }
                 OpKind::Read { .. } => false,
             };
@@ -263,7 +273,7 @@ impl<'a> LogIndex<'a> {
         }
         retained.extend(witness);
         // Keep the write that the propagation report refers to.
-        if let Some(OpKind::Propagated { id }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
+        if let Some(OpKind::Propagated { id } | OpKind::ReachedFollower { id, .. }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
         {
             let is_named_write =
                 |op: &Op| matches!(&op.kind, OpKind::Write { id: i, .. } if i == id);
@@ -431,7 +441,8 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
                 // A not-found error has no staleness bound.
                 if staleness.is_some_and(|s| s > *consistency) {
                     let message = format!(
-                        "n{node} exceeded the requested staleness bound of {consistency:?}"
+                        "{} exceeded the requested staleness bound of {consistency:?}",
+                        servers::name(node)
                     );
                     report(Guarantee::StalenessBound, message, vec![index]);
                 }
@@ -474,6 +485,9 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
 /// Counts how often each guarantee was exercised, including those that the register rules do not
 /// count.
 fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &mut Verdict) {
+    let on_followers = report.exercised_on_followers.iter().filter(|(r, _)| **r != rule::TOKEN);
+    verdict.exercised_on_followers =
+        on_followers.map(|(rule, n)| (guarantee(rule, false), *n)).collect();
     let exercised = &mut verdict.exercised;
     for (rule, n) in report.exercised.iter().filter(|(rule, _)| **rule != rule::TOKEN) {
         *exercised.entry(guarantee(rule, false)).or_default() += n;
@@ -488,6 +502,12 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
             continue;
         };
         *exercised.entry(Guarantee::NoPhantomValues).or_default() += 1;
+        let mut count = |guarantee| {
+            *exercised.entry(guarantee).or_default() += 1;
+            if servers::is_follower(event.node) {
+                *verdict.exercised_on_followers.entry(guarantee).or_default() += 1;
+            }
+        };
         if let ReadConsistency::AtLeast(ids) = consistency {
             let is_own = |id: &WriteId| {
                 index
@@ -497,10 +517,10 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
                     .is_some_and(|e| e.session == event.session)
             };
             if ids.iter().any(is_own) {
-                *exercised.entry(Guarantee::ReadYourWrites).or_default() += 1;
+                count(Guarantee::ReadYourWrites);
             }
             if ids.iter().any(|id| !is_own(id)) {
-                *exercised.entry(Guarantee::TokenFloor).or_default() += 1;
+                count(Guarantee::TokenFloor);
             }
         }
         let write = if let State::WrittenBy(id) = state { index.writes.get(id) } else { None };

@@ -6,6 +6,7 @@
 //!
 //! - [`registers`]: rules for reads and writes, as recorded by the simulator.
 //! - [`quarantines`]: rules for issuing, enforcing and lifting quarantines.
+//! - [`servers`]: the numbers of nodes and followers.
 //! - [`log`]: the events that `tidegate check` records from a live cluster.
 //! - [`guarantee`]: the guarantees, named as in docs/concepts/consistency.md.
 //! - [`checker`]: finds the guarantees that a log exercises or violates, with minimal
@@ -16,3 +17,4 @@ pub mod guarantee;
 pub mod log;
 pub mod quarantines;
 pub mod registers;
+pub mod servers;

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub use crate::registers::WriteId;
+use crate::servers;
 
 /// The value of a register.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +72,13 @@ pub enum EventKind {
         /// ID of the write.
         id: WriteId,
     },
+    /// The end of a wait that covers a write and a follower.
+    ReachedFollower {
+        /// ID of the write.
+        id: WriteId,
+        /// The follower's number.
+        follower: u64,
+    },
     /// A node rejected a token that it had issued.
     TokenRejected {
         /// Log index of the response that contained the token.
@@ -95,7 +103,7 @@ pub enum EventKind {
 pub struct Event {
     /// The client session.
     pub session: u32,
-    /// ID of the responding node, or 0 if several were tried.
+    /// Number of the responding node or follower, or 0 if several were tried.
     pub node: u64,
     /// Time when the request was sent.
     pub start: Duration,
@@ -151,6 +159,9 @@ impl Log {
             EventKind::Propagated { id } => {
                 format!("write {id} was reported as propagated to all nodes")
             }
+            EventKind::ReachedFollower { id, follower } => {
+                format!("write {id} was reported as propagated to {}", servers::name(*follower))
+            }
             EventKind::TokenRejected { .. } => "rejected a token that it had issued".to_owned(),
             EventKind::Status { groups } => {
                 let groups: Vec<String> = groups
@@ -168,7 +179,7 @@ impl Log {
                 format!("final value of {} was {state}", name(register))
             }
         };
-        let node = if event.node == 0 { "any node".to_owned() } else { format!("n{}", event.node) };
+        let node = if event.node == 0 { "any node".to_owned() } else { servers::name(event.node) };
         format!(
             "{:.3}-{:.3} s, session {}, {node}: {description}",
             event.start.as_secs_f64(),

@@ -1,14 +1,16 @@
 //! Checks client histories of issuing, propagating, enforcing and lifting quarantines.
 //!
 //! Quarantines are not ordered relative to each other. One must be enforced on the issuing node
-//! once it is acknowledged, and on all nodes once it is reported as propagated. Each decision is
-//! checked against only those two points in time.
+//! once it is acknowledged, and on all nodes once it is reported as propagated. A follower must
+//! enforce it once a wait has covered the follower, or once it has enforced it before.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     time::Duration,
 };
+
+use crate::servers;
 
 /// A server-assigned quarantine ID.
 pub type Id = String;
@@ -30,6 +32,13 @@ pub enum OpKind {
         /// Quarantine ID.
         id: Id,
     },
+    /// The end of a wait that covers the quarantine and a follower.
+    ReachedFollower {
+        /// Quarantine ID.
+        id: Id,
+        /// The follower's number.
+        follower: u64,
+    },
     /// A client requested that the quarantine be lifted.
     Lifted {
         /// Quarantine ID.
@@ -41,7 +50,7 @@ pub enum OpKind {
     Authorize {
         /// The principal.
         target: u32,
-        /// The node that evaluated it.
+        /// The node or follower that evaluated it.
         node: u64,
         /// The quarantine that denied the request, or `None` if it was allowed.
         denied_by: Option<Id>,
@@ -76,12 +85,16 @@ pub mod rule {
     pub const DURABLE: &str = "quarantine is durable";
     /// A quarantine that is reported as propagated is enforced on every node.
     pub const PROPAGATED: &str = "propagated quarantine is enforced";
+    /// A follower enforces a quarantine after a wait that covers it.
+    pub const REACHED_FOLLOWER: &str = "propagated quarantine is enforced on followers";
+    /// A follower that has enforced a quarantine keeps doing so, whichever node it moves to.
+    pub const FOLLOWER_MONOTONIC: &str = "followers keep enforcing a quarantine";
     /// A denial cites a quarantine of the denied principal.
     pub const ATTRIBUTED: &str = "denial cites the right quarantine";
     /// In the end, all nodes have exactly the quarantines that were issued and not lifted.
     pub const FINAL_STATE: &str = "quarantines converge";
     /// All rules.
-    pub const ALL: [&str; 4] = [DURABLE, PROPAGATED, ATTRIBUTED, FINAL_STATE];
+    pub const ALL: [&str; 6] = [DURABLE, PROPAGATED, REACHED_FOLLOWER, FOLLOWER_MONOTONIC, ATTRIBUTED, FINAL_STATE];
 }
 
 /// A violation of a rule.
@@ -99,7 +112,8 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: at {:?} node {}, quarantine {}", self.rule, self.at, self.node, self.id)
+        let Self { rule, at, node, id } = self;
+        write!(f, "{rule}: at {at:?} on {}, quarantine {id}", servers::name(*node))
     }
 }
 
@@ -119,8 +133,25 @@ struct Timeline {
     /// Time of the acknowledgment on each issuing node.
     issued: BTreeMap<u64, Duration>,
     propagated: Option<Duration>,
+    /// End of the first wait that covered each follower.
+    reached: BTreeMap<u64, Duration>,
+    /// Time of the first denial on each node or follower.
+    enforced: BTreeMap<u64, Duration>,
     /// Start of the first lift request, and whether any was acknowledged.
     lifted: Option<(Duration, bool)>,
+}
+
+impl Timeline {
+    /// Returns false if the quarantine may have been lost with the only disk that had it.
+    fn must_persist(&self, history: &History) -> bool {
+        self.propagated.is_some()
+            || self.issued.keys().any(|node| !history.destroyed.contains(node))
+    }
+}
+
+fn keep_earliest(times: &mut BTreeMap<u64, Duration>, server: u64, time: Duration) {
+    let earliest = times.entry(server).or_insert(time);
+    *earliest = time.min(*earliest);
 }
 
 fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
@@ -130,8 +161,7 @@ fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
             OpKind::Issued { id, target, node } => {
                 let timeline = all.entry(id).or_default();
                 timeline.target = *target;
-                let since = timeline.issued.entry(*node).or_insert(op.end);
-                *since = op.end.min(*since);
+                keep_earliest(&mut timeline.issued, *node, op.end);
             }
             OpKind::Propagated { id } => {
                 let timeline = all.entry(id).or_default();
@@ -141,6 +171,12 @@ fn timelines(history: &History) -> BTreeMap<&str, Timeline> {
                 let timeline = all.entry(id).or_default();
                 let (at, before) = timeline.lifted.unwrap_or((op.start, false));
                 timeline.lifted = Some((at.min(op.start), before || *acknowledged));
+            }
+            OpKind::ReachedFollower { id, follower } => {
+                keep_earliest(&mut all.entry(id).or_default().reached, *follower, op.end);
+            }
+            OpKind::Authorize { node, denied_by: Some(id), .. } => {
+                keep_earliest(&mut all.entry(id).or_default().enforced, *node, op.end);
             }
             OpKind::Authorize { .. } => {}
         }
@@ -154,7 +190,7 @@ pub fn check(history: &History) -> Report {
     let mut report = Report::default();
     for op in &history.ops {
         if let OpKind::Authorize { target, node, denied_by } = &op.kind {
-            check_decision(&all, op, (*target, *node), denied_by.as_deref(), &mut report);
+            check_decision(history, &all, op, (*target, *node), denied_by.as_deref(), &mut report);
         }
     }
     check_final_state(history, &all, &mut report);
@@ -162,6 +198,7 @@ pub fn check(history: &History) -> Report {
 }
 
 fn check_decision(
+    history: &History,
     all: &BTreeMap<&str, Timeline>,
     op: &Op,
     (target, node): (u32, u64),
@@ -184,11 +221,22 @@ fn check_decision(
         if timeline.lifted.is_some_and(|(started, _)| started < op.end) {
             continue;
         }
-        if timeline.issued.get(&node).is_some_and(|since| *since < op.start) {
-            require(rule::DURABLE, denied_by.is_some(), id);
-        }
-        if timeline.propagated.is_some_and(|since| since < op.start) {
-            require(rule::PROPAGATED, denied_by.is_some(), id);
+        let obligations = if servers::is_follower(node) {
+            let enforced = timeline.enforced.get(&node).filter(|_| timeline.must_persist(history));
+            [
+                (rule::REACHED_FOLLOWER, timeline.reached.get(&node)),
+                (rule::FOLLOWER_MONOTONIC, enforced),
+            ]
+        } else {
+            [
+                (rule::DURABLE, timeline.issued.get(&node)),
+                (rule::PROPAGATED, timeline.propagated.as_ref()),
+            ]
+        };
+        for (rule, since) in obligations {
+            if since.is_some_and(|since| *since < op.start) {
+                require(rule, denied_by.is_some(), id);
+            }
         }
     }
 }
@@ -205,13 +253,11 @@ fn check_final_state(history: &History, all: &BTreeMap<&str, Timeline>, report: 
             report_violation(*node, differing);
         }
         for (id, timeline) in all {
-            let must_persist = timeline.propagated.is_some()
-                || timeline.issued.keys().any(|node| !history.destroyed.contains(node));
             let is_active = active.contains(*id);
             let is_violation = match timeline.lifted {
                 Some((_, true)) => is_active,
                 Some((_, false)) => false,
-                None => must_persist && !is_active,
+                None => timeline.must_persist(history) && !is_active,
             };
             checked += 1;
             if is_violation {

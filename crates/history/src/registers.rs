@@ -11,6 +11,8 @@ use std::{
     time::Duration,
 };
 
+use crate::servers;
+
 /// Identifies a write by the `Sid` of its statement.
 pub type WriteId = u64;
 
@@ -30,7 +32,7 @@ pub enum OpKind {
     Read {
         /// Register number.
         register: u32,
-        /// The node that served the read.
+        /// The node or follower that served the read.
         node: u64,
         /// The write observed, or `None` for the initial state.
         seen: Option<WriteId>,
@@ -45,6 +47,13 @@ pub enum OpKind {
     Propagated {
         /// ID of the write.
         id: WriteId,
+    },
+    /// The end of a wait that covers a write and a follower.
+    ReachedFollower {
+        /// ID of the write.
+        id: WriteId,
+        /// The follower's number.
+        follower: u64,
     },
 }
 
@@ -91,6 +100,8 @@ pub struct Report {
     pub violations: Vec<Violation>,
     /// How often each rule constrained a read.
     pub exercised: BTreeMap<&'static str, u64>,
+    /// The part of `exercised` that followers served.
+    pub exercised_on_followers: BTreeMap<&'static str, u64>,
 }
 
 /// Names of the rules that a read can violate.
@@ -103,12 +114,14 @@ pub mod rule {
     pub const STALENESS: &str = "staleness bound";
     /// A node never serves older state than it served before.
     pub const MONOTONIC: &str = "monotonic reads";
-    /// A write that is reported as propagated is visible on every node.
+    /// A write that is reported as propagated is visible wherever the report covers.
     pub const PROPAGATED: &str = "propagated write is visible";
     /// The final state contains every acknowledged write.
     pub const FINAL_STATE: &str = "final state";
     /// All rules.
     pub const ALL: [&str; 6] = [STRONG, TOKEN, STALENESS, MONOTONIC, PROPAGATED, FINAL_STATE];
+    /// The rules that apply to followers.
+    pub const FOLLOWERS: [&str; 4] = [TOKEN, STALENESS, MONOTONIC, PROPAGATED];
 }
 
 /// A running maximum: pairs sorted by key, each with the largest value up to that key.
@@ -159,7 +172,7 @@ pub enum Violation {
         rule: &'static str,
         /// Start time of the read.
         at: Duration,
-        /// The node that served the read.
+        /// The node or follower that served the read.
         node: u64,
         /// Register number.
         register: u32,
@@ -197,8 +210,9 @@ impl fmt::Display for Violation {
             Self::Phantom { seen } => write!(f, "write {seen} was observed but never made"),
             Self::Missed { rule, at, node, register, seen, required } => write!(
                 f,
-                "{rule}: at {at:?}, node {node} served register {register} at revision {seen}, \
-                 expected at least {required}"
+                "{rule}: at {at:?}, {} served register {register} at revision {seen}, expected \
+                 at least {required}",
+                servers::name(*node)
             ),
             Self::Lost { node, user } => {
                 write!(f, "user {user} was acknowledged but is missing on node {node}")
@@ -220,8 +234,11 @@ struct Writes<'a> {
     ordered: BTreeMap<u32, PrefixMax<u64>>,
     /// Highest revision reported as fully propagated, by report time.
     propagated: PrefixMax<Duration>,
+    /// The same for each follower.
+    reached: BTreeMap<u64, PrefixMax<Duration>>,
     issued: BTreeSet<WriteId>,
     exercised: BTreeMap<&'static str, u64>,
+    exercised_on_followers: BTreeMap<&'static str, u64>,
 }
 
 impl<'a> Writes<'a> {
@@ -242,6 +259,13 @@ impl<'a> Writes<'a> {
             _ => None,
         });
         let propagated = PrefixMax::new(propagated.collect());
+        let mut reached: BTreeMap<u64, Vec<(Duration, u64)>> = BTreeMap::new();
+        for op in &history.ops {
+            if let OpKind::ReachedFollower { id, follower } = op.kind {
+                let revision = revisions.get(&id).copied().unwrap_or(0);
+                reached.entry(follower).or_default().push((op.end, revision));
+            }
+        }
         let by_revision = |all: &Vec<(Duration, u64)>| {
             PrefixMax::new(all.iter().map(|(_, r)| (*r, *r)).collect())
         };
@@ -254,8 +278,10 @@ impl<'a> Writes<'a> {
                 .collect(),
             revisions,
             propagated,
+            reached: reached.into_iter().map(|(f, all)| (f, PrefixMax::new(all))).collect(),
             issued,
             exercised: BTreeMap::new(),
+            exercised_on_followers: BTreeMap::new(),
         }
     }
 
@@ -305,7 +331,7 @@ impl<'a> Writes<'a> {
 
     /// Returns the minimum revision that each applicable rule requires of a read.
     fn requirements(&self, op: &Op, at_node: &PrefixMax<Duration>) -> Vec<(&'static str, u64)> {
-        let OpKind::Read { register, strong, floor, staleness, .. } = &op.kind else {
+        let OpKind::Read { register, node, strong, floor, staleness, .. } = &op.kind else {
             return Vec::new();
         };
         let mut requirements = Vec::new();
@@ -319,8 +345,10 @@ impl<'a> Writes<'a> {
             requirements.push((rule::STALENESS, self.acknowledged_before(*register, since)));
         }
         requirements.push((rule::MONOTONIC, at_node.before(op.start)));
-        requirements
-            .push((rule::PROPAGATED, self.up_to(*register, self.propagated.before(op.start))));
+        let reports =
+            if servers::is_follower(*node) { self.reached.get(node) } else { Some(&self.propagated) };
+        let propagated = reports.map_or(0, |reports| reports.before(op.start));
+        requirements.push((rule::PROPAGATED, self.up_to(*register, propagated)));
         requirements.retain(|(_, required)| *required > 0);
         requirements
     }
@@ -349,6 +377,9 @@ impl<'a> Writes<'a> {
             let mut min_required = 0;
             for (rule, required) in requirements {
                 *self.exercised.entry(rule).or_default() += 1;
+                if servers::is_follower(*node) {
+                    *self.exercised_on_followers.entry(rule).or_default() += 1;
+                }
                 min_required = required.max(min_required);
                 if revision < required {
                     violations.push(Violation::Missed {
@@ -401,7 +432,8 @@ pub fn analyze(history: &History) -> Report {
     writes.check_order(&mut violations);
     writes.check_reads(&mut violations);
     writes.check_final_state(&mut violations);
-    Report { violations, exercised: writes.exercised }
+    let Writes { exercised, exercised_on_followers, .. } = writes;
+    Report { violations, exercised, exercised_on_followers }
 }
 
 /// Returns the violations in a history. Empty for a correct run.

@@ -16,7 +16,7 @@ const LINE_PREFIX: &str = "counted";
 pub struct Counts(BTreeMap<String, u64>);
 
 /// Names of the counters other than faults and rules.
-pub const EVENT_NAMES: [&str; 17] = [
+pub const EVENT_NAMES: [&str; 19] = [
     "simulated seconds",
     "writes acknowledged",
     "reads served",
@@ -26,6 +26,8 @@ pub const EVENT_NAMES: [&str; 17] = [
     "quarantines accepted while partitioned",
     "quarantines lifted",
     "quarantines lifted during a partition",
+    "follower connections",
+    "reads past a follower's staleness limit",
     "membership changes",
     "account migrations",
     "cross-region account migrations",
@@ -46,16 +48,21 @@ pub fn rule(name: &str) -> String {
     format!("rule {name}")
 }
 
-fn rules() -> impl Iterator<Item = &'static str> {
-    registers::rule::ALL.into_iter().chain(quarantines::rule::ALL)
+/// Returns the counter name for a checker rule's applications to followers.
+pub fn follower_rule(name: &str) -> String {
+    format!("rule {name}, on followers")
+}
+
+fn rules() -> impl Iterator<Item = String> {
+    let all = registers::rule::ALL.into_iter().chain(quarantines::rule::ALL);
+    all.map(rule).chain(registers::rule::FOLLOWERS.map(follower_rule))
 }
 
 impl Default for Counts {
     fn default() -> Self {
         let events = EVENT_NAMES.iter().map(|name| (*name).to_owned());
         let faults = KINDS.iter().take(DEFAULT_KINDS).map(|kind| fault(kind));
-        let rules = rules().map(rule);
-        Self(events.chain(faults).chain(rules).map(|name| (name, 0)).collect())
+        Self(events.chain(faults).chain(rules()).map(|name| (name, 0)).collect())
     }
 }
 

@@ -130,6 +130,7 @@ async fn quarantine_thief(node: u64) -> Result<String, BoxError> {
         reason: "a stolen laptop".to_owned(),
         duration: Some(prost_types::Duration { seconds: 3_600, nanos: 0 }),
         timeout: None,
+        wait_for_followers: false,
     };
     match client(node, REQUEST_TIMEOUT)?.quarantine(request, REQUEST_TIMEOUT).await?.next().await? {
         Some(tidegate_client::QuarantineEvent::Accepted(accepted)) => Ok(accepted.quarantine_id),

@@ -23,6 +23,7 @@
 
 pub mod counts;
 mod data_loss;
+mod follower_link;
 mod harness;
 mod hostile;
 mod inactivity;

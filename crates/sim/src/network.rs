@@ -8,7 +8,7 @@ use std::{
 use hyper_util::rt::TokioIo;
 use tidegate_client::{Client, ClientError, Credentials, Retries};
 use tidegate_net::platform::BoxFuture;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use turmoil::net::TcpStream;
 
 /// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
@@ -42,19 +42,31 @@ pub fn client(node: u64, timeout: Duration) -> Result<Client, ClientError> {
             as BoxFuture<io::Result<TokioIo<TcpStream>>>
     });
     let address = format!("http://{}:{}", host(node), PORTS.0);
-    let endpoint = Endpoint::from_shared(address.clone())
-        .map_err(|source| ClientError::Connect { address: address.clone(), source })?
+    let channel = endpoint(&address)?.connect_with_connector_lazy(connector);
+    client_over(vec![(address, channel)], timeout)
+}
+
+/// Returns an endpoint that detects a dead connection within two seconds.
+pub(crate) fn endpoint(address: &str) -> Result<Endpoint, ClientError> {
+    Ok(Endpoint::from_shared(address.to_owned())
+        .map_err(|source| ClientError::Connect { address: address.to_owned(), source })?
         .connect_timeout(Duration::from_secs(1))
         .http2_keep_alive_interval(Duration::from_secs(1))
-        .keep_alive_timeout(Duration::from_secs(1));
-    let channel = endpoint.connect_with_connector_lazy(connector);
+        .keep_alive_timeout(Duration::from_secs(1)))
+}
+
+/// Like [`client`], over existing channels.
+pub(crate) fn client_over(
+    channels: Vec<(String, Channel)>,
+    timeout: Duration,
+) -> Result<Client, ClientError> {
     let credentials = Credentials {
         access_key_id: KEY_ID.to_owned(),
         secret_access_key: SECRET.to_owned(),
         session_token: None,
     };
     let retries = Retries { max_attempts: 1, attempt_timeout: timeout, ..Retries::default() };
-    Ok(Client::from_channels(vec![(address, channel)], credentials)?
+    Ok(Client::from_channels(channels, credentials)?
         .with_retries(retries)
         .with_clock(|| SystemTime::UNIX_EPOCH + EPOCH + elapsed())
         .with_jitter(|| 0.5))

@@ -102,6 +102,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);
     let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| default_pause_ms(seed));
+    let followers = Arc::default();
     let context = |name| workload::ClientContext {
         client_id: name,
         seed,
@@ -110,12 +111,14 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         pause_ms,
         shared: Arc::clone(&shared),
         roster: Arc::clone(&roster),
+        followers: Arc::clone(&followers),
     };
     let clients = settings.scenario.workload.clients.unwrap_or(CLIENTS);
     let sessions: Vec<_> = (1..=clients).map(|name| workload::run_client(context(name))).collect();
     let (prepared, operator) =
         (workload::prepare(context(0)), operator::run_operator(seed, Arc::clone(&roster)));
-    // All clients share one host because every host adds to the cost of each step.
+    let followers_converged = workload::followers::converge(context(clients + 1));
+    // All clients and followers share one host because every host adds to the cost of each step.
     sim.client(CLIENTS_HOST, async move {
         let mut tasks = JoinSet::new();
         tasks.spawn_local(prepared);
@@ -126,7 +129,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         while let Some(result) = tasks.join_next().await {
             result??;
         }
-        Ok(())
+        followers_converged.await
     });
     let faults = planned_faults(settings)?;
     let mut counts = Counts::default();
@@ -221,6 +224,11 @@ fn check_history(observations: &Observations, counts: &mut Counts) -> Vec<String
     for (rule, times) in registers.exercised.iter().chain(&quarantines.exercised) {
         counts.add(counts::rule(rule), *times);
     }
+    for (rule, times) in &registers.exercised_on_followers {
+        counts.add(counts::follower_rule(rule), *times);
+    }
+    counts.add("follower connections", observations.follower_connections);
+    counts.add("reads past a follower's staleness limit", observations.follower_timeouts);
     let count = |predicate: fn(&OpKind) -> bool| -> u64 {
         observations.registers.ops.iter().filter(|op| predicate(&op.kind)).count() as u64
     };

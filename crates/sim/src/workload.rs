@@ -1,6 +1,7 @@
 //! Simulated clients that write and read registers, track consistency tokens and quarantine users.
 //! Every operation is recorded in the history.
 
+pub mod followers;
 mod quarantine;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::{CallError, Client, ClientError};
+use tidegate_follower::Follower;
 use tidegate_history::quarantines;
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
@@ -46,6 +48,10 @@ pub struct Observations {
     pub lifted: u64,
     /// Quarantines lifted during a partition.
     pub lifted_partitioned: u64,
+    /// Streams that the followers opened.
+    pub follower_connections: u64,
+    /// Reads that a follower rejected because it had passed its staleness limit.
+    pub follower_timeouts: u64,
     /// Migrations in progress at the end of the run, according to each node.
     pub migrations: BTreeMap<u64, Option<usize>>,
     /// Quarantines that no client has tried to lift yet.
@@ -69,6 +75,8 @@ pub struct ClientContext {
     pub pause_ms: u64,
     pub shared: SharedObservations,
     pub roster: SharedRoster,
+    /// The followers and their numbers in the history. Empty until setup has finished.
+    pub followers: Arc<Mutex<Vec<(u64, Follower)>>>,
 }
 
 fn register_name(register: u32) -> String {
@@ -262,20 +270,26 @@ impl Session {
 
 type RegisterRead = (Option<WriteId>, Option<Duration>, String);
 
+fn register_request(register: u32) -> AuthorizationRequest {
+    AuthorizationRequest {
+        principal: format!("arn:aws:iam::000000000001:user/{}", register_name(register)),
+        action: "s3:GetObject".to_owned(),
+        resource: "arn:aws:s3:::bucket/key".to_owned(),
+        ..AuthorizationRequest::default()
+    }
+}
+
 async fn read_register(
     client: &Client,
     register: u32,
     mode: Option<Mode>,
 ) -> Result<RegisterRead, CallError> {
-    let request = AuthorizationRequest {
-        principal: format!("arn:aws:iam::000000000001:user/{}", register_name(register)),
-        action: "s3:GetObject".to_owned(),
-        resource: "arn:aws:s3:::bucket/key".to_owned(),
-        ..AuthorizationRequest::default()
-    };
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
-    let message = AuthorizeRequest { request: Some(request), consistency };
-    let response: AuthorizeResponse = client.send(&message).await?;
+    let message = AuthorizeRequest { request: Some(register_request(register)), consistency };
+    Ok(parse_read(client.send(&message).await?))
+}
+
+fn parse_read(response: AuthorizeResponse) -> RegisterRead {
     let consistency_metadata = response.consistency_metadata.unwrap_or_default();
     let statements = response.decision.map(|a| a.statements).unwrap_or_default();
     let value = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());
@@ -283,17 +297,17 @@ async fn read_register(
     let staleness = consistency_metadata.staleness_bound.map(|bound| {
         max_real_duration(Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs()))
     });
-    Ok((value, staleness, consistency_metadata.token))
+    (value, staleness, consistency_metadata.token)
 }
 
-/// Creates the registers and the quarantine targets at the start of a run.
+/// Creates the registers and the quarantine targets and starts the followers.
 pub async fn prepare(context: ClientContext) -> Result<(), BoxError> {
     let mut session = Session::new(context);
     session.create_targets().await?;
     for register in 0..REGISTERS {
         session.create(register_name(register)).await?;
     }
-    Ok(())
+    Ok(followers::start(&session.context)?)
 }
 
 /// Runs one client from the end of setup until faults end and enough writes are acknowledged.
@@ -312,7 +326,7 @@ pub async fn run_client(context: ClientContext) -> Result<(), BoxError> {
             session.write().await?;
             continue;
         }
-        match session.random.random_range(0..24) {
+        match session.random.random_range(0..31) {
             0 => {
                 users += 1;
                 session.create(format!("user-{}-{users}", context.client_id)).await?;
@@ -322,6 +336,8 @@ pub async fn run_client(context: ClientContext) -> Result<(), BoxError> {
             9 => session.quarantine().await?,
             10 => session.lift().await?,
             11..=13 => session.authorize_target().await?,
+            14..=18 => session.read_follower().await,
+            19..=20 => session.write_and_wait_for_followers().await?,
             _ => session.read().await?,
         }
         let pause = session.random.random_range(0..context.pause_ms);

@@ -66,7 +66,7 @@ pub(crate) struct GlobalOptions {
     /// Read consistency: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN
     #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
     consistency: call::ConsistencyArg,
-    /// Wait until the change has propagated to: all (default), quorum, region:NAME or nodes:n4,n5
+    /// Wait until the change has reached: all (default), followers, quorum, region:NAME or nodes:n4
     #[arg(
         long,
         global = true,

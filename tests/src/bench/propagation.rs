@@ -89,7 +89,7 @@ async fn arrivals(client: &Client, token: String) -> Result<Vec<NodeArrival>, Bo
             Some(Event::Finished(end)) => {
                 return Err(format!("not propagated to {:?}", end.missing).into());
             }
-            None => {}
+            Some(Event::Follower(_)) | None => {}
         }
     }
     Err("the wait ended early".into())

@@ -141,14 +141,20 @@ class Client(_BaseClient):
         return _run(self._core.plan(action, resource_prefix, dict(options)))
 
     def wait_for_propagation(
-        self, token: str | None = None, *, region: str | None = None, timeout: float = 30.0
+        self,
+        token: str | None = None,
+        *,
+        region: str | None = None,
+        followers: bool = False,
+        timeout: float = 30.0,
     ) -> None:
         """Waits until a change has reached all nodes, or those of one region.
 
+        With `followers`, it also waits for the account's connected followers, such as agents.
         `token` defaults to everything that this client has seen. Requires
         `tidegate:WaitForPropagation`. Fails with the reason `NOT_YET_PROPAGATED` on timeout.
         """
-        _run(self._core.wait(token, region, timeout))
+        _run(self._core.wait(token, region, followers, timeout))
 
     def close(self) -> None:
         """Closes the connections. Calls in progress and later calls fail."""
@@ -191,10 +197,15 @@ class AsyncClient(_BaseClient):
         return await _run_async(self._core.plan(action, resource_prefix, dict(options)))
 
     async def wait_for_propagation(
-        self, token: str | None = None, *, region: str | None = None, timeout: float = 30.0
+        self,
+        token: str | None = None,
+        *,
+        region: str | None = None,
+        followers: bool = False,
+        timeout: float = 30.0,
     ) -> None:
         """See `Client.wait_for_propagation`."""
-        await _run_async(self._core.wait(token, region, timeout))
+        await _run_async(self._core.wait(token, region, followers, timeout))
 
     async def close(self) -> None:
         """See `Client.close`."""

@@ -134,12 +134,16 @@ class Core:
     def plan(self, action: str, prefix: str, options: dict[str, Any]) -> Operation[Plan]:
         return to_plan((yield from self._read_one(_proto.PLAN, action, prefix, options)))
 
-    def wait(self, token: str | None, region: str | None, timeout: float) -> Operation[None]:
+    def wait(
+        self, token: str | None, region: str | None, followers: bool, timeout: float
+    ) -> Operation[None]:
+        if region and followers:
+            raise ValueError("a wait for followers includes all nodes, so it cannot have a region")
         deadline = time.monotonic() + check_timeout(timeout)
 
         def attempt(token: str, node: Node, *_: object) -> Operation[Message]:
             remaining = max(deadline - time.monotonic(), 0.001)
-            scope = {"region": region} if region else None
+            scope = {"followers": {}} if followers else {"region": region} if region else None
             request = _proto.WAIT.request(token=token, scope=scope)
             # Leaves the node time to report which nodes are missing.
             request.timeout.FromTimedelta(timedelta(seconds=remaining * 0.9))
@@ -150,7 +154,9 @@ class Core:
             remaining = max(deadline - time.monotonic(), 0.001)
             result = yield from self._with_failover(functools.partial(attempt, part), (), remaining)
             if not result.covered:
-                message = f"the change has not reached {', '.join(result.missing) or 'every node'}"
+                behind = [f.name or f.follower_id for f in result.followers if not f.reached]
+                missing = [*result.missing, *(f"follower {name}" for name in behind)]
+                message = f"the change has not reached {', '.join(missing) or 'every node'}"
                 raise TidegateError("NOT_YET_PROPAGATED", message, retryable=True)
 
     def _requirements(self, level: Consistency | None) -> tuple[Message | None, tuple[str, ...]]:

@@ -157,6 +157,7 @@ operations! {
         Tidegate WaitForPropagation => streaming propagation::wait, Read;
         Tidegate WatchPropagation => streaming propagation::watch, Read;
         Tidegate GetReplicationStatus => unary propagation::get_replication_status, Read;
+        Tidegate ListFollowers => unary propagation::list_followers, Read;
     }
     region.QuarantineService {
         Tidegate Quarantine => streaming quarantine::create, Write, CustomAuthorization;

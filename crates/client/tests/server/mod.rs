@@ -364,7 +364,7 @@ impl propagation_server::PropagationService for Services {
         let mut events: Vec<_> = script.arrivals.iter().map(arrival).collect();
         if script.finishes {
             let reached = script.arrivals.clone();
-            let end = propagation::Finished { covered: true, reached, missing: Vec::new() };
+            let end = propagation::Finished { covered: true, reached, ..Default::default() };
             events.push(Event::Finished(end));
         }
         let events = events
@@ -377,6 +377,13 @@ impl propagation_server::PropagationService for Services {
         &self,
         _: Request<propagation::WatchPropagationRequest>,
     ) -> Result<Response<Self::WatchPropagationStream>, Status> {
+        unused()
+    }
+
+    async fn list_followers(
+        &self,
+        _: Request<propagation::ListFollowersRequest>,
+    ) -> Result<Response<propagation::ListFollowersResponse>, Status> {
         unused()
     }
 

@@ -133,7 +133,7 @@ async fn arrivals_from(
         .into_iter()
         .filter_map(|response| match response.event? {
             Event::Arrival(arrival) => Some((arrival.node, from_proto_duration(arrival.estimate)?)),
-            Event::Finished(_) => None,
+            Event::Finished(_) | Event::Follower(_) => None,
         })
         .collect()
 }

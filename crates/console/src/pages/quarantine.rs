@@ -140,6 +140,7 @@ pub(crate) async fn create(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
         reason: ctx.posted("reason").to_owned(),
         duration: duration.and_then(|(_, hours)| Duration::from_hours(*hours).try_into().ok()),
         timeout: RECEIPT_WAIT.try_into().ok(),
+        wait_for_followers: false,
     };
     let responses =
         ctx.stream(TargetNode::Local, &format!("{SERVICE}/Quarantine"), &request).await?;

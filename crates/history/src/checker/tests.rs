@@ -71,6 +71,20 @@ fn detects_stale_read_at_token() {
 }
 
 #[test]
+fn detects_follower_that_misses_a_write_after_a_wait() {
+    let follower = servers::follower(1);
+    let events = vec![
+        write(1, (0, 1), 1, 5),
+        event(1, 1, (1, 2), EventKind::Propagated { id: 1 }),
+        event(1, 1, (1, 2), EventKind::ReachedFollower { id: 1, follower }),
+        read(2, follower, (3, 4), State::Absent, ReadConsistency::Eventual),
+    ];
+    let exercised = check_events(events.clone()).exercised_on_followers;
+    assert_eq!(exercised, BTreeMap::from([(Guarantee::PropagatedIsVisible, 1)]));
+    assert_violations(events, &[(Guarantee::PropagatedIsVisible, &[0, 2, 3])]);
+}
+
+#[test]
 fn detects_lost_write() {
     let last = |state| event(0, 2, (9, 10), EventKind::FinalRead { register: 0, state });
     assert_violations(

@@ -51,6 +51,28 @@ fn propagated_quarantine_must_be_enforced_everywhere() {
 }
 
 #[test]
+fn follower_must_enforce_after_a_wait_that_covers_it() {
+    let follower = servers::follower(1);
+    let allowed_after = |kind| {
+        violated_rules(vec![issued(0, 1), op(1, 2, kind), authorize(5, follower, None)])
+    };
+    let reached = |follower| OpKind::ReachedFollower { id: "q1".to_owned(), follower };
+    assert_eq!(allowed_after(reached(follower)), [rule::REACHED_FOLLOWER]);
+    assert!(allowed_after(reached(servers::follower(2))).is_empty());
+    assert!(allowed_after(OpKind::Propagated { id: "q1".to_owned() }).is_empty());
+}
+
+#[test]
+fn follower_must_keep_enforcing() {
+    let at = |time, denied_by| authorize(time, servers::follower(1), denied_by);
+    let ops = vec![issued(0, 1), at(2, Some("q1")), at(6, None)];
+    assert_eq!(violated_rules(ops.clone()), [rule::FOLLOWER_MONOTONIC]);
+    assert!(violated_rules([ops.clone(), vec![lifted(4, 5, true)]].concat()).is_empty());
+    let lost = History { ops, destroyed: BTreeSet::from([3]), ..History::default() };
+    assert!(check(&lost).violations.is_empty(), "lost with the issuing node's disk");
+}
+
+#[test]
 fn enforcement_is_optional_once_lift_starts() {
     for acknowledged in [true, false] {
         assert!(

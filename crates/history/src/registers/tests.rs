@@ -94,6 +94,24 @@ fn propagated_write_must_be_visible() {
 }
 
 #[test]
+fn followers_are_held_to_the_rules_of_nodes() {
+    let node = servers::follower(1);
+    let stale = || Read { node, ..PLAIN };
+    let after_write = |ops: Vec<Op>| violations([vec![write(0, 1, 1, 10)], ops].concat());
+    let reached = |follower| op(2, 3, OpKind::ReachedFollower { id: 1, follower });
+    assert_eq!(after_write(vec![read(4, 5, Read { floor: vec![1], ..stale() })]), [rule::TOKEN]);
+    let understated = Read { staleness: Some(1), ..stale() };
+    assert_eq!(after_write(vec![read(4, 5, understated)]), [rule::STALENESS]);
+    let current = read(2, 3, Read { seen: Some(1), ..stale() });
+    assert_eq!(after_write(vec![current, read(4, 5, stale())]), [rule::MONOTONIC]);
+    assert_eq!(after_write(vec![reached(node), read(4, 5, stale())]), [rule::PROPAGATED]);
+    // A wait says nothing about the followers that it does not cover.
+    for report in [reached(servers::follower(2)), op(2, 3, OpKind::Propagated { id: 1 })] {
+        assert!(after_write(vec![report, read(4, 5, stale())]).is_empty());
+    }
+}
+
+#[test]
 fn revisions_must_respect_real_time() {
     assert_eq!(violations(vec![write(0, 1, 1, 11), write(2, 3, 2, 10)]), ["order"]);
     assert_eq!(violations(vec![write(0, 1, 1, 10), write(0, 1, 2, 10)]), ["order"]);

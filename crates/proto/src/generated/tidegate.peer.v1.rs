@@ -608,6 +608,40 @@ pub struct ReadClockResponse {
     #[prost(uint64, tag = "1")]
     pub time: u64,
 }
+/// Request message for `ReadFollowers`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadFollowersRequest {
+    /// Account ID.
+    #[prost(uint64, tag = "1")]
+    pub account: u64,
+    /// The positions that the caller is waiting for, if any.
+    #[prost(message, repeated, tag = "2")]
+    pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
+}
+/// Response message for `ReadFollowers`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadFollowersResponse {
+    /// True if this node had published the positions before it read its followers, so that a follower
+    /// that connects later starts at or after them.
+    #[prost(bool, tag = "1")]
+    pub published: bool,
+    /// One entry per stream.
+    #[prost(message, repeated, tag = "2")]
+    pub streams: ::prost::alloc::vec::Vec<FollowerStream>,
+}
+/// The stream of a follower.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowerStream {
+    /// The follower. The caller fills in the node and region.
+    #[prost(message, optional, tag = "1")]
+    pub follower: ::core::option::Option<super::super::propagation::v1::Follower>,
+    /// True if the follower has acknowledged the positions.
+    #[prost(bool, tag = "2")]
+    pub reached: bool,
+    /// True if the stream ended a moment ago, so that the follower may be moving to another node.
+    #[prost(bool, tag = "3")]
+    pub closed: bool,
+}
 /// The gossip channel that a stream belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1236,6 +1270,33 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the followers of an account that are connected to this node.
+        pub async fn read_followers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadFollowersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadFollowersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.peer.v1.PeerService/ReadFollowers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.peer.v1.PeerService", "ReadFollowers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1370,6 +1431,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::ReadVoterStatusRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReadVoterStatusResponse>,
+            tonic::Status,
+        >;
+        /// Returns the followers of an account that are connected to this node.
+        async fn read_followers(
+            &self,
+            request: tonic::Request<super::ReadFollowersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadFollowersResponse>,
             tonic::Status,
         >;
     }
@@ -2113,6 +2182,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadVoterStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.peer.v1.PeerService/ReadFollowers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadFollowersSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReadFollowersRequest>
+                    for ReadFollowersSvc<T> {
+                        type Response = super::ReadFollowersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadFollowersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::read_followers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadFollowersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

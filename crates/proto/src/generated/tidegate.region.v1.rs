@@ -94,6 +94,9 @@ pub struct QuarantineRequest {
     /// Maximum time to wait for acknowledgments. Defaults to the server's limit.
     #[prost(message, optional, tag = "5")]
     pub timeout: ::core::option::Option<::prost_types::Duration>,
+    /// Also waits for the connected followers of the target's account.
+    #[prost(bool, tag = "6")]
+    pub wait_for_followers: bool,
 }
 /// Response message for `Quarantine`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -13,6 +13,7 @@ use std::{
 
 use clap::ValueEnum;
 use rand10::SeedableRng;
+use tidegate_history::servers;
 use tidegate_sim::{
     counts::Counts,
     history::{Op, OpKind},
@@ -225,10 +226,13 @@ fn timeline(outcome: &Outcome, args: &Args) -> Timeline {
             OpKind::Write { .. } => {}
             OpKind::Read { register, node, seen, .. } => {
                 let label = format!("register {register}: {seen:?}");
-                timeline.mark(&format!("n{node}"), *end, "read", label);
+                timeline.mark(&servers::name(*node), *end, "read", label);
             }
             OpKind::Propagated { id } => {
                 timeline.mark("clients", *end, "propagated", id.to_string());
+            }
+            OpKind::ReachedFollower { id, follower } => {
+                timeline.mark(&servers::name(*follower), *end, "propagated", id.to_string());
             }
         }
     }

@@ -255,7 +255,7 @@ impl Adversary {
         let (me, group, other) = self.draw(|m| (m.baseline.compromised, m.group(), m.node()));
         let (node, groups) =
             self.draw(|m| (m.pick(&[me, me, other]), vec![group; m.pick(&[0, 1, 1, 5_000])]));
-        match self.draw(|m| m.random.random_range(0..9)) {
+        match self.draw(|m| m.random.random_range(0..10)) {
             0 => (
                 "ReadIndex",
                 (groups.len() > 1) & peer.read_index(pb::ReadIndexRequest { groups }).await.is_ok(),
@@ -307,6 +307,11 @@ impl Adversary {
             7 => {
                 let _allowed = peer.read_voter_status(pb::ReadVoterStatusRequest {}).await;
                 ("ReadVoterStatus", false)
+            }
+            8 => {
+                let positions = vec![pb::OriginPosition::default(); groups.len()];
+                let request = pb::ReadFollowersRequest { account: other, positions };
+                ("ReadFollowers", peer.read_followers(request).await.is_ok() && groups.len() > 1)
             }
             _ => {
                 let (frames, readmit) =

@@ -176,6 +176,14 @@ impl PeerService for Adversary {
         Ok(Response::new(pb::ReadVoterStatusResponse { available: vec![0, 1, 2, u32::MAX] }))
     }
 
+    async fn read_followers(
+        &self,
+        _: Request<pb::ReadFollowersRequest>,
+    ) -> RpcResult<pb::ReadFollowersResponse> {
+        let streams = vec![pb::FollowerStream::default(); 5_000];
+        Ok(Response::new(pb::ReadFollowersResponse { published: true, streams }))
+    }
+
     async fn transfer_leader(
         &self,
         _: Request<pb::TransferLeaderRequest>,

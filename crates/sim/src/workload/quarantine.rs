@@ -18,7 +18,7 @@ use super::{REQUEST_TIMEOUT, RETRY_DELAY, Session, describe_error};
 use crate::network::elapsed;
 
 /// Number of users that clients quarantine.
-const TARGETS: u32 = 2;
+pub(super) const TARGETS: u32 = 2;
 /// Quarantine duration, longer than any run.
 const DURATION_SECS: i64 = 24 * 3_600;
 /// Attempts to lift a quarantine, which may have been lost with the node that accepted it.
@@ -30,6 +30,16 @@ fn target_name(target: u32) -> String {
 
 fn arn(target: u32) -> String {
     format!("arn:aws:iam::000000000001:user/{}", target_name(target))
+}
+
+/// Returns a request that the target's policy allows.
+pub(super) fn target_request(target: u32) -> AuthorizationRequest {
+    AuthorizationRequest {
+        principal: arn(target),
+        action: "s3:GetObject".to_owned(),
+        resource: "arn:aws:s3:::bucket/key".to_owned(),
+        ..AuthorizationRequest::default()
+    }
 }
 
 impl Session {
@@ -76,14 +86,16 @@ impl Session {
     pub(super) async fn quarantine(&mut self) -> Result<(), ClientError> {
         let target = self.random.random_range(0..TARGETS);
         let (node, client) = self.random_client()?;
+        let wait_for_followers = self.random.random_bool(0.5);
         let request = QuarantineRequest {
             request_id: format!("quarantine-{}", self.next_id()),
             target: Some(Target { target: Some(target::Target::PrincipalArn(arn(target))) }),
             reason: "simulated".to_owned(),
             duration: Some(prost_types::Duration { seconds: DURATION_SECS, nanos: 0 }),
             timeout: None,
+            wait_for_followers,
         };
-        let start = elapsed();
+        let (start, streams) = (elapsed(), self.open_streams());
         let result = tokio::time::timeout(2 * REQUEST_TIMEOUT, async {
             let mut receipts = client.quarantine(request, REQUEST_TIMEOUT).await?;
             let mut accepted_id = Id::new();
@@ -93,19 +105,22 @@ impl Session {
                         accepted_id.clone_from(&quarantine.quarantine_id);
                         self.record_accepted(start, target, node, quarantine.quarantine_id);
                     }
-                    QuarantineEvent::Finished(end) if end.covered => {
-                        self.record_quarantine_op(
-                            start,
-                            OpKind::Propagated { id: accepted_id.clone() },
-                        );
-                    }
-                    QuarantineEvent::Finished(_) | QuarantineEvent::Acknowledged(_) => {}
+                    QuarantineEvent::Finished(end) => return Ok(Some((accepted_id, end))),
+                    QuarantineEvent::Acknowledged(_) => {}
                 }
             }
-            Ok::<_, CallError>(())
+            Ok::<_, CallError>(None)
         });
         match result.await {
-            Ok(Ok(())) => {}
+            Ok(Ok(Some((id, end)))) => {
+                if end.covered {
+                    self.record_quarantine_op(start, OpKind::Propagated { id: id.clone() });
+                }
+                if wait_for_followers {
+                    self.record_quarantined_followers(start, &id, streams, &end).await;
+                }
+            }
+            Ok(Ok(None)) => {}
             Ok(Err(error)) => {
                 tracing::info!(node, error = describe_error(&error), "quarantine request failed");
             }
@@ -166,26 +181,10 @@ impl Session {
     pub(super) async fn authorize_target(&mut self) -> Result<(), ClientError> {
         let target = self.random.random_range(0..TARGETS);
         let (node, client) = self.random_client()?;
-        let request = AuthorizationRequest {
-            principal: arn(target),
-            action: "s3:GetObject".to_owned(),
-            resource: "arn:aws:s3:::bucket/key".to_owned(),
-            ..AuthorizationRequest::default()
-        };
-        let message = AuthorizeRequest { request: Some(request), consistency: None };
+        let message = AuthorizeRequest { request: Some(target_request(target)), consistency: None };
         let start = elapsed();
-        let response: Result<AuthorizeResponse, _> = client.send(&message).await;
-        match response.map(|a| a.decision.unwrap_or_default()) {
-            Ok(response) => {
-                let by = response.quarantine.map(|q| q.quarantine_id);
-                // A denial for any other reason is irrelevant here.
-                if by.is_some() || response.effect == i32::from(Effect::Allow) {
-                    self.record_quarantine_op(
-                        start,
-                        OpKind::Authorize { target, node, denied_by: by },
-                    );
-                }
-            }
+        match client.send(&message).await {
+            Ok(response) => self.record_decision(start, target, node, response),
             Err(error) => tracing::info!(
                 node,
                 target,
@@ -194,6 +193,23 @@ impl Session {
             ),
         }
         Ok(())
+    }
+
+    /// Records the response of a node or follower to a [`target_request`].
+    pub(super) fn record_decision(
+        &self,
+        start: Duration,
+        target: u32,
+        node: u64,
+        response: AuthorizeResponse,
+    ) {
+        let decision = response.decision.unwrap_or_default();
+        let is_allowed = decision.effect() == Effect::Allow;
+        let denied_by = decision.quarantine.map(|q| q.quarantine_id);
+        // A denial for any other reason is irrelevant here.
+        if denied_by.is_some() || is_allowed {
+            self.record_quarantine_op(start, OpKind::Authorize { target, node, denied_by });
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! the recorded history.
 //!
 //! - [`fleet`]: connections to the nodes, and injected violations for testing the checker.
+//! - [`followers`]: followers in the checker's own process.
 //! - [`operations`]: the register kinds and how each is read and written through the public API.
 //! - [`recorder`]: the event log, timed by the checker's clock.
 //! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
@@ -12,6 +13,7 @@
 
 pub(crate) mod convergence;
 pub(crate) mod fleet;
+pub(crate) mod followers;
 pub(crate) mod html;
 pub(crate) mod local;
 pub(crate) mod nemesis;

@@ -8,7 +8,7 @@ use tidegate_proto::{
         AtLeastAsFresh, Consistency, ConsistencyMetadata, ErrorReason, ResponseMetadata,
         consistency::Mode,
     },
-    decision::v1::{AuthorizationRequest, AuthorizeRequest, Effect},
+    decision::v1::{AuthorizationRequest, AuthorizeRequest, AuthorizeResponse, Effect},
     iam::v1::{
         AttachUserPolicyRequest, CreateUserRequest, DeleteUserPolicyRequest, DeleteUserRequest,
         DetachUserPolicyRequest, GetUserPolicyRequest, GetUserRequest, ListAccessKeysRequest,
@@ -276,7 +276,8 @@ impl ReadOptions {
         Self { mode: ReadConsistency::Eventual, tokens: Vec::new(), use_alternate: false }
     }
 
-    fn consistency(&self) -> Option<Consistency> {
+    /// Returns the request's consistency field.
+    pub(crate) fn consistency(&self) -> Option<Consistency> {
         let mode = match &self.mode {
             ReadConsistency::Eventual => return None,
             ReadConsistency::AtLeast(_) => {
@@ -336,18 +337,27 @@ async fn read_grant(
         let state = id.map_or(State::Literal("an unknown policy"), State::WrittenBy);
         return Ok((state, text("Effect") == Some("Deny"), response.consistency_metadata));
     }
-    let inner = AuthorizationRequest {
+    let request =
+        AuthorizeRequest { request: Some(grant_request(arn)), consistency: options.consistency() };
+    Ok(parse_grant(client.send(&request).await?))
+}
+
+/// Returns a request whose decision reveals the grant of the user `arn`.
+pub(crate) fn grant_request(arn: &str) -> AuthorizationRequest {
+    AuthorizationRequest {
         principal: arn.to_owned(),
         action: "s3:GetObject".to_owned(),
         resource: "arn:aws:s3:::tidegate-check/key".to_owned(),
         ..AuthorizationRequest::default()
-    };
-    let request = AuthorizeRequest { request: Some(inner), consistency: options.consistency() };
-    let response = client.send(&request).await?;
+    }
+}
+
+/// Interprets the response to a [`grant_request`].
+pub(crate) fn parse_grant(response: AuthorizeResponse) -> ReadResult {
     let decision = response.decision.unwrap_or_default();
     let id = decision.statements.first().and_then(|s| parse_write_id(&s.sid));
     let denies = decision.effect() == Effect::ExplicitDeny;
-    Ok((id.map_or(State::Absent, State::WrittenBy), denies, response.consistency_metadata))
+    (id.map_or(State::Absent, State::WrittenBy), denies, response.consistency_metadata)
 }
 
 async fn read_key(

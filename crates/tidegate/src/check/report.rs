@@ -65,6 +65,11 @@ impl CheckReport {
         self.analysis.exercised.get(&guarantee).copied().unwrap_or(0)
     }
 
+    /// Returns how many times `guarantee` constrained a follower's decision.
+    pub(crate) fn exercised_on_followers(&self, guarantee: Guarantee) -> u64 {
+        self.analysis.exercised_on_followers.get(&guarantee).copied().unwrap_or(0)
+    }
+
     /// Returns the result for `guarantee`.
     pub(crate) fn verdict(&self, guarantee: Guarantee) -> Verdict {
         if !self.findings(guarantee).is_empty() {
@@ -97,6 +102,7 @@ impl CheckReport {
                 "description": g.description(),
                 "verdict": self.verdict(*g).as_str(),
                 "exercised": self.exercised(*g),
+                "exercised_on_followers": self.exercised_on_followers(*g),
                 "violations": findings.len(),
                 "findings": findings.iter().take(MAX_REPORTED_VIOLATIONS)
                     .map(finding)
@@ -138,9 +144,13 @@ impl CheckReport {
         let mut out = String::new();
         for guarantee in Guarantee::ALL {
             let checks = self.exercised(guarantee);
+            let on_followers = match self.exercised_on_followers(guarantee) {
+                0 => String::new(),
+                count => format!(", {count} on followers"),
+            };
             writeln!(
                 out,
-                "{:<14} {:<28} {checks:>8} checks",
+                "{:<14} {:<28} {checks:>8} checks{on_followers}",
                 self.verdict(guarantee).as_str(),
                 guarantee.name()
             )?;

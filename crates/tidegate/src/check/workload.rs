@@ -1,6 +1,8 @@
 //! The checker's workload. Each session writes registers, reads them on random nodes in random
 //! consistency modes, passes tokens between nodes and waits for propagation.
 
+mod followers;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -24,7 +26,8 @@ use tidegate_proto::{
 
 use super::{
     fleet::{Fleet, FleetNode},
-    operations::{self, DesiredState, ReadOptions, Register, RegisterKind},
+    followers::FleetFollower,
+    operations::{self, DesiredState, ReadOptions, ReadResult, Register, RegisterKind},
     recorder::Recorder,
 };
 use crate::BoxError;
@@ -56,6 +59,7 @@ const ASSUME_ROLE_POLICY: &str = concat!(
 #[derive(Debug)]
 pub(crate) struct WorkloadState {
     pub(crate) fleet: Fleet,
+    pub(crate) followers: Vec<FleetFollower>,
     pub(crate) recorder: Recorder,
     /// Name prefix of every resource that the run creates.
     pub(crate) prefix: String,
@@ -73,9 +77,10 @@ pub(crate) struct WorkloadState {
 
 impl WorkloadState {
     /// Creates the state for a new run.
-    pub(crate) fn new(fleet: Fleet, prefix: String) -> Self {
+    pub(crate) fn new(fleet: Fleet, followers: Vec<FleetFollower>, prefix: String) -> Self {
         Self {
             fleet,
+            followers,
             recorder: Recorder::new(),
             prefix,
             stopped: AtomicBool::new(false),
@@ -291,8 +296,8 @@ impl Session {
         let start = shared.recorder.now();
         let result = operations::read(&node.client(), &register, &options).await;
         shared.recorder.count_request(register.read_label(), result.is_ok());
-        let (state, denies, evidence) = match result {
-            Ok(read) => read,
+        match result {
+            Ok(read) => self.record_read(node.number, &register, options.mode, start, read),
             Err(error) => {
                 if let Some((last_token, _)) = own_token
                     && error.kind() == ErrorReason::NotYetPropagated
@@ -300,25 +305,30 @@ impl Session {
                     let action = EventKind::TokenRejected { issued_at: last_token };
                     shared.recorder.record(self.number, node.number, start, action);
                 }
-                return;
             }
-        };
-        let state =
-            shared.fleet.filter_read(node.number, register.number, (state, denies), &options.mode);
+        }
+    }
+
+    /// Records a read that a node or follower served, and keeps its token.
+    fn record_read(
+        &mut self,
+        server: u64,
+        register: &Register,
+        consistency: ReadConsistency,
+        start: Duration,
+        (state, denies, evidence): ReadResult,
+    ) {
+        let shared = Arc::clone(&self.shared);
+        let state = shared.fleet.filter_read(server, register.number, (state, denies), &consistency);
         let bound = evidence.as_ref().and_then(|e| e.staleness_bound.as_ref());
         let staleness =
             bound.map(|b| Duration::new(b.seconds.unsigned_abs(), b.nanos.unsigned_abs()));
         let token = evidence.map(|e| e.token).unwrap_or_default();
         let observed = if let State::WrittenBy(id) = state { Some(id) } else { None };
-        let action = EventKind::Read {
-            register: register.number,
-            state,
-            consistency: options.mode,
-            staleness,
-        };
-        let index = shared.recorder.record(self.number, node.number, start, action);
+        let action = EventKind::Read { register: register.number, state, consistency, staleness };
+        let index = shared.recorder.record(self.number, server, start, action);
         if !token.is_empty() {
-            shared.last_tokens.lock().insert(node.number, (index, token.clone()));
+            shared.last_tokens.lock().insert(server, (index, token.clone()));
             if let Some(observed) = observed
                 && shared.fleet.violation.is_none()
                 && self.rng.random_bool(0.2)
@@ -376,11 +386,14 @@ impl Session {
 
     /// Runs operations until stopped, sleeping `pause` between them on average.
     pub(crate) async fn run(mut self, pause: Duration) {
+        let has_followers = !self.shared.followers.is_empty();
         while !self.shared.is_stopped() {
             match self.rng.random_range(0..100) {
                 0..=3 => self.create_or_delete_user().await,
                 4..=5 => self.wait_for_propagation().await,
                 6..=24 => self.write_shared_register().await,
+                25..=26 if has_followers => self.write_and_wait_for_followers().await,
+                27..=44 if has_followers => self.read_follower().await,
                 _ => self.read().await,
             }
             tokio::time::sleep(pause.mul_f64(2.0 * self.rng.random::<f64>())).await;

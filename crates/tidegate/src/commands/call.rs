@@ -10,7 +10,7 @@ use prost_reflect::{
 use tidegate_client::{Client, request_id};
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
-    propagation::v1::{Nodes, Scope, scope::Scope as ScopeKind},
+    propagation::v1::{Followers, Nodes, Scope, scope::Scope as ScopeKind},
 };
 
 use super::{
@@ -54,6 +54,11 @@ pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
     let scope = match text.split_once(':') {
         None if text == "all" => return Ok(WaitScope(None)),
         None if text == "quorum" => ScopeKind::QuorumOfEachRegion(true),
+        None if text == "followers" => ScopeKind::Followers(Followers::default()),
+        Some(("followers", account)) => ScopeKind::Followers(Followers {
+            account_id: account.to_owned(),
+            follower_ids: Vec::new(),
+        }),
         Some(("region", region)) => ScopeKind::Region(region.to_owned()),
         Some(("nodes", nodes)) => {
             let number = |n: &str| {
@@ -65,7 +70,7 @@ pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
                 nodes: nodes.split(',').map(number).collect::<Result<_, _>>()?,
             })
         }
-        _ => return Err("expected all, quorum, region:NAME or nodes:n4,n5".into()),
+        _ => return Err("expected all, followers, quorum, region:NAME or nodes:n4,n5".into()),
     };
     Ok(WaitScope(Some(Scope { scope: Some(scope) })))
 }

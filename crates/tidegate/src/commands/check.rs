@@ -23,6 +23,7 @@ use crate::{
     check::{
         convergence,
         fleet::{Fleet, InjectedViolation},
+        followers,
         html::render,
         local::LocalCluster,
         nemesis::{Fault, FaultKind, Nemesis},
@@ -41,6 +42,11 @@ pub(crate) struct CheckArgs {
     /// Number of concurrent client sessions
     #[arg(long, default_value_t = 8)]
     clients: u32,
+    /// Number of followers to run in this process and check like nodes
+    ///
+    /// They require `tidegate:Follow`, and each loads the whole account.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(..=16))]
+    followers: u64,
     /// Average pause between a session's operations
     #[arg(long, default_value = "50ms")]
     pause: humantime::Duration,
@@ -136,6 +142,7 @@ async fn run_workload(
     eprintln!("faults stopped; waiting for the nodes to converge");
     convergence::wait_for_convergence(shared, *args.settle).await;
     convergence::read_final_state(shared).await;
+    Session::new(0, seed, Arc::clone(shared)).read_final_followers(*args.settle).await;
     Ok(result)
 }
 
@@ -157,7 +164,8 @@ pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<Exit
     let seed = args.seed.unwrap_or_else(|| rand::rng().random());
     let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
     let nodes = fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
-    let shared = Arc::new(WorkloadState::new(fleet, prefix));
+    let followers = followers::start(&profile, &globals.at, &prefix, args.followers).await?;
+    let shared = Arc::new(WorkloadState::new(fleet, followers, prefix));
     eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
     let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
     let mut faults = Vec::new();
@@ -170,6 +178,9 @@ pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<Exit
         (faults, local) = run_workload(&args, seed, nemesis, &shared).await?;
     }
     let duration = shared.recorder.now().saturating_sub(started_at).min(*args.duration);
+    for at in &shared.followers {
+        at.follower.shutdown().await;
+    }
     let cleaner = profile::connect(&profile, &globals.at).await?;
     let leftovers = convergence::clean_up(&cleaner, &shared).await;
     prepared?;

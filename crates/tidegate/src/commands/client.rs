@@ -13,7 +13,7 @@ use tidegate_proto::{
         AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest,
         ExternalSubject,
     },
-    propagation::v1::GetReplicationStatusRequest,
+    propagation::v1::{FollowerProgress, GetReplicationStatusRequest, ListFollowersRequest},
     sts::v1::GetCallerIdentityRequest,
 };
 
@@ -62,7 +62,10 @@ pub(crate) enum ClientCommand {
     Wait {
         /// Consistency token of the change
         token: String,
-        /// Nodes to wait for: all, quorum, region:NAME or nodes:n4,n5
+        /// Nodes to wait for: all, followers, quorum, region:NAME or nodes:n4,n5
+        ///
+        /// `followers` means all nodes and the connected followers of your account. Operators can
+        /// name another account with `followers:ACCOUNT`.
         #[arg(long, default_value = "all", value_parser = parse_wait_scope)]
         scope: WaitScope,
     },
@@ -81,6 +84,14 @@ pub(crate) enum ClientCommand {
 pub(crate) enum PropagationCommand {
     /// Print changes as they reach each node, until interrupted
     Watch,
+    /// List the connected followers of an account, with their lag and staleness
+    ///
+    /// Exits with 3 if a node did not respond, because its followers are then unknown.
+    Followers {
+        /// Account ID; only operators can name another [default: the caller's]
+        #[arg(long, default_value = "", hide_default_value = true)]
+        account: String,
+    },
 }
 
 /// An authorization request.
@@ -188,8 +199,13 @@ pub(crate) async fn run(
         ClientCommand::Plan(args) => plan::run(client, build_request(args)?, globals).await,
         ClientCommand::Wait { token, scope } => {
             let result = follow_propagation(client, &token, &scope, globals).await?;
+            let followers = result.followers.iter();
+            let followers = followers
+                .map(|follower| proto_to_json("tidegate.propagation.v1.FollowerProgress", follower))
+                .collect::<Result<Vec<_>, _>>()?;
             let json = serde_json::json!({
                 "covered": result.covered, "reached": result.reached, "missing": result.missing,
+                "followers": followers,
             });
             if !print_structured(globals.output, &json)? {
                 print(&format!("{}\n", summarize(&result)))?;
@@ -198,6 +214,9 @@ pub(crate) async fn run(
         }
         ClientCommand::Propagation(PropagationCommand::Watch) => {
             watch(client, globals.output).await
+        }
+        ClientCommand::Propagation(PropagationCommand::Followers { account }) => {
+            list_followers(client, account, globals.output).await
         }
         ClientCommand::Quarantine(command) => quarantine::run(command, globals).await,
     }
@@ -381,12 +400,23 @@ async fn follow_propagation(
     Ok(client.wait_for_propagation(token, scope.0.clone(), *globals.timeout, report).await?)
 }
 
+fn format_follower(follower: &FollowerProgress) -> String {
+    let FollowerProgress { follower_id, name, node, .. } = follower;
+    let name = if name.is_empty() { String::new() } else { format!("{}, ", name.escape_debug()) };
+    let node = if node.is_empty() { "not connected".to_owned() } else { format!("at {node}") };
+    format!("\n  follower {} ({name}{node})", follower_id.escape_debug())
+}
+
+/// Lists the nodes and followers that a change has reached or, if the wait timed out, has not.
+pub(crate) fn format_targets(result: &PropagationResult) -> String {
+    let nodes = if result.covered { &result.reached } else { &result.missing };
+    let followers = result.followers.iter().filter(|follower| follower.reached == result.covered);
+    nodes.join(" ") + &followers.map(format_follower).collect::<String>()
+}
+
 fn summarize(result: &PropagationResult) -> String {
-    if result.covered {
-        format!("propagated to: {}", result.reached.join(" "))
-    } else {
-        format!("not yet propagated to: {}", result.missing.join(" "))
-    }
+    let heading = if result.covered { "propagated to" } else { "not yet propagated to" };
+    format!("{heading}: {}", format_targets(result))
 }
 
 fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
@@ -418,4 +448,44 @@ async fn watch(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxErr
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn list_followers(
+    client: &Client,
+    account_id: String,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
+    let mut request = ListFollowersRequest { account_id, page_size: 1_000, ..Default::default() };
+    let mut all = client.send(&request).await?;
+    while !all.next_page_token.is_empty() {
+        request.page_token = all.next_page_token;
+        let page = client.send(&request).await?;
+        all.followers.extend(page.followers);
+        all.unreachable_nodes.extend(page.unreachable_nodes);
+        all.next_page_token = page.next_page_token;
+    }
+    all.unreachable_nodes.sort();
+    all.unreachable_nodes.dedup();
+    let json = proto_to_json("tidegate.propagation.v1.ListFollowersResponse", &all)?;
+    if !print_structured(format, &json)? {
+        let mut rows =
+            new_table(&["follower", "name", "node", "region", "lag", "max staleness", "principal"]);
+        for follower in all.followers {
+            rows.add_row([
+                follower.follower_id.escape_debug().to_string(),
+                follower.name.escape_debug().to_string(),
+                follower.node,
+                follower.region,
+                format_proto_duration(follower.lag.as_ref()),
+                format_proto_duration(follower.staleness_bound.as_ref()),
+                follower.principal_arn,
+            ]);
+        }
+        print(&render_table(&rows))?;
+    }
+    if all.unreachable_nodes.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    eprintln!("no response from {}: their followers are unknown", all.unreachable_nodes.join(" "));
+    Ok(ExitCode::from(exit_code::NOT_PROPAGATED))
 }

@@ -241,7 +241,7 @@ impl Demo {
             match response.event {
                 Some(Event::Arrival(arrival)) => arrivals.push(arrival),
                 Some(Event::Finished(finished)) => return Ok((finished.covered, arrivals)),
-                None => {}
+                Some(Event::Follower(_)) | None => {}
             }
         }
         Ok((false, arrivals))

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use tidegate_client::{CallError, Client, request_id};
+use tidegate_client::{CallError, Client, followers_scope, request_id};
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
     QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
@@ -13,7 +13,7 @@ use tidegate_proto::region::v1::{
 use super::{
     BoxError, GlobalOptions,
     call::wire_duration,
-    client::{format_arrival, wait},
+    client::{format_arrival, format_targets, wait},
     human::{new_table, render_table},
     output::{print, print_structured, print_structured_item, proto_to_json},
     report::{UsageError, WriteError, exit_code},
@@ -25,7 +25,8 @@ pub(crate) enum QuarantineCommand {
     /// Immediately deny all requests from a principal, key or account
     ///
     /// Works on any node, and prints each node's acknowledgment as it arrives. Exits with 3 if the
-    /// quarantine has not reached all nodes.
+    /// quarantine has not reached all nodes or, with `--wait=followers`, the connected followers of
+    /// the target's account.
     Add(AddArgs),
     /// List the active quarantines known to a node
     List {
@@ -101,11 +102,8 @@ pub(crate) async fn run(
     command: QuarantineCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let (is_add, is_lift) = (
-        matches!(command, QuarantineCommand::Add(_)),
-        matches!(command, QuarantineCommand::Lift { .. }),
-    );
-    reject_unsupported_options(globals, is_lift, is_add || is_lift)?;
+    let is_write = matches!(command, QuarantineCommand::Add(_) | QuarantineCommand::Lift { .. });
+    reject_unsupported_options(globals, is_write, is_write)?;
     let client = &super::connect(globals).await?;
     match command {
         QuarantineCommand::Add(args) => add(client, args, globals).await,
@@ -137,6 +135,11 @@ async fn add(
     args: AddArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    let scope = globals.wait.as_ref().and_then(|scope| scope.0.as_ref());
+    if scope.is_some_and(|scope| *scope != followers_scope()) {
+        let message = "this command supports only --wait=all and --wait=followers";
+        return Err(UsageError(message.to_owned()).into());
+    }
     let request_id = request_id_or_random(globals);
     let request = QuarantineRequest {
         request_id: request_id.clone(),
@@ -144,6 +147,7 @@ async fn add(
         reason: args.reason,
         duration: Some(wire_duration(*args.duration)),
         timeout: None,
+        wait_for_followers: scope.is_some(),
     };
     let to_error = |source| WriteError { source, request_id: request_id.clone() };
     let mut receipts = client.quarantine(request, *globals.timeout).await.map_err(to_error)?;
@@ -183,9 +187,9 @@ fn format_event(update: QuarantineResponse) -> String {
         }
         Some(Event::Acknowledged(arrival)) => format!("  {}\n", format_arrival(&arrival.into())),
         Some(Event::Finished(end)) if end.covered => {
-            format!("enforced on all nodes: {}\n", end.reached.join(" "))
+            format!("enforced on all nodes: {}\n", format_targets(&end.into()))
         }
-        Some(Event::Finished(end)) => format!("not yet propagated to: {}\n", end.missing.join(" ")),
+        Some(Event::Finished(end)) => format!("not yet propagated to: {}\n", format_targets(&end.into())),
         None => String::new(),
     }
 }

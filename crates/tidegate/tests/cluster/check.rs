@@ -47,7 +47,10 @@ async fn detects_injected_bugs_and_cleans_up() {
         let (code, report, page) = run("", duration);
         assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
         assert!(page.contains("No guarantee was violated") && page.contains("deny-persists"));
-        verdicts(&report, "not exercised").is_empty()
+        let guarantees = report["guarantees"].as_array().unwrap().iter();
+        let on_followers = guarantees.filter(|g| g["exercised_on_followers"] != 0).count();
+        // Both token guarantees, monotonic reads, the staleness bound and waits.
+        verdicts(&report, "not exercised").is_empty() && on_followers == 5
     });
     assert!(covered, "some guarantee was never exercised");
     for (bug, found) in [

@@ -440,6 +440,7 @@ def only_grpc(e: Entities) -> dict:
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
         "PropagationService/WatchPropagation": dict,
         "PropagationService/GetReplicationStatus": dict,
+        "PropagationService/ListFollowers": dict,
         "QuarantineService/Quarantine": lambda: quarantine_request(
             {"principal_arn": e.arn(f"user/staff/{e.user()}")}
         ),
