@@ -36,4 +36,5 @@ pub mod usage;
 pub use context::Context;
 pub use error::ApiError;
 pub use operation::{Flag, Kind, Operation, Queue, Service};
+pub use ops::propagation::read_followers;
 pub use state::Api;

@@ -349,7 +349,7 @@ impl PeerHandler {
         request: Request<ReadFollowersRequest>,
     ) -> Result<Response<ReadFollowersResponse>, Status> {
         let response = tidegate_api::read_followers(&self.api, request.get_ref());
-        response.map(Response::new).ok_or_else(|| Status::invalid_argument("invalid position"))
+        response.map(Response::new).ok_or_else(|| Status::invalid_argument("malformed request"))
     }
 
     async fn transfer_leader(

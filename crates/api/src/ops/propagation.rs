@@ -1,5 +1,6 @@
 //! Reports how far changes have propagated through the cluster.
 
+mod followers;
 mod watch;
 
 use std::{
@@ -11,7 +12,7 @@ use std::{
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::record::Placement;
-use tidegate_policy::UnixMillis;
+use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
 use tidegate_replica::{
     Clock, Coverage, CoverageScope, Dot, GroupId, NodeId, PropagationEvent, RegionName,
@@ -19,13 +20,17 @@ use tidegate_replica::{
 use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
 
+pub use self::followers::read_followers;
+use self::followers::FollowerUpdate;
 use super::wire::{self, MessageStream};
-use crate::{consistency::parse_tokens, context::Context, error::ApiError};
+use crate::{consistency::parse_tokens, context::Context, error::ApiError, state::Api};
 
 /// How often coverage is polled. Arrivals that this node learns of from digests raise no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the gossip task has to respond when no other deadline applies.
 const GOSSIP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of followers that a wait can name.
+const FOLLOWER_IDS_MAX: usize = 4_096;
 
 pub(crate) async fn wait(
     cx: &Context,
@@ -34,10 +39,24 @@ pub(crate) async fn wait(
     cx.authorize("tidegate:WaitForPropagation", "*")?;
     let cluster = Arc::clone(cx.cluster()?);
     let positions = parse_tokens(&cluster, [request.token.as_str()])?;
-    let scope = parse_scope(&cluster.views.load(), request.scope)?;
     let timeout = parse_timeout(cx, request.timeout.as_ref())?;
-    let responses = track(cluster, positions, scope, timeout).map_ok(|progress| {
+    let progress = match request.scope.and_then(|scope| scope.scope) {
+        Some(pb::scope::Scope::Followers(pb::Followers { account_id, follower_ids })) => {
+            let account = parse_account(cx, &account_id)?;
+            if follower_ids.len() > FOLLOWER_IDS_MAX {
+                let message = format!("a wait can name at most {FOLLOWER_IDS_MAX} followers");
+                return Err(ApiError::invalid(message));
+            }
+            track_with_followers(cx.api()?, account, follower_ids, positions, timeout)
+        }
+        scope => {
+            let scope = parse_scope(&cluster.views.load(), scope)?;
+            track(cluster, positions, scope, timeout).boxed()
+        }
+    };
+    let responses = progress.map_ok(|progress| {
         let event = match progress {
+            Progress::Follower(follower) => Event::Follower(follower),
             Progress::Arrival(arrival) => Event::Arrival(arrival),
             Progress::Finished(finished) => Event::Finished(finished),
         };
@@ -52,6 +71,42 @@ pub(crate) async fn watch(
 ) -> Result<MessageStream<pb::WatchPropagationResponse>, ApiError> {
     cx.authorize(watch::ACTION, "*")?;
     Ok(watch::arrivals(Arc::clone(cx.cluster()?), cx.caller()?.clone()).boxed())
+}
+
+pub(crate) async fn list_followers(
+    cx: &Context,
+    request: pb::ListFollowersRequest,
+) -> Result<pb::ListFollowersResponse, ApiError> {
+    cx.authorize("tidegate:ListFollowers", "*")?;
+    let (api, account) = (cx.api()?, parse_account(cx, &request.account_id)?);
+    let (followers, unreachable) = followers::list(api, account).await;
+    let view = api.cluster.views.load();
+    let items = followers.into_iter().map(|(node, follower)| {
+        let key = format!("{} {node}", follower.follower_id);
+        (key, pb::Follower { node: node.to_string(), region: region_of(&view, node), ..follower })
+    });
+    let items: BTreeMap<String, pb::Follower> = items.collect();
+    let (followers, next_page_token) =
+        cx.page(request.page_size, &request.page_token, items.into_iter())?;
+    let unreachable_nodes = unreachable.iter().map(ToString::to_string).collect();
+    Ok(pb::ListFollowersResponse { followers, next_page_token, unreachable_nodes })
+}
+
+/// Returns the account whose followers a request is about. Only operators may name another's.
+fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
+    let (view, caller) = (cx.cluster()?.views.load(), cx.caller()?);
+    if text.is_empty() {
+        return Ok(caller.account);
+    }
+    let account: AccountId =
+        text.parse().map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
+    if account != caller.account && !is_operator(&view, caller) {
+        let message = "only a cluster operator can see the followers of another account";
+        return Err(ServiceError::new(Reason::AccessDenied, message).into());
+    }
+    // A mistyped ID would have no followers, and so be covered at once.
+    view.group_of(account)?;
+    Ok(account)
 }
 
 pub(crate) async fn get_replication_status(
@@ -115,6 +170,8 @@ fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
 pub(super) enum Progress {
     /// The change became visible at another node.
     Arrival(pb::NodeArrival),
+    /// A follower was found, or its progress changed.
+    Follower(pb::FollowerProgress),
     /// The last item of the stream.
     Finished(pb::Finished),
 }
@@ -167,6 +224,7 @@ pub(super) fn track(
                     covered: coverage.covered,
                     reached: names(&coverage.reached),
                     missing: names(&coverage.missing),
+                    followers: Vec::new(),
                 });
                 return;
             }
@@ -181,6 +239,51 @@ pub(super) fn track(
     }
 }
 
+/// Like [`track`] for all nodes, and also waits for the connected followers of `account` and for
+/// those in `required`.
+pub(super) fn track_with_followers(
+    api: &Arc<Api>,
+    account: AccountId,
+    required: Vec<String>,
+    positions: Clock,
+    timeout: Duration,
+) -> MessageStream<Progress> {
+    let nodes = track(Arc::clone(&api.cluster), positions.clone(), CoverageScope::All, timeout);
+    let followers = followers::track(Arc::clone(api), account, required, positions, timeout);
+    let followers = followers.map(|update| match update {
+        FollowerUpdate::Progress(follower) => Ok(Progress::Follower(follower)),
+        FollowerUpdate::Finished(finished) => Ok(Progress::Finished(finished)),
+    });
+    let mut first_result = None;
+    let updates = futures::stream::select(nodes, followers).try_filter_map(move |progress| {
+        futures::future::ready(Ok(match (progress, first_result.take()) {
+            (Progress::Finished(a), Some(b)) => Some(Progress::Finished(combine(a, b))),
+            (Progress::Finished(result), None) => {
+                first_result = Some(result);
+                None
+            }
+            (progress, result) => {
+                first_result = result;
+                Some(progress)
+            }
+        }))
+    });
+    updates.boxed()
+}
+
+/// Returns the result of two waits that must both succeed.
+fn combine(a: pb::Finished, b: pb::Finished) -> pb::Finished {
+    let missing: BTreeSet<String> = a.missing.into_iter().chain(b.missing).collect();
+    let reached = a.reached.into_iter().chain(b.reached).filter(|node| !missing.contains(node));
+    let reached = reached.collect();
+    pb::Finished {
+        covered: a.covered && b.covered,
+        reached,
+        missing: missing.into_iter().collect(),
+        followers: [a.followers, b.followers].concat(),
+    }
+}
+
 /// Converts the `timeout` of a request. The node's longest wait is both the default and the limit.
 pub(super) fn parse_timeout(
     cx: &Context,
@@ -191,10 +294,10 @@ pub(super) fn parse_timeout(
 }
 
 /// Converts the set of nodes to wait for. Unknown nodes and regions would never be reached.
-fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<CoverageScope, ApiError> {
+fn parse_scope(view: &View, scope: Option<pb::scope::Scope>) -> Result<CoverageScope, ApiError> {
     use pb::scope::Scope as Kind;
-    match scope.and_then(|scope| scope.scope) {
-        None | Some(Kind::QuorumOfEachRegion(false)) => Ok(CoverageScope::All),
+    match scope {
+        None | Some(Kind::QuorumOfEachRegion(false) | Kind::Followers(_)) => Ok(CoverageScope::All),
         Some(Kind::QuorumOfEachRegion(true)) => Ok(CoverageScope::QuorumOfEachRegion),
         Some(Kind::Region(region)) => {
             let region =

@@ -21,7 +21,7 @@ use tidegate_service::{
 };
 
 use super::{
-    propagation::{Progress, parse_timeout, track},
+    propagation::{Progress, parse_timeout, track, track_with_followers},
     wire::{self, MessageStream},
 };
 use crate::{consistency::ReadView, context::Context, error::ApiError};
@@ -68,10 +68,19 @@ pub(crate) async fn create(
         .collect();
     let accepted =
         Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
-    let progress = track(Arc::clone(cluster), position, CoverageScope::All, timeout);
-    let progress = progress.map_ok(|progress| match progress {
-        Progress::Arrival(arrival) => Event::Acknowledged(arrival),
-        Progress::Finished(finished) => Event::Finished(finished),
+    let progress = if request.wait_for_followers {
+        let account = AccountId::from_u64(quarantine.account)
+            .ok_or_else(|| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))?;
+        track_with_followers(cx.api()?, account, Vec::new(), position, timeout)
+    } else {
+        track(Arc::clone(cluster), position, CoverageScope::All, timeout).boxed()
+    };
+    let progress = progress.try_filter_map(|progress| {
+        futures::future::ready(Ok(match progress {
+            Progress::Arrival(arrival) => Some(Event::Acknowledged(arrival)),
+            Progress::Follower(_) => None,
+            Progress::Finished(finished) => Some(Event::Finished(finished)),
+        }))
     });
     let events = futures::stream::iter([Ok(accepted)]).chain(progress);
     Ok(events.map_ok(|event| pb::QuarantineResponse { event: Some(event) }).boxed())

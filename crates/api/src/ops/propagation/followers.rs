@@ -1,0 +1,161 @@
+//! Finds an account's followers by asking every node, and waits until a change has reached them.
+
+mod tracker;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{Stream, future::join_all};
+use tidegate_policy::AccountId;
+use tidegate_proto::{
+    peer::v1::{FollowerStream, OriginPosition, ReadFollowersRequest, ReadFollowersResponse},
+    propagation::v1 as pb,
+};
+use tidegate_replica::{Clock, NodeId, Origin};
+
+use self::tracker::Tracker;
+use crate::{
+    followers::{ACCOUNT_FOLLOWERS_MAX, FollowerStatus},
+    ops::wire,
+    state::Api,
+};
+
+/// How long a node has to report its followers.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum size of a node's report: its open and its recently closed streams.
+const REPORT_STREAMS_MAX: usize = 2 * ACCOUNT_FOLLOWERS_MAX;
+/// Maximum length of the text fields of one reported follower, in bytes.
+const FOLLOWER_BYTES_MAX: usize = 4_096;
+/// The first and the longest pause between two rounds of a wait.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+
+/// Each node's report, or `None` if it did not respond.
+type Reports = BTreeMap<NodeId, Option<ReadFollowersResponse>>;
+
+/// Reports this node's followers to a peer. Returns `None` if the request is malformed.
+pub fn read_followers(api: &Api, request: &ReadFollowersRequest) -> Option<ReadFollowersResponse> {
+    let position = |p: &OriginPosition| Some((Origin::from_bytes(&p.origin)?, p.sequence));
+    let positions: Option<Clock> = request.positions.iter().map(position).collect();
+    Some(local_report(api, AccountId::from_u64(request.account)?, &positions?))
+}
+
+fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowersResponse {
+    // The view is read before the registry, and a stream is registered before it reads a view. A
+    // follower that is not in this report therefore gets this view or a later one.
+    let (view, now) = (api.cluster.views.load(), api.cluster.platform.monotonic());
+    let mut current = view.positions_of(&view.groups_of(account));
+    current.join(&view.positions.iter().filter(|(origin, _)| origin.group().is_none()).collect());
+    let stream = |status: FollowerStatus, closed: bool| {
+        let is_current = status.acknowledged.covers_clock(&current);
+        let lag = if is_current { Duration::ZERO } else { now.saturating_sub(status.current_at) };
+        let staleness = status.staleness.map(|age| age + now.saturating_sub(status.current_at));
+        FollowerStream {
+            reached: status.acknowledged.covers_clock(positions),
+            closed,
+            follower: Some(pb::Follower {
+                follower_id: status.follower_id,
+                name: status.name,
+                principal_arn: status.principal,
+                lag: Some(wire::duration(lag)),
+                staleness_bound: staleness.map(wire::duration),
+                ..pb::Follower::default()
+            }),
+        }
+    };
+    // Open streams are read first, so that one that closes in between is not missed.
+    let open = api.followers.of_account(account).into_iter().map(|status| stream(status, false));
+    let closed = api.followers.recently_closed(account, now);
+    let streams = open.chain(closed.into_iter().map(|status| stream(status, true))).collect();
+    ReadFollowersResponse { published: view.positions.covers_clock(positions), streams }
+}
+
+fn is_within_limits(report: &ReadFollowersResponse) -> bool {
+    let is_small = |stream: &FollowerStream| prost::Message::encoded_len(stream) <= FOLLOWER_BYTES_MAX;
+    report.streams.len() <= REPORT_STREAMS_MAX && report.streams.iter().all(is_small)
+}
+
+async fn report_of(
+    api: &Api,
+    node: NodeId,
+    account: AccountId,
+    positions: &Clock,
+) -> Option<ReadFollowersResponse> {
+    if node == api.cluster.me {
+        return Some(local_report(api, account, positions));
+    }
+    let position = |(origin, sequence): (Origin, u64)| OriginPosition {
+        origin: Bytes::copy_from_slice(&origin.to_bytes()),
+        sequence,
+    };
+    let positions = positions.iter().map(position).collect();
+    let request = ReadFollowersRequest { account: account.as_u64(), positions };
+    let response = api.cluster.peers.call(node, REPORT_TIMEOUT, |mut client| async move {
+        client.read_followers(request).await
+    });
+    response.await.ok().filter(is_within_limits)
+}
+
+/// Asks all nodes for their reports.
+async fn collect(api: &Api, account: AccountId, positions: &Clock) -> Reports {
+    let view = api.cluster.views.load();
+    let nodes: Vec<NodeId> = view.directory.nodes().map(|node| NodeId(node.id)).collect();
+    let reports: Vec<_> =
+        nodes.iter().map(|node| report_of(api, *node, account, positions)).collect();
+    nodes.into_iter().zip(join_all(reports).await).collect()
+}
+
+/// Returns an account's connected followers with their nodes, and the nodes that did not respond.
+pub(super) async fn list(
+    api: &Api,
+    account: AccountId,
+) -> (Vec<(NodeId, pb::Follower)>, Vec<NodeId>) {
+    let (mut followers, mut unreachable) = (Vec::new(), Vec::new());
+    for (node, report) in collect(api, account, &Clock::default()).await {
+        let Some(report) = report else {
+            unreachable.push(node);
+            continue;
+        };
+        let open = report.streams.into_iter().filter(|stream| !stream.closed);
+        followers.extend(open.filter_map(|stream| Some((node, stream.follower?))));
+    }
+    (followers, unreachable)
+}
+
+/// An update on a wait for followers.
+#[derive(Debug)]
+pub(super) enum FollowerUpdate {
+    /// A follower was found, or its progress changed.
+    Progress(pb::FollowerProgress),
+    /// The last item of the stream. Its `reached` is empty.
+    Finished(pb::Finished),
+}
+
+/// Reports on an account's followers until all have acknowledged `positions` or `timeout` expires.
+/// The followers in `required` count even if they are not connected.
+pub(super) fn track(
+    api: Arc<Api>,
+    account: AccountId,
+    required: Vec<String>,
+    positions: Clock,
+    timeout: Duration,
+) -> impl Stream<Item = FollowerUpdate> + Send {
+    let deadline = api.cluster.platform.monotonic() + timeout;
+    async_stream::stream! {
+        let (mut tracker, mut pause) = (Tracker::new(required), POLL_INTERVALS.0);
+        loop {
+            // A round may outlast the deadline, so that the last item can list what is missing.
+            let reports = collect(&api, account, &positions).await;
+            let (changed, result) = tracker.update(&reports);
+            for follower in changed {
+                yield FollowerUpdate::Progress(follower);
+            }
+            let remaining = deadline.saturating_sub(api.cluster.platform.monotonic());
+            if result.covered || remaining.is_zero() {
+                yield FollowerUpdate::Finished(result);
+                return;
+            }
+            tokio::time::sleep(pause.min(remaining)).await;
+            pause = POLL_INTERVALS.1.min(2 * pause);
+        }
+    }
+}
