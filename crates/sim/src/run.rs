@@ -109,6 +109,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         end: length,
         min_writes,
         pause_ms,
+        bug,
         shared: Arc::clone(&shared),
         roster: Arc::clone(&roster),
         followers: Arc::clone(&followers),

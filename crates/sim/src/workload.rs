@@ -26,6 +26,7 @@ use crate::{
     network::{client, elapsed},
     operator::SharedRoster,
     pure::clocks::max_real_duration,
+    world::NodeBug,
 };
 
 /// Number of registers. Each is the inline policy of one user.
@@ -73,6 +74,7 @@ pub struct ClientContext {
     pub min_writes: u64,
     /// Maximum pause between requests.
     pub pause_ms: u64,
+    pub bug: NodeBug,
     pub shared: SharedObservations,
     pub roster: SharedRoster,
     /// The followers and their numbers in the history. Empty until setup has finished.

@@ -63,6 +63,8 @@ pub enum NodeBug {
     None,
     /// A sync returns without making anything durable.
     SkipSync,
+    /// A wait for followers ends as soon as the nodes have the change.
+    WaitSkipsFollowers,
 }
 
 /// The key and secret files that nodes read at startup.

@@ -70,7 +70,7 @@ pub(crate) async fn create(
         Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
     let progress = if request.wait_for_followers {
         let account = AccountId::from_u64(quarantine.account)
-            .ok_or_else(|| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))?;
+            .map_err(|_| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))?;
         track_with_followers(cx.api()?, account, Vec::new(), position, timeout)
     } else {
         track(Arc::clone(cluster), position, CoverageScope::All, timeout).boxed()

@@ -17,6 +17,7 @@ use crate::{
     BoxError, follower_link,
     history::{Op, OpKind},
     network::elapsed,
+    world::NodeBug,
 };
 
 /// The staleness limit of each follower. Faults often exceed the first.
@@ -183,7 +184,8 @@ impl Session {
             return Ok(());
         };
         let (node, client) = self.random_client()?;
-        let (start, before, scope) = (elapsed(), self.open_streams(), Some(followers_scope()));
+        let scope = (self.context.bug != NodeBug::WaitSkipsFollowers).then(followers_scope);
+        let (start, before) = (elapsed(), self.open_streams());
         match client.wait_for_propagation(&token, scope, WAIT_TIMEOUT, drop).await {
             Ok(result) => {
                 let end = elapsed();

@@ -114,6 +114,21 @@ fn detects_skipped_syncs() {
 
 #[test]
 #[ignore = "integration tier"]
+fn detects_a_wait_that_skips_followers() {
+    // These seeds have a heavy load, and so many waits.
+    let is_detected = [["0", "5"], ["10", "15"], ["20", "25"], ["30", "35"]].iter().any(|seeds| {
+        let bug = "wait-skips-followers";
+        let args_for = |seed| ["--in-process", "--seconds", "40", "--bug", bug, "--seed", seed];
+        let outputs = run_parallel([&args_for(seeds[0]), &args_for(seeds[1])]);
+        outputs.iter().map(stdout_text).any(|stdout| {
+            stdout.lines().any(|line| line.contains("is visible: at") && line.contains(", f"))
+        })
+    });
+    assert!(is_detected, "none of eight seeds found a follower without a propagated write");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn faults_do_not_grant_extra_sign_in_attempts() {
     let [output] = run_parallel([&[
         "--shrink",

@@ -82,6 +82,8 @@ fn parses_consistency_and_wait_scope() {
     assert!(call::parse_consistency("fresh").is_err());
     assert_eq!(call::parse_wait_scope("all").unwrap(), call::WaitScope(None));
     assert!(call::parse_wait_scope("nodes:n4,5").unwrap().0.is_some());
+    let followers = Some(tidegate_client::followers_scope());
+    assert_eq!(call::parse_wait_scope("followers").unwrap(), call::WaitScope(followers));
     assert!(call::parse_wait_scope("nodes:x").is_err());
 }
 

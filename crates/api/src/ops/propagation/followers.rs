@@ -36,7 +36,7 @@ type Reports = BTreeMap<NodeId, Option<ReadFollowersResponse>>;
 pub fn read_followers(api: &Api, request: &ReadFollowersRequest) -> Option<ReadFollowersResponse> {
     let position = |p: &OriginPosition| Some((Origin::from_bytes(&p.origin)?, p.sequence));
     let positions: Option<Clock> = request.positions.iter().map(position).collect();
-    Some(local_report(api, AccountId::from_u64(request.account)?, &positions?))
+    Some(local_report(api, AccountId::from_u64(request.account).ok()?, &positions?))
 }
 
 fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowersResponse {
