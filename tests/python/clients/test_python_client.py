@@ -118,6 +118,12 @@ def test_unknown_filter_is_an_error(node):
     assert reason_of(to_plan, _proto.PLAN.response(filter=node)) == "UNSUPPORTED_POLICY"
 
 
+def test_wait_for_followers_includes_all_nodes(client, cluster):
+    client.wait_for_propagation(write(cluster), followers=True)
+    with pytest.raises(ValueError, match="region"):
+        client.wait_for_propagation(followers=True, region="us-east-1")
+
+
 def test_oversized_request_is_an_error(client):
     with pytest.raises(TidegateError) as raised:
         client.check(**READ, context={"docs:Text": "x" * (2 << 20)})

@@ -31,7 +31,7 @@ pub struct Followers {
     /// The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
-    /// IDs of followers to wait for even if they are not connected, up to 1,024. To continue a wait,
+    /// IDs of followers to wait for even if they are not connected, up to 4,096. To continue a wait,
     /// pass the followers that it has not reached.
     #[prost(string, repeated, tag = "2")]
     pub follower_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -256,7 +256,7 @@ pub struct Follower {
     /// The node's region.
     #[prost(string, tag = "5")]
     pub region: ::prost::alloc::string::String,
-    /// How long the follower has been behind its node. Zero if it has confirmed everything.
+    /// Upper bound on how far the follower is behind its node. Zero if it has confirmed everything.
     #[prost(message, optional, tag = "6")]
     pub lag: ::core::option::Option<::prost_types::Duration>,
     /// Upper bound on the staleness of the state that it confirmed last. Unset if that is unknown.

@@ -14,10 +14,10 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tidegate/propagation/v1/propagation.proto.
  */
 export const file_tidegate_propagation_v1_propagation: GenFile = /*@__PURE__*/
-  fileDesc("Cil0aWRlZ2F0ZS9wcm9wYWdhdGlvbi92MS9wcm9wYWdhdGlvbi5wcm90bxIXdGlkZWdhdGUucHJvcGFnYXRpb24udjEidAoFU2NvcGUSEAoGcmVnaW9uGAEgASgJSAASHwoVcXVvcnVtX29mX2VhY2hfcmVnaW9uGAIgASgISAASLwoFbm9kZXMYAyABKAsyHi50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Ob2Rlc0gAQgcKBXNjb3BlIhYKBU5vZGVzEg0KBW5vZGVzGAEgAygEIoUBChlXYWl0Rm9yUHJvcGFnYXRpb25SZXF1ZXN0Eg0KBXRva2VuGAEgASgJEi0KBXNjb3BlGAIgASgLMh4udGlkZWdhdGUucHJvcGFnYXRpb24udjEuU2NvcGUSKgoHdGltZW91dBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKVAQoaV2FpdEZvclByb3BhZ2F0aW9uUmVzcG9uc2USNwoHYXJyaXZhbBgBIAEoCzIkLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLk5vZGVBcnJpdmFsSAASNQoIZmluaXNoZWQYAiABKAsyIS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5GaW5pc2hlZEgAQgcKBWV2ZW50IogBCgtOb2RlQXJyaXZhbBIMCgRub2RlGAEgASgJEg4KBnJlZ2lvbhgCIAEoCRIuCgt1cHBlcl9ib3VuZBgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIrCghlc3RpbWF0ZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiI9CghGaW5pc2hlZBIPCgdjb3ZlcmVkGAEgASgIEg8KB3JlYWNoZWQYAiADKAkSDwoHbWlzc2luZxgDIAMoCSIZChdXYXRjaFByb3BhZ2F0aW9uUmVxdWVzdCKDAQoYV2F0Y2hQcm9wYWdhdGlvblJlc3BvbnNlEg0KBWdyb3VwGAEgASgNEhAKCHJldmlzaW9uGAIgASgEEjUKB2Fycml2YWwYAyABKAsyJC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Ob2RlQXJyaXZhbBIPCgdza2lwcGVkGAQgASgEIh0KG0dldFJlcGxpY2F0aW9uU3RhdHVzUmVxdWVzdCK4AQocR2V0UmVwbGljYXRpb25TdGF0dXNSZXNwb25zZRIMCgRub2RlGAEgASgJEg4KBnJlZ2lvbhgCIAEoCRI0CgZncm91cHMYAyADKAsyJC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Hcm91cFN0YXR1cxIyCgVub2RlcxgEIAMoCzIjLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLk5vZGVTdGF0dXMSEAoIcmVzdG9yZWQYBSABKAkikwEKC0dyb3VwU3RhdHVzEg0KBWdyb3VwGAEgASgNEg4KBnJlZ2lvbhgCIAEoCRIOCgZsZWFkZXIYAyABKAkSEQoJcHVibGlzaGVkGAQgASgEEjIKD3N0YWxlbmVzc19ib3VuZBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZkaWdlc3QYBiABKAwi4QEKCk5vZGVTdGF0dXMSDAoEbm9kZRgBIAEoCRIOCgZyZWdpb24YAiABKAkSDQoFYWxpdmUYAyABKAgSRQoJcHVibGlzaGVkGAQgAygLMjIudGlkZWdhdGUucHJvcGFnYXRpb24udjEuTm9kZVN0YXR1cy5QdWJsaXNoZWRFbnRyeRItCgpyb3VuZF90cmlwGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uGjAKDlB1Ymxpc2hlZEVudHJ5EgsKA2tleRgBIAEoDRINCgV2YWx1ZRgCIAEoBDoCOAEylgMKElByb3BhZ2F0aW9uU2VydmljZRJ/ChJXYWl0Rm9yUHJvcGFnYXRpb24SMi50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5XYWl0Rm9yUHJvcGFnYXRpb25SZXF1ZXN0GjMudGlkZWdhdGUucHJvcGFnYXRpb24udjEuV2FpdEZvclByb3BhZ2F0aW9uUmVzcG9uc2UwARJ5ChBXYXRjaFByb3BhZ2F0aW9uEjAudGlkZWdhdGUucHJvcGFnYXRpb24udjEuV2F0Y2hQcm9wYWdhdGlvblJlcXVlc3QaMS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5XYXRjaFByb3BhZ2F0aW9uUmVzcG9uc2UwARKDAQoUR2V0UmVwbGljYXRpb25TdGF0dXMSNC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5HZXRSZXBsaWNhdGlvblN0YXR1c1JlcXVlc3QaNS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5HZXRSZXBsaWNhdGlvblN0YXR1c1Jlc3BvbnNlYgZwcm90bzM", [file_google_protobuf_duration]);
+  fileDesc("Cil0aWRlZ2F0ZS9wcm9wYWdhdGlvbi92MS9wcm9wYWdhdGlvbi5wcm90bxIXdGlkZWdhdGUucHJvcGFnYXRpb24udjEirQEKBVNjb3BlEhAKBnJlZ2lvbhgBIAEoCUgAEh8KFXF1b3J1bV9vZl9lYWNoX3JlZ2lvbhgCIAEoCEgAEi8KBW5vZGVzGAMgASgLMh4udGlkZWdhdGUucHJvcGFnYXRpb24udjEuTm9kZXNIABI3Cglmb2xsb3dlcnMYBCABKAsyIi50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Gb2xsb3dlcnNIAEIHCgVzY29wZSI1CglGb2xsb3dlcnMSEgoKYWNjb3VudF9pZBgBIAEoCRIUCgxmb2xsb3dlcl9pZHMYAiADKAkiFgoFTm9kZXMSDQoFbm9kZXMYASADKAQihQEKGVdhaXRGb3JQcm9wYWdhdGlvblJlcXVlc3QSDQoFdG9rZW4YASABKAkSLQoFc2NvcGUYAiABKAsyHi50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5TY29wZRIqCgd0aW1lb3V0GAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uItQBChpXYWl0Rm9yUHJvcGFnYXRpb25SZXNwb25zZRI3CgdhcnJpdmFsGAEgASgLMiQudGlkZWdhdGUucHJvcGFnYXRpb24udjEuTm9kZUFycml2YWxIABI1CghmaW5pc2hlZBgCIAEoCzIhLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLkZpbmlzaGVkSAASPQoIZm9sbG93ZXIYAyABKAsyKS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Gb2xsb3dlclByb2dyZXNzSABCBwoFZXZlbnQiiAEKC05vZGVBcnJpdmFsEgwKBG5vZGUYASABKAkSDgoGcmVnaW9uGAIgASgJEi4KC3VwcGVyX2JvdW5kGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGVzdGltYXRlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uInsKCEZpbmlzaGVkEg8KB2NvdmVyZWQYASABKAgSDwoHcmVhY2hlZBgCIAMoCRIPCgdtaXNzaW5nGAMgAygJEjwKCWZvbGxvd2VycxgEIAMoCzIpLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLkZvbGxvd2VyUHJvZ3Jlc3MiVAoQRm9sbG93ZXJQcm9ncmVzcxITCgtmb2xsb3dlcl9pZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHcmVhY2hlZBgEIAEoCCIZChdXYXRjaFByb3BhZ2F0aW9uUmVxdWVzdCKDAQoYV2F0Y2hQcm9wYWdhdGlvblJlc3BvbnNlEg0KBWdyb3VwGAEgASgNEhAKCHJldmlzaW9uGAIgASgEEjUKB2Fycml2YWwYAyABKAsyJC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Ob2RlQXJyaXZhbBIPCgdza2lwcGVkGAQgASgEIh0KG0dldFJlcGxpY2F0aW9uU3RhdHVzUmVxdWVzdCK4AQocR2V0UmVwbGljYXRpb25TdGF0dXNSZXNwb25zZRIMCgRub2RlGAEgASgJEg4KBnJlZ2lvbhgCIAEoCRI0CgZncm91cHMYAyADKAsyJC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5Hcm91cFN0YXR1cxIyCgVub2RlcxgEIAMoCzIjLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLk5vZGVTdGF0dXMSEAoIcmVzdG9yZWQYBSABKAkikwEKC0dyb3VwU3RhdHVzEg0KBWdyb3VwGAEgASgNEg4KBnJlZ2lvbhgCIAEoCRIOCgZsZWFkZXIYAyABKAkSEQoJcHVibGlzaGVkGAQgASgEEjIKD3N0YWxlbmVzc19ib3VuZBgFIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZkaWdlc3QYBiABKAwi4QEKCk5vZGVTdGF0dXMSDAoEbm9kZRgBIAEoCRIOCgZyZWdpb24YAiABKAkSDQoFYWxpdmUYAyABKAgSRQoJcHVibGlzaGVkGAQgAygLMjIudGlkZWdhdGUucHJvcGFnYXRpb24udjEuTm9kZVN0YXR1cy5QdWJsaXNoZWRFbnRyeRItCgpyb3VuZF90cmlwGAUgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uGjAKDlB1Ymxpc2hlZEVudHJ5EgsKA2tleRgBIAEoDRINCgV2YWx1ZRgCIAEoBDoCOAEiUQoUTGlzdEZvbGxvd2Vyc1JlcXVlc3QSEgoKYWNjb3VudF9pZBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCSKBAQoVTGlzdEZvbGxvd2Vyc1Jlc3BvbnNlEjQKCWZvbGxvd2VycxgBIAMoCzIhLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLkZvbGxvd2VyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIZChF1bnJlYWNoYWJsZV9ub2RlcxgDIAMoCSK+AQoIRm9sbG93ZXISEwoLZm9sbG93ZXJfaWQYASABKAkSDAoEbmFtZRgCIAEoCRIVCg1wcmluY2lwYWxfYXJuGAMgASgJEgwKBG5vZGUYBCABKAkSDgoGcmVnaW9uGAUgASgJEiYKA2xhZxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIyCg9zdGFsZW5lc3NfYm91bmQYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24yhgQKElByb3BhZ2F0aW9uU2VydmljZRJ/ChJXYWl0Rm9yUHJvcGFnYXRpb24SMi50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5XYWl0Rm9yUHJvcGFnYXRpb25SZXF1ZXN0GjMudGlkZWdhdGUucHJvcGFnYXRpb24udjEuV2FpdEZvclByb3BhZ2F0aW9uUmVzcG9uc2UwARJ5ChBXYXRjaFByb3BhZ2F0aW9uEjAudGlkZWdhdGUucHJvcGFnYXRpb24udjEuV2F0Y2hQcm9wYWdhdGlvblJlcXVlc3QaMS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5XYXRjaFByb3BhZ2F0aW9uUmVzcG9uc2UwARKDAQoUR2V0UmVwbGljYXRpb25TdGF0dXMSNC50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5HZXRSZXBsaWNhdGlvblN0YXR1c1JlcXVlc3QaNS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5HZXRSZXBsaWNhdGlvblN0YXR1c1Jlc3BvbnNlEm4KDUxpc3RGb2xsb3dlcnMSLS50aWRlZ2F0ZS5wcm9wYWdhdGlvbi52MS5MaXN0Rm9sbG93ZXJzUmVxdWVzdBouLnRpZGVnYXRlLnByb3BhZ2F0aW9uLnYxLkxpc3RGb2xsb3dlcnNSZXNwb25zZWIGcHJvdG8z", [file_google_protobuf_duration]);
 
 /**
- * The nodes that a change must reach.
+ * The nodes and followers that a change must reach.
  *
  * @generated from message tidegate.propagation.v1.Scope
  */
@@ -51,6 +51,14 @@ export type Scope = Message<"tidegate.propagation.v1.Scope"> & {
      */
     value: Nodes;
     case: "nodes";
+  } | {
+    /**
+     * All nodes, and an account's followers that are connected during the wait.
+     *
+     * @generated from field: tidegate.propagation.v1.Followers followers = 4;
+     */
+    value: Followers;
+    case: "followers";
   } | { case: undefined; value?: undefined };
 };
 
@@ -60,6 +68,35 @@ export type Scope = Message<"tidegate.propagation.v1.Scope"> & {
  */
 export const ScopeSchema: GenMessage<Scope> = /*@__PURE__*/
   messageDesc(file_tidegate_propagation_v1_propagation, 0);
+
+/**
+ * The followers of one account.
+ *
+ * @generated from message tidegate.propagation.v1.Followers
+ */
+export type Followers = Message<"tidegate.propagation.v1.Followers"> & {
+  /**
+   * The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+   *
+   * @generated from field: string account_id = 1;
+   */
+  accountId: string;
+
+  /**
+   * IDs of followers to wait for even if they are not connected, up to 4,096. To continue a wait,
+   * pass the followers that it has not reached.
+   *
+   * @generated from field: repeated string follower_ids = 2;
+   */
+  followerIds: string[];
+};
+
+/**
+ * Describes the message tidegate.propagation.v1.Followers.
+ * Use `create(FollowersSchema)` to create a new message.
+ */
+export const FollowersSchema: GenMessage<Followers> = /*@__PURE__*/
+  messageDesc(file_tidegate_propagation_v1_propagation, 1);
 
 /**
  * A list of nodes.
@@ -80,7 +117,7 @@ export type Nodes = Message<"tidegate.propagation.v1.Nodes"> & {
  * Use `create(NodesSchema)` to create a new message.
  */
 export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 1);
+  messageDesc(file_tidegate_propagation_v1_propagation, 2);
 
 /**
  * Request message for `WaitForPropagation`.
@@ -96,7 +133,7 @@ export type WaitForPropagationRequest = Message<"tidegate.propagation.v1.WaitFor
   token: string;
 
   /**
-   * The nodes to wait for.
+   * The nodes and followers to wait for.
    *
    * @generated from field: tidegate.propagation.v1.Scope scope = 2;
    */
@@ -115,7 +152,7 @@ export type WaitForPropagationRequest = Message<"tidegate.propagation.v1.WaitFor
  * Use `create(WaitForPropagationRequestSchema)` to create a new message.
  */
 export const WaitForPropagationRequestSchema: GenMessage<WaitForPropagationRequest> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 2);
+  messageDesc(file_tidegate_propagation_v1_propagation, 3);
 
 /**
  * Response message for `WaitForPropagation`.
@@ -144,6 +181,14 @@ export type WaitForPropagationResponse = Message<"tidegate.propagation.v1.WaitFo
      */
     value: Finished;
     case: "finished";
+  } | {
+    /**
+     * A follower was found, or its progress changed.
+     *
+     * @generated from field: tidegate.propagation.v1.FollowerProgress follower = 3;
+     */
+    value: FollowerProgress;
+    case: "follower";
   } | { case: undefined; value?: undefined };
 };
 
@@ -152,7 +197,7 @@ export type WaitForPropagationResponse = Message<"tidegate.propagation.v1.WaitFo
  * Use `create(WaitForPropagationResponseSchema)` to create a new message.
  */
 export const WaitForPropagationResponseSchema: GenMessage<WaitForPropagationResponse> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 3);
+  messageDesc(file_tidegate_propagation_v1_propagation, 4);
 
 /**
  * A change taking effect on a node.
@@ -195,7 +240,7 @@ export type NodeArrival = Message<"tidegate.propagation.v1.NodeArrival"> & {
  * Use `create(NodeArrivalSchema)` to create a new message.
  */
 export const NodeArrivalSchema: GenMessage<NodeArrival> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 4);
+  messageDesc(file_tidegate_propagation_v1_propagation, 5);
 
 /**
  * The result of a wait.
@@ -218,11 +263,19 @@ export type Finished = Message<"tidegate.propagation.v1.Finished"> & {
   reached: string[];
 
   /**
-   * Nodes that have not confirmed the changes.
+   * Nodes that have not confirmed the changes. In a wait for followers, also the nodes whose
+   * followers are unknown because they did not respond.
    *
    * @generated from field: repeated string missing = 3;
    */
   missing: string[];
+
+  /**
+   * The followers that were waited for, sorted by ID.
+   *
+   * @generated from field: repeated tidegate.propagation.v1.FollowerProgress followers = 4;
+   */
+  followers: FollowerProgress[];
 };
 
 /**
@@ -230,7 +283,49 @@ export type Finished = Message<"tidegate.propagation.v1.Finished"> & {
  * Use `create(FinishedSchema)` to create a new message.
  */
 export const FinishedSchema: GenMessage<Finished> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 5);
+  messageDesc(file_tidegate_propagation_v1_propagation, 6);
+
+/**
+ * Whether a change has reached a follower.
+ *
+ * @generated from message tidegate.propagation.v1.FollowerProgress
+ */
+export type FollowerProgress = Message<"tidegate.propagation.v1.FollowerProgress"> & {
+  /**
+   * Follower ID.
+   *
+   * @generated from field: string follower_id = 1;
+   */
+  followerId: string;
+
+  /**
+   * The name that the follower reported.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * The node that it is connected to. Empty if it has disconnected or that node did not respond.
+   *
+   * @generated from field: string node = 3;
+   */
+  node: string;
+
+  /**
+   * True if the follower has confirmed that its decisions reflect the change.
+   *
+   * @generated from field: bool reached = 4;
+   */
+  reached: boolean;
+};
+
+/**
+ * Describes the message tidegate.propagation.v1.FollowerProgress.
+ * Use `create(FollowerProgressSchema)` to create a new message.
+ */
+export const FollowerProgressSchema: GenMessage<FollowerProgress> = /*@__PURE__*/
+  messageDesc(file_tidegate_propagation_v1_propagation, 7);
 
 /**
  * Request message for `WatchPropagation`.
@@ -245,7 +340,7 @@ export type WatchPropagationRequest = Message<"tidegate.propagation.v1.WatchProp
  * Use `create(WatchPropagationRequestSchema)` to create a new message.
  */
 export const WatchPropagationRequestSchema: GenMessage<WatchPropagationRequest> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 6);
+  messageDesc(file_tidegate_propagation_v1_propagation, 8);
 
 /**
  * Response message for `WatchPropagation`.
@@ -287,7 +382,7 @@ export type WatchPropagationResponse = Message<"tidegate.propagation.v1.WatchPro
  * Use `create(WatchPropagationResponseSchema)` to create a new message.
  */
 export const WatchPropagationResponseSchema: GenMessage<WatchPropagationResponse> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 7);
+  messageDesc(file_tidegate_propagation_v1_propagation, 9);
 
 /**
  * Request message for `GetReplicationStatus`.
@@ -302,7 +397,7 @@ export type GetReplicationStatusRequest = Message<"tidegate.propagation.v1.GetRe
  * Use `create(GetReplicationStatusRequestSchema)` to create a new message.
  */
 export const GetReplicationStatusRequestSchema: GenMessage<GetReplicationStatusRequest> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 8);
+  messageDesc(file_tidegate_propagation_v1_propagation, 10);
 
 /**
  * Response message for `GetReplicationStatus`.
@@ -352,7 +447,7 @@ export type GetReplicationStatusResponse = Message<"tidegate.propagation.v1.GetR
  * Use `create(GetReplicationStatusResponseSchema)` to create a new message.
  */
 export const GetReplicationStatusResponseSchema: GenMessage<GetReplicationStatusResponse> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 9);
+  messageDesc(file_tidegate_propagation_v1_propagation, 11);
 
 /**
  * The status of a Raft group on the responding node.
@@ -408,7 +503,7 @@ export type GroupStatus = Message<"tidegate.propagation.v1.GroupStatus"> & {
  * Use `create(GroupStatusSchema)` to create a new message.
  */
 export const GroupStatusSchema: GenMessage<GroupStatus> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 10);
+  messageDesc(file_tidegate_propagation_v1_propagation, 12);
 
 /**
  * The last known status of a node.
@@ -457,7 +552,140 @@ export type NodeStatus = Message<"tidegate.propagation.v1.NodeStatus"> & {
  * Use `create(NodeStatusSchema)` to create a new message.
  */
 export const NodeStatusSchema: GenMessage<NodeStatus> = /*@__PURE__*/
-  messageDesc(file_tidegate_propagation_v1_propagation, 11);
+  messageDesc(file_tidegate_propagation_v1_propagation, 13);
+
+/**
+ * Request message for `ListFollowers`.
+ *
+ * @generated from message tidegate.propagation.v1.ListFollowersRequest
+ */
+export type ListFollowersRequest = Message<"tidegate.propagation.v1.ListFollowersRequest"> & {
+  /**
+   * The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+   *
+   * @generated from field: string account_id = 1;
+   */
+  accountId: string;
+
+  /**
+   * Maximum number of results. 0 selects the default.
+   *
+   * @generated from field: uint32 page_size = 2;
+   */
+  pageSize: number;
+
+  /**
+   * The `next_page_token` of the previous response.
+   *
+   * @generated from field: string page_token = 3;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message tidegate.propagation.v1.ListFollowersRequest.
+ * Use `create(ListFollowersRequestSchema)` to create a new message.
+ */
+export const ListFollowersRequestSchema: GenMessage<ListFollowersRequest> = /*@__PURE__*/
+  messageDesc(file_tidegate_propagation_v1_propagation, 14);
+
+/**
+ * Response message for `ListFollowers`.
+ *
+ * @generated from message tidegate.propagation.v1.ListFollowersResponse
+ */
+export type ListFollowersResponse = Message<"tidegate.propagation.v1.ListFollowersResponse"> & {
+  /**
+   * Followers, sorted by ID and node. One that has just moved can be listed at both nodes.
+   *
+   * @generated from field: repeated tidegate.propagation.v1.Follower followers = 1;
+   */
+  followers: Follower[];
+
+  /**
+   * Token for the next page. Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+
+  /**
+   * Nodes that did not respond. Their followers are unknown.
+   *
+   * @generated from field: repeated string unreachable_nodes = 3;
+   */
+  unreachableNodes: string[];
+};
+
+/**
+ * Describes the message tidegate.propagation.v1.ListFollowersResponse.
+ * Use `create(ListFollowersResponseSchema)` to create a new message.
+ */
+export const ListFollowersResponseSchema: GenMessage<ListFollowersResponse> = /*@__PURE__*/
+  messageDesc(file_tidegate_propagation_v1_propagation, 15);
+
+/**
+ * A follower, as seen by the node that it is connected to.
+ *
+ * @generated from message tidegate.propagation.v1.Follower
+ */
+export type Follower = Message<"tidegate.propagation.v1.Follower"> & {
+  /**
+   * Follower ID. It stays the same when the follower reconnects.
+   *
+   * @generated from field: string follower_id = 1;
+   */
+  followerId: string;
+
+  /**
+   * The name that the follower reported.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * ARN of the principal that opened the stream.
+   *
+   * @generated from field: string principal_arn = 3;
+   */
+  principalArn: string;
+
+  /**
+   * Node name.
+   *
+   * @generated from field: string node = 4;
+   */
+  node: string;
+
+  /**
+   * The node's region.
+   *
+   * @generated from field: string region = 5;
+   */
+  region: string;
+
+  /**
+   * Upper bound on how far the follower is behind its node. Zero if it has confirmed everything.
+   *
+   * @generated from field: google.protobuf.Duration lag = 6;
+   */
+  lag?: Duration | undefined;
+
+  /**
+   * Upper bound on the staleness of the state that it confirmed last. Unset if that is unknown.
+   *
+   * @generated from field: google.protobuf.Duration staleness_bound = 7;
+   */
+  stalenessBound?: Duration | undefined;
+};
+
+/**
+ * Describes the message tidegate.propagation.v1.Follower.
+ * Use `create(FollowerSchema)` to create a new message.
+ */
+export const FollowerSchema: GenMessage<Follower> = /*@__PURE__*/
+  messageDesc(file_tidegate_propagation_v1_propagation, 16);
 
 /**
  * Reports on and waits for the propagation of changes.
@@ -497,6 +725,16 @@ export const PropagationService: GenService<{
     methodKind: "unary";
     input: typeof GetReplicationStatusRequestSchema;
     output: typeof GetReplicationStatusResponseSchema;
+  },
+  /**
+   * Lists the followers of an account that are connected to any node.
+   *
+   * @generated from rpc tidegate.propagation.v1.PropagationService.ListFollowers
+   */
+  listFollowers: {
+    methodKind: "unary";
+    input: typeof ListFollowersRequestSchema;
+    output: typeof ListFollowersResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_tidegate_propagation_v1_propagation, 0);
