@@ -1,44 +1,59 @@
 //! The registry of the followers that are connected to this node.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::{BTreeMap, VecDeque}, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tidegate_net::fair_limiter::{FairLimiter, Permit};
-use tidegate_policy::{AccountId, UnixMillis};
+use tidegate_policy::AccountId;
 use tidegate_replica::Clock;
 use tidegate_service::{Reason, ServiceError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 
 /// Maximum number of followers that are connected to one node.
 pub const FOLLOWERS_MAX: usize = 1_024;
 /// Maximum number of one account's followers that are connected to one node.
 pub const ACCOUNT_FOLLOWERS_MAX: usize = 256;
+/// How long a closed stream is remembered, so that a wait does not miss a follower that is moving.
+const CLOSED_RETENTION: Duration = Duration::from_secs(3);
 
 /// A connected follower.
 #[derive(Clone, Debug)]
 pub struct FollowerStatus {
     /// A random ID of the stream, in hexadecimal.
     pub id: String,
+    /// The ID that the follower uses on all its streams.
+    pub follower_id: String,
     /// The name that the follower reported. It need not be unique.
     pub name: String,
     /// The account that it follows.
     pub account: AccountId,
     /// The ARN of its caller.
     pub principal: String,
-    /// When the stream was opened.
-    pub connected: UnixMillis,
-    /// The positions of the view that it last acknowledged, including those of node-local logs.
-    /// Empty until the first acknowledgment.
-    pub acknowledged: Clock,
-    /// The time of that acknowledgment, on this node's monotonic clock.
-    pub acknowledged_at: Option<Duration>,
+    /// The view that it last acknowledged. It has no positions until the first acknowledgment.
+    pub acknowledged: SentView,
+}
+
+/// A view that was sent to a follower.
+#[derive(Clone, Debug, Default)]
+pub struct SentView {
+    /// Its positions, including those of node-local logs.
+    pub positions: Clock,
+    /// When it was the node's current view, on the node's monotonic clock.
+    pub current_at: Duration,
+    /// Its staleness bound at that time.
+    pub staleness: Option<Duration>,
 }
 
 /// The followers that are connected to this node.
 #[derive(Debug)]
 pub struct Followers {
     by_account: Mutex<BTreeMap<AccountId, BTreeMap<String, FollowerStatus>>>,
-    changes: watch::Sender<()>,
+    /// Closed streams with the time that they closed, oldest first. The limits on open streams
+    /// apply to them separately.
+    closed: Mutex<VecDeque<(Instant, FollowerStatus)>>,
     account_slots: Arc<FairLimiter>,
     slots: Arc<Semaphore>,
 }
@@ -47,7 +62,7 @@ impl Default for Followers {
     fn default() -> Self {
         Self {
             by_account: Mutex::default(),
-            changes: watch::Sender::new(()),
+            closed: Mutex::default(),
             account_slots: FairLimiter::new(ACCOUNT_FOLLOWERS_MAX),
             slots: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
         }
@@ -61,14 +76,20 @@ impl Followers {
         by_account.get(&account).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    /// Returns all followers, ordered by account and ID.
-    pub fn all(&self) -> Vec<FollowerStatus> {
-        self.by_account.lock().values().flat_map(BTreeMap::values).cloned().collect()
+    /// Returns an account's followers whose streams closed a moment ago.
+    pub fn recently_closed(&self, account: AccountId) -> Vec<FollowerStatus> {
+        let closed = self.closed.lock();
+        let recent = closed.iter().filter(|(at, _)| at.elapsed() < CLOSED_RETENTION);
+        recent.map(|(_, status)| status).filter(|s| s.account == account).cloned().collect()
     }
 
-    /// Returns a receiver that is notified when a follower connects, advances or disconnects.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+    fn remember_closed(&self, status: FollowerStatus) {
+        let mut closed = self.closed.lock();
+        closed.retain(|(at, _)| at.elapsed() < CLOSED_RETENTION);
+        let own = closed.iter().filter(|(_, other)| other.account == status.account).count();
+        if own < ACCOUNT_FOLLOWERS_MAX && closed.len() < FOLLOWERS_MAX {
+            closed.push_back((Instant::now(), status));
+        }
     }
 
     /// Reserves capacity for a stream until the returned value is dropped.
@@ -90,7 +111,6 @@ impl Followers {
     pub(crate) fn register(self: &Arc<Self>, status: FollowerStatus) -> Registered {
         let (account, id) = (status.account, status.id.clone());
         self.by_account.lock().entry(account).or_default().insert(id.clone(), status);
-        self.changes.send_replace(());
         Registered { followers: Arc::clone(self), account, id }
     }
 }
@@ -111,15 +131,12 @@ pub(crate) struct Registered {
 }
 
 impl Registered {
-    /// Records that the follower decides on a view with these positions.
-    pub(crate) fn acknowledge(&self, positions: Clock, now: Duration) {
+    /// Records that the follower decides on `view`.
+    pub(crate) fn acknowledge(&self, view: SentView) {
         let mut by_account = self.followers.by_account.lock();
         let status = by_account.get_mut(&self.account).and_then(|own| own.get_mut(&self.id));
-        let Some(status) = status else { return };
-        status.acknowledged_at = Some(now);
-        if status.acknowledged != positions {
-            status.acknowledged = positions;
-            self.followers.changes.send_replace(());
+        if let Some(status) = status {
+            status.acknowledged = view;
         }
     }
 }
@@ -128,11 +145,12 @@ impl Drop for Registered {
     fn drop(&mut self) {
         let mut by_account = self.followers.by_account.lock();
         let own = by_account.entry(self.account).or_default();
-        own.remove(&self.id);
+        if let Some(status) = own.remove(&self.id) {
+            self.followers.remember_closed(status);
+        }
         if own.is_empty() {
             by_account.remove(&self.account);
         }
-        self.followers.changes.send_replace(());
     }
 }
 

@@ -1,6 +1,7 @@
 """Waiting for followers and listing them, with followers that acknowledge only when told to."""
 
 import contextlib
+import itertools
 import json
 import queue
 import threading
@@ -37,9 +38,19 @@ class Follower:
         )
         metadata = client.signer.metadata(FOLLOW, None)
         self.channel = client.channel
-        self.responses = method(iter(self.outgoing.get, None), metadata=metadata)
+        self.responses = method(self.requests(), metadata=metadata)
         self.acknowledge(next(r for r in self.responses if r.HasField("checkpoint")))
         threading.Thread(target=self.run, daemon=True).start()
+
+    def requests(self):
+        for ping in itertools.count(1):
+            try:
+                request = self.outgoing.get(timeout=0.5)
+            except queue.Empty:
+                request = self.request(ping=ping)
+            if request is None:
+                return
+            yield request
 
     def acknowledge(self, response) -> None:
         self.outgoing.put(self.request(acknowledged=response.checkpoint.sequence))

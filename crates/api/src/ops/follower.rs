@@ -10,7 +10,6 @@ use std::{sync::Arc, time::Duration};
 use futures::{StreamExt as _, stream};
 use tidegate_net::platform::random_id;
 use tidegate_proto::follower::v1 as pb;
-use tidegate_replica::Clock;
 use tidegate_service::follower::{Cursor, NAME_BYTES_MAX};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::session::Session;
 use super::wire::MessageStream;
 use crate::{
-    consistency::wait_for_positions, context::Context, error::ApiError, followers::FollowerStatus,
+    consistency::wait_for_positions, context::Context, error::ApiError, followers::{FollowerStatus, SentView},
 };
 
 const ACTION: &str = "tidegate:Follow";
@@ -36,12 +35,15 @@ pub(crate) async fn follow(
     let slot = api.followers.admit(caller.account)?;
     let first = tokio::time::timeout(START_TIMEOUT, input.next()).await.ok().flatten();
     let mut first = first.transpose()?.unwrap_or_default();
-    let Some(pb::Start { name, cursor }) = first.start.take() else {
+    let Some(pb::Start { name, cursor, id }) = first.start.take() else {
         return Err(ApiError::invalid("the stream must begin with a message that has `start`"));
     };
-    if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    let is_valid = |text: &str| {
+        text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+    };
+    if !is_valid(&name) || !is_valid(&id) {
         return Err(ApiError::invalid(format!(
-            "a follower's name must have at most {NAME_BYTES_MAX} printable ASCII characters"
+            "a follower's name and ID must have at most {NAME_BYTES_MAX} printable ASCII characters"
         )));
     }
     let cluster = &api.cluster;
@@ -49,14 +51,15 @@ pub(crate) async fn follow(
     let required = cursor.required(&cluster.views.load());
     wait_for_positions(cluster, &required, START_TIMEOUT.min(cx.remaining())).await?;
 
+    // Waits rely on the stream being registered before it reads the view of its first update.
+    let stream_id = hex::encode(random_id(cluster.platform.as_ref()));
     let registered = api.followers.register(FollowerStatus {
-        id: hex::encode(random_id(cluster.platform.as_ref())),
+        follower_id: if id.is_empty() { stream_id.clone() } else { id },
+        id: stream_id,
         name,
         account: caller.account,
         principal: caller.resolved.principal.arn.to_string(),
-        connected: cx.now(),
-        acknowledged: Clock::default(),
-        acknowledged_at: None,
+        acknowledged: SentView { current_at: cx.monotonic(), ..SentView::default() },
     });
     // The response is not polled while the follower reads nothing, so only a task can time out.
     let (output, messages) = mpsc::channel(1);

@@ -30,6 +30,10 @@ pub struct Start {
     /// is behind it fails with `NOT_YET_PROPAGATED`.
     #[prost(bytes = "bytes", tag = "2")]
     pub cursor: ::prost::bytes::Bytes,
+    /// A random ID that the follower sends on all its streams, so that a wait can follow it from node
+    /// to node: up to 128 printable ASCII characters. If it is empty, each stream gets a new one.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
 }
 /// A principal that the follower has decided a request for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,7 +7,6 @@ use futures::StreamExt as _;
 use tidegate_cluster::{Cluster, config::audit::Effect};
 use tidegate_policy::Principal;
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
-use tidegate_replica::Clock;
 use tidegate_service::{
     Caller, Reason, ServiceError, check,
     follower::{
@@ -24,7 +23,7 @@ use super::{ACTION, tokens::PendingTokens};
 use crate::{
     consistency::{ReadView, parse_tokens},
     error::ApiError,
-    followers::Registered,
+    followers::{Registered, SentView},
     ops::wire::MessageStream,
     state::Api,
 };
@@ -41,7 +40,7 @@ const SERVICE_BYTES_MAX: usize = 64;
 
 /// A checkpoint that the follower has not acknowledged yet.
 pub(super) struct Unacknowledged {
-    pub(super) positions: Clock,
+    pub(super) view: SentView,
     pub(super) sent_at: Instant,
 }
 
@@ -231,7 +230,7 @@ impl Session {
         self.last_heard = Instant::now();
         self.ping = self.ping.max(ping);
         if let Some(checkpoint) = self.unacknowledged.take_if(|_| acknowledged == self.sequence) {
-            self.registered.acknowledge(checkpoint.positions, cluster.platform.monotonic());
+            self.registered.acknowledge(checkpoint.view);
         }
         for token in tokens {
             self.tokens.add(token, |token| parse_tokens(cluster, [token]).ok());

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     consistency::{ReadView, not_propagated},
+    followers::SentView,
     operation::Queue,
     ops::wire,
 };
@@ -65,18 +66,22 @@ impl Session {
         }
         let (groups, cursor) = (view.groups_of(id), Cursor::at(&view, id)?);
         let (covered_tokens, rejected_tokens) = self.tokens.take_results(&view.positions);
+        let sent = SentView {
+            positions: view.positions.clone(),
+            current_at: cluster.platform.monotonic(),
+            staleness: view.staleness(cluster, &groups),
+        };
         let checkpoint = pb::Checkpoint {
             sequence: self.sequence + 1,
             ping: self.ping,
-            staleness_bound: view.staleness(cluster, &groups).map(wire::duration),
+            staleness_bound: sent.staleness.map(wire::duration),
             token: cluster.token(&view, view.positions_of(&groups))?,
             cursor: cursor.to_bytes(),
             covered_tokens,
             rejected_tokens,
         };
-        let positions = view.positions.clone();
         let delta = self.cursor.delta_after(&view, id).map(|after| {
-            let upto = positions.get(after.origin);
+            let upto = sent.positions.get(after.origin);
             Delta::new(cluster.store.clone(), Arc::clone(&account), after, upto)
         });
 
@@ -103,7 +108,7 @@ impl Session {
         self.send(Event::Checkpoint(checkpoint), &mut blocked).await?;
         cluster.metrics.followers.checkpoints.inc();
         (self.sequence, self.answered_ping, self.cursor) = (sequence, ping, cursor);
-        self.unacknowledged = Some(Unacknowledged { positions, sent_at: Instant::now() });
+        self.unacknowledged = Some(Unacknowledged { view: sent, sent_at: Instant::now() });
         Ok(())
     }
 

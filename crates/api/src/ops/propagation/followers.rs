@@ -46,11 +46,11 @@ fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowe
     let mut current = view.positions_of(&view.groups_of(account));
     current.join(&view.positions.iter().filter(|(origin, _)| origin.group().is_none()).collect());
     let stream = |status: FollowerStatus, closed: bool| {
-        let is_current = status.acknowledged.covers_clock(&current);
-        let lag = if is_current { Duration::ZERO } else { now.saturating_sub(status.current_at) };
-        let staleness = status.staleness.map(|age| age + now.saturating_sub(status.current_at));
+        let (sent, age) = (&status.acknowledged, now.saturating_sub(status.acknowledged.current_at));
+        let lag = if sent.positions.covers_clock(&current) { Duration::ZERO } else { age };
+        let staleness = sent.staleness.map(|staleness| staleness + age);
         FollowerStream {
-            reached: status.acknowledged.covers_clock(positions),
+            reached: sent.positions.covers_clock(positions),
             closed,
             follower: Some(pb::Follower {
                 follower_id: status.follower_id,
@@ -64,7 +64,7 @@ fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowe
     };
     // Open streams are read first, so that one that closes in between is not missed.
     let open = api.followers.of_account(account).into_iter().map(|status| stream(status, false));
-    let closed = api.followers.recently_closed(account, now);
+    let closed = api.followers.recently_closed(account);
     let streams = open.chain(closed.into_iter().map(|status| stream(status, true))).collect();
     ReadFollowersResponse { published: view.positions.covers_clock(positions), streams }
 }
