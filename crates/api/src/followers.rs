@@ -1,6 +1,10 @@
 //! The registry of the followers that are connected to this node.
 
-use std::{collections::{BTreeMap, VecDeque}, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tidegate_net::fair_limiter::{FairLimiter, Permit};

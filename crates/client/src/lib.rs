@@ -43,7 +43,9 @@ pub use call::request_id;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use operation::Operation;
-pub use propagation::{Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope};
+pub use propagation::{
+    Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope,
+};
 pub use quarantine::{QuarantineEvent, QuarantineStream};
 pub use retries::Retries;
 pub use sign::Credentials;

@@ -6,9 +6,10 @@ use std::{
 };
 
 use tidegate_proto::propagation::v1::{
-    Finished, FollowerProgress, Followers, NodeArrival, Scope, WaitForPropagationRequest, WaitForPropagationResponse,
-    WatchPropagationRequest, WatchPropagationResponse,
-    propagation_service_client::PropagationServiceClient, scope::Scope as ScopeKind, wait_for_propagation_response::Event,
+    Finished, FollowerProgress, Followers, NodeArrival, Scope, WaitForPropagationRequest,
+    WaitForPropagationResponse, WatchPropagationRequest, WatchPropagationResponse,
+    propagation_service_client::PropagationServiceClient, scope::Scope as ScopeKind,
+    wait_for_propagation_response::Event,
 };
 use tonic::{Status, Streaming};
 

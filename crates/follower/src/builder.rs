@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tidegate_client::{CallError, Client};
+use tidegate_client::{CallError, Client, request_id};
 use tidegate_service::{Reason, ServiceError, follower::Fold};
 use tokio::sync::{mpsc, watch};
 
@@ -59,6 +59,7 @@ impl Builder {
         let (link_sender, link) = watch::channel(Link::default());
         let task = Task {
             shared: Arc::clone(&shared),
+            id: request_id(),
             name: self.name,
             control: control_receiver,
             queries: query_receiver,

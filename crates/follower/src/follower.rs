@@ -54,6 +54,8 @@ pub struct Status {
     pub staleness: Option<Duration>,
     /// The reason that the follower is not connected.
     pub last_error: Option<String>,
+    /// The number of streams over which it has received state.
+    pub connections: u64,
     /// The number of requests that it has decided or rejected locally.
     pub local_decisions: u64,
     /// The number of requests that it has forwarded to nodes.
@@ -211,6 +213,7 @@ impl Follower {
             is_ready,
             is_connected: is_running && link.is_connected,
             last_error: link.last_error.as_ref().map(|status| status.message().to_owned()),
+            connections: shared.connections.load(Ordering::Relaxed),
             local_decisions: shared.local_decisions.load(Ordering::Relaxed),
             forwarded_decisions: shared.forwarded_decisions.load(Ordering::Relaxed),
             ..Status::default()

@@ -87,6 +87,7 @@ pub(crate) struct Shared {
     pub(crate) is_shut_down: AtomicBool,
     pub(crate) tokens: Mutex<CoveredTokens>,
     pub(crate) uses: Mutex<Uses>,
+    pub(crate) connections: AtomicU64,
     pub(crate) local_decisions: AtomicU64,
     pub(crate) forwarded_decisions: AtomicU64,
 }
@@ -105,6 +106,7 @@ impl Shared {
             is_shut_down: AtomicBool::new(false),
             tokens: Mutex::default(),
             uses: Mutex::default(),
+            connections: AtomicU64::new(0),
             local_decisions: AtomicU64::new(0),
             forwarded_decisions: AtomicU64::new(0),
         }

@@ -73,6 +73,8 @@ struct Progress {
 #[derive(Debug)]
 pub(crate) struct Task {
     pub(crate) shared: Arc<Shared>,
+    /// Identifies the follower on all its streams.
+    pub(crate) id: String,
     pub(crate) name: String,
     /// Counts changes of the credentials. It also signals a shutdown, and closes when the last
     /// handle is dropped.
@@ -190,7 +192,8 @@ impl Task {
     ) -> Result<(), Status> {
         self.fold.restart();
         let (sender, receiver) = mpsc::channel(4);
-        let start = Some(pb::Start { name: self.name.clone(), cursor: self.cursor.clone() });
+        let (id, name, cursor) = (self.id.clone(), self.name.clone(), self.cursor.clone());
+        let start = Some(pb::Start { name, cursor, id });
         let _ = sender.try_send(FollowRequest { start, ..FollowRequest::default() });
         let open = timeout(OPEN_TIMEOUT, client.follow(node, ReceiverStream::new(receiver)));
         let mut responses = tokio::select! {
@@ -306,6 +309,7 @@ impl Task {
         shared.checkpoint.store(Some(Arc::new(published)));
         shared.revocation.store(None);
         self.cursor.clone_from(&checkpoint.cursor);
+        shared.connections.fetch_add(u64::from(!progress.has_checkpoint), Ordering::Relaxed);
         (progress.has_checkpoint, self.accepted_generation) = (true, Some(self.generation));
         self.link.send_replace(Link { is_connected: true, ..Link::default() });
         progress.exchange.acknowledge(checkpoint);

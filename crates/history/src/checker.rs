@@ -124,7 +124,9 @@ fn translate(log: &Log) -> Translated {
                 }
             }
             EventKind::Propagated { id } => OpKind::Propagated { id: *id },
-            &EventKind::ReachedFollower { id, follower } => OpKind::ReachedFollower { id, follower },
+            &EventKind::ReachedFollower { id, follower } => {
+                OpKind::ReachedFollower { id, follower }
+            }
             EventKind::FinalRead { register, state } => {
                 let last = finals.entry(event.node).or_default();
                 match writers.observed(*register, state, event) {
@@ -273,7 +275,8 @@ impl<'a> LogIndex<'a> {
         }
         retained.extend(witness);
         // Keep the write that the propagation report refers to.
-        if let Some(OpKind::Propagated { id } | OpKind::ReachedFollower { id, .. }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
+        if let Some(OpKind::Propagated { id } | OpKind::ReachedFollower { id, .. }) =
+            witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
         {
             let is_named_write =
                 |op: &Op| matches!(&op.kind, OpKind::Write { id: i, .. } if i == id);

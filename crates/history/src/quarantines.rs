@@ -94,7 +94,8 @@ pub mod rule {
     /// In the end, all nodes have exactly the quarantines that were issued and not lifted.
     pub const FINAL_STATE: &str = "quarantines converge";
     /// All rules.
-    pub const ALL: [&str; 6] = [DURABLE, PROPAGATED, REACHED_FOLLOWER, FOLLOWER_MONOTONIC, ATTRIBUTED, FINAL_STATE];
+    pub const ALL: [&str; 6] =
+        [DURABLE, PROPAGATED, REACHED_FOLLOWER, FOLLOWER_MONOTONIC, ATTRIBUTED, FINAL_STATE];
 }
 
 /// A violation of a rule.

@@ -345,8 +345,11 @@ impl<'a> Writes<'a> {
             requirements.push((rule::STALENESS, self.acknowledged_before(*register, since)));
         }
         requirements.push((rule::MONOTONIC, at_node.before(op.start)));
-        let reports =
-            if servers::is_follower(*node) { self.reached.get(node) } else { Some(&self.propagated) };
+        let reports = if servers::is_follower(*node) {
+            self.reached.get(node)
+        } else {
+            Some(&self.propagated)
+        };
         let propagated = reports.map_or(0, |reports| reports.before(op.start));
         requirements.push((rule::PROPAGATED, self.up_to(*register, propagated)));
         requirements.retain(|(_, required)| *required > 0);

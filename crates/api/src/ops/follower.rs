@@ -17,7 +17,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::session::Session;
 use super::wire::MessageStream;
 use crate::{
-    consistency::wait_for_positions, context::Context, error::ApiError, followers::{FollowerStatus, SentView},
+    consistency::wait_for_positions,
+    context::Context,
+    error::ApiError,
+    followers::{FollowerStatus, SentView},
 };
 
 const ACTION: &str = "tidegate:Follow";

@@ -20,8 +20,8 @@ use tidegate_replica::{
 use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
 
-pub use self::followers::read_followers;
 use self::followers::FollowerUpdate;
+pub use self::followers::read_followers;
 use super::wire::{self, MessageStream};
 use crate::{consistency::parse_tokens, context::Context, error::ApiError, state::Api};
 

@@ -53,9 +53,8 @@ fn propagated_quarantine_must_be_enforced_everywhere() {
 #[test]
 fn follower_must_enforce_after_a_wait_that_covers_it() {
     let follower = servers::follower(1);
-    let allowed_after = |kind| {
-        violated_rules(vec![issued(0, 1), op(1, 2, kind), authorize(5, follower, None)])
-    };
+    let allowed_after =
+        |kind| violated_rules(vec![issued(0, 1), op(1, 2, kind), authorize(5, follower, None)]);
     let reached = |follower| OpKind::ReachedFollower { id: "q1".to_owned(), follower };
     assert_eq!(allowed_after(reached(follower)), [rule::REACHED_FOLLOWER]);
     assert!(allowed_after(reached(servers::follower(2))).is_empty());

@@ -30,7 +30,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) fn start(context: &ClientContext) -> Result<(), ClientError> {
     for (index, limit) in (1..).zip(STALENESS_LIMITS) {
         let number = servers::follower(index);
-        let client = follower_link::client(context.seed ^ number, &context.roster, REQUEST_TIMEOUT)?;
+        let client =
+            follower_link::client(context.seed ^ number, &context.roster, REQUEST_TIMEOUT)?;
         let builder = Follower::builder(client).name(servers::name(number)).max_staleness(limit);
         context.followers.lock().push((number, builder.start()));
     }

@@ -319,7 +319,8 @@ impl Session {
         (state, denies, evidence): ReadResult,
     ) {
         let shared = Arc::clone(&self.shared);
-        let state = shared.fleet.filter_read(server, register.number, (state, denies), &consistency);
+        let state =
+            shared.fleet.filter_read(server, register.number, (state, denies), &consistency);
         let bound = evidence.as_ref().and_then(|e| e.staleness_bound.as_ref());
         let staleness =
             bound.map(|b| Duration::new(b.seconds.unsigned_abs(), b.nanos.unsigned_abs()));

@@ -189,7 +189,9 @@ fn format_event(update: QuarantineResponse) -> String {
         Some(Event::Finished(end)) if end.covered => {
             format!("enforced on all nodes: {}\n", format_targets(&end.into()))
         }
-        Some(Event::Finished(end)) => format!("not yet propagated to: {}\n", format_targets(&end.into())),
+        Some(Event::Finished(end)) => {
+            format!("not yet propagated to: {}\n", format_targets(&end.into()))
+        }
         None => String::new(),
     }
 }

@@ -46,7 +46,8 @@ fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowe
     let mut current = view.positions_of(&view.groups_of(account));
     current.join(&view.positions.iter().filter(|(origin, _)| origin.group().is_none()).collect());
     let stream = |status: FollowerStatus, closed: bool| {
-        let (sent, age) = (&status.acknowledged, now.saturating_sub(status.acknowledged.current_at));
+        let (sent, age) =
+            (&status.acknowledged, now.saturating_sub(status.acknowledged.current_at));
         let lag = if sent.positions.covers_clock(&current) { Duration::ZERO } else { age };
         let staleness = sent.staleness.map(|staleness| staleness + age);
         FollowerStream {
@@ -70,7 +71,8 @@ fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowe
 }
 
 fn is_within_limits(report: &ReadFollowersResponse) -> bool {
-    let is_small = |stream: &FollowerStream| prost::Message::encoded_len(stream) <= FOLLOWER_BYTES_MAX;
+    let is_small =
+        |stream: &FollowerStream| prost::Message::encoded_len(stream) <= FOLLOWER_BYTES_MAX;
     report.streams.len() <= REPORT_STREAMS_MAX && report.streams.iter().all(is_small)
 }
 
