@@ -4,6 +4,7 @@
 mod administrator;
 mod controls;
 mod inactivity;
+mod large_accounts;
 mod lifecycle;
 mod node_local;
 mod permissions;

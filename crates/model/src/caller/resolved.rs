@@ -1,11 +1,11 @@
 //! A principal with its policies, ready for evaluation.
 
-use core::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use tidegate_policy::{
-    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, PolicySet, Principal,
-    Request, authorize,
+    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, PolicySet, PolicySource,
+    Principal, Request, authorize,
 };
 
 use crate::compliance::{StatusDenial, UserStatus};
@@ -17,6 +17,10 @@ const COMPOSE_THRESHOLD: u32 = 256;
 const COMPOSE_POLICIES_MIN: usize = 5;
 /// Estimated size of all combined indexes in the process. Further callers do without one.
 const COMPOSED_BYTES_MAX: usize = 64 << 20;
+/// The cost of compiling and indexing one byte of a policy, in steps of a [`Budget`].
+const COMPILE_STEPS_PER_BYTE: usize = 16;
+/// Maximum charge for one caller. It leaves a single decision half of its limit on a serving thread.
+const COMPILE_STEPS_MAX: usize = 500_000;
 
 static COMPOSED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
@@ -35,6 +39,8 @@ pub struct ResolvedCaller {
 #[derive(Debug, Default)]
 struct PolicyIndex {
     composed: OnceLock<Box<Composed>>,
+    /// `true` once a decision has been charged for compiling the policies.
+    is_charged: AtomicBool,
     /// Number of decisions made without the combined index.
     decision_count: AtomicU32,
     /// `true` if any of the policies uses the request context.
@@ -84,6 +90,21 @@ impl ResolvedCaller {
     /// Rejects a user who is disabled or past their end date. Any other principal passes.
     pub fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
         self.status.as_ref().map_or(Ok(()), |status| status.check_active(now))
+    }
+
+    /// Charges `budget` for compiling the policies, if this is the first call since the caller was
+    /// resolved. This bounds the compilation that a batch of decisions can cause.
+    pub fn charge_compilation(&self, budget: Budget<'_>) {
+        let is_charged = &self.index.is_charged;
+        if !is_charged.load(Ordering::Relaxed) {
+            is_charged.store(true, Ordering::Relaxed);
+            // AWS managed policies are compiled only once.
+            let stored = self.policies.all().filter(|policy| {
+                !matches!(policy.source(), PolicySource::Managed(arn) if arn.account_id().is_none())
+            });
+            let bytes: usize = stored.map(|policy| policy.text().len()).sum();
+            budget.spend(COMPILE_STEPS_MAX.min(bytes * COMPILE_STEPS_PER_BYTE));
+        }
     }
 
     /// Returns `true` if a decision can depend on condition keys.

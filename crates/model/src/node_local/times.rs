@@ -52,7 +52,10 @@ impl<T: Timestamped> TimesByWriter<T> {
         match cell.get_mut(position).filter(|(other, _)| *other == writer) {
             Some((_, known)) if *known < value => *known = value,
             Some(_) => {}
-            None => cell.insert(position, (writer, value)),
+            None => {
+                cell.reserve_exact(1);
+                cell.insert(position, (writer, value));
+            }
         }
     }
 

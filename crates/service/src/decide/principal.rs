@@ -125,10 +125,12 @@ fn check_query(
 }
 
 /// Looks up the user whose ARN is exactly `arn`, which needs no validation.
-fn find_user(state: &AccountState, arn: &str) -> Option<Arc<ResolvedCaller>> {
+fn find_user(state: &AccountState, arn: &str, budget: Budget<'_>) -> Option<Arc<ResolvedCaller>> {
     let (prefix, _) = arn.split_once('/')?;
     let (_, name) = arn.rsplit_once('/').filter(|_| prefix.ends_with(":user"))?;
-    state.resolve_user(&name.to_ascii_lowercase()).filter(|found| *found.principal.arn == *arn)
+    let found = state.resolve_user(&name.to_ascii_lowercase())?;
+    found.charge_compilation(budget);
+    (*found.principal.arn == *arn).then_some(found)
 }
 
 /// Resolves a principal in `state`, the caller's account.
@@ -139,7 +141,7 @@ fn from_arn(
     permission: &str,
     budget: Budget<'_>,
 ) -> Result<Arc<ResolvedCaller>, ServiceError> {
-    if let Some(user) = find_user(state, principal) {
+    if let Some(user) = find_user(state, principal, budget) {
         check_query(caller, permission, &user, budget)?;
         return Ok(user);
     }
@@ -151,7 +153,7 @@ fn from_arn(
         let message = format!("the principal {principal} is not in the caller's account");
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    let found = resolve_principal(state, principal, &arn);
+    let found = resolve_principal(state, principal, &arn, budget);
     if let Ok(Some(resolved)) = &found {
         check_query(caller, permission, resolved, budget)?;
     } else {
@@ -186,6 +188,7 @@ fn from_caller_token(
             (owner, Some(Veto::Credentials(rejection.message)))
         }
     };
+    resolved.charge_compilation(budget);
     check_query(caller, permission, &resolved, budget)?;
     let veto = Veto::find(view, state, token_caller, &resolved, now).or(invalid_credentials);
     Ok((resolved, veto))
@@ -196,10 +199,13 @@ fn resolve_principal(
     state: &AccountState,
     principal: &str,
     arn: &Arn,
+    budget: Budget<'_>,
 ) -> Result<Option<Arc<ResolvedCaller>>, ServiceError> {
     let resolve_role = |name: &str, session: &str| {
         let role = state.role(name).filter(|role| role.value.name == name)?;
-        state.resolve_role_session(&role.value.id, session)
+        let found = state.resolve_role_session(&role.value.id, session)?;
+        found.charge_compilation(budget);
+        Some(found)
     };
     Ok(match (arn.service(), arn.resource().split('/').collect::<Vec<_>>().as_slice()) {
         ("iam", ["root"]) => Some(state.root()),
