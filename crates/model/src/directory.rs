@@ -114,7 +114,12 @@ impl DirectoryState {
 
     /// Returns all accounts, ordered by ID.
     pub fn accounts(&self) -> impl Iterator<Item = &AccountPlacement> {
-        self.accounts.values().map(|a| &**a)
+        self.accounts_from(0)
+    }
+
+    /// Returns the accounts from the ID `start` on.
+    pub fn accounts_from(&self, start: u64) -> impl Iterator<Item = &AccountPlacement> {
+        self.accounts.range(start..).map(|(_, a)| &**a)
     }
 
     /// Returns the accounts that are migrating to another Raft group, ordered by ID.

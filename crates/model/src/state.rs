@@ -7,6 +7,7 @@ mod indexes;
 mod partition;
 mod placement;
 mod policy_cache;
+mod ranges;
 mod records;
 
 use std::sync::Arc;

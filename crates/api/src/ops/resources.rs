@@ -246,8 +246,9 @@ pub(crate) async fn list(
     }
     let prefix =
         if request.service.is_empty() { String::new() } else { format!("{}:", request.service) };
-    let items = view.directory.registered_resources(owner);
-    let items = items.filter(|(key, _)| key.starts_with(&prefix));
+    let start = cx.page_start(&request.page_token).max(prefix.clone());
+    let items = view.directory.registered_resources_from(owner, &start);
+    let items = items.take_while(|(key, _)| key.starts_with(&prefix));
     let items = items.map(|(key, resource)| (key.to_owned(), resource.record()));
     let (records, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListResourcesResponse {

@@ -62,9 +62,10 @@ pub(crate) async fn list_instances(
     request: pb::ListInstancesRequest,
 ) -> Result<pb::ListInstancesResponse, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let items = account
-        .resources(ResourceKind::Instance)
-        .map(|stored| (stored.value.name.clone(), to_instance(&account, &stored.value)));
+    let items =
+        account.resources_from(ResourceKind::Instance, &cx.page_start(&request.page_token)).map(
+            |stored| (stored.value.name.to_ascii_lowercase(), to_instance(&account, &stored.value)),
+        );
     let (instances, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListInstancesResponse {
         instances,

@@ -68,10 +68,20 @@ impl DirectoryState {
         &self,
         owner: Option<AccountId>,
     ) -> impl Iterator<Item = (&str, &RegisteredResource)> {
+        self.registered_resources_from(owner, "")
+    }
+
+    /// Like [`Self::registered_resources`], from the key `start` on.
+    pub fn registered_resources_from<'a>(
+        &'a self,
+        owner: Option<AccountId>,
+        start: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a RegisteredResource)> + use<'a> {
         let resources = match owner {
             Some(owner) => self.registry.by_owner.get(&owner.as_u64()),
             None => Some(&self.registry.all),
         };
+        let resources = resources.map(|all| all.range(Arc::<str>::from(start)..));
         resources.into_iter().flatten().map(|(key, resource)| (&**key, &**resource))
     }
 

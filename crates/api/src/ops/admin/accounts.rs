@@ -99,7 +99,9 @@ pub(crate) async fn list(
 ) -> Result<pb::ListAccountsResponse, ApiError> {
     cx.authorize_operator("tidegate:ListAccounts", "*")?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
-    let items = view.directory.accounts().map(to_account).map(|item| (item.id.clone(), item));
+    let start = cx.page_start(&request.page_token).parse().unwrap_or(0);
+    let items =
+        view.directory.accounts_from(start).map(to_account).map(|item| (item.id.clone(), item));
     let (accounts, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListAccountsResponse {
         accounts,

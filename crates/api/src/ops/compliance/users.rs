@@ -77,7 +77,8 @@ pub(crate) async fn list(
     request: pb::ListUserStatusesRequest,
 ) -> Result<pb::ListUserStatusesResponse, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let users = account.users().map(|user| (user.value.name.to_ascii_lowercase(), &user.value));
+    let users = account.users_from(&cx.page_start(&request.page_token));
+    let users = users.map(|user| (user.value.name.to_ascii_lowercase(), &user.value));
     let (users, next_page_token) = cx.page(request.page_size, &request.page_token, users)?;
     let now = cx.now();
     Ok(pb::ListUserStatusesResponse {

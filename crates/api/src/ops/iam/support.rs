@@ -92,6 +92,11 @@ pub(crate) fn random_uuid(cx: &Context) -> String {
     [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| id.get(range).unwrap_or_default()).join("-")
 }
 
+/// Returns the key that `Marker` continues from; see [`Context::page_start`].
+pub(crate) fn page_start(cx: &Context, input: &Fields) -> String {
+    cx.page_start(input.text("Marker").unwrap_or_default())
+}
+
 /// Returns an output with one page of `items` under `member`. The items must be sorted by key.
 pub(crate) fn page(
     cx: &Context,

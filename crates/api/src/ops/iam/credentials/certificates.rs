@@ -19,7 +19,8 @@ use crate::{
         credentials::owned::{self, status},
         shapes,
         support::{
-            change_resource, commit, find_resource, new_resource, page, reply, user_or_caller,
+            change_resource, commit, find_resource, new_resource, page, page_start, reply,
+            user_or_caller,
         },
     },
 };
@@ -119,7 +120,9 @@ pub(crate) async fn get_server(cx: &Context, input: &Fields) -> Result<Fields, A
 pub(crate) async fn list_servers(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
     let prefix = input.text_or_empty("PathPrefix");
-    let all = account.resources(SERVER).filter(|resource| resource.value.path.starts_with(&prefix));
+    let all = account
+        .resources_from(SERVER, &page_start(cx, input))
+        .filter(|resource| resource.value.path.starts_with(&prefix));
     let items = all.map(|resource| {
         let fields = metadata(&account, &resource.value);
         (resource.value.name.to_ascii_lowercase(), Value::Structure(fields))

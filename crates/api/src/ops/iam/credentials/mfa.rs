@@ -7,8 +7,8 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, Command, Rejection, ResourceKind,
     mfa::{
-        DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice, hardware_name,
-        hardware_serial,
+        DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice, as_mfa_device,
+        hardware_name, hardware_serial,
     },
     resource::{Resource, ResourceBody, ResourceChange},
     sign_in::{ChangeSignIn, SignInChange},
@@ -23,8 +23,8 @@ use crate::{
         iam::{
             shapes,
             support::{
-                change_resource, commit, missing_user_or, new_resource, no_such, page, replay_or,
-                reply, user_or_caller,
+                change_resource, commit, missing_user_or, new_resource, no_such, page, page_start,
+                replay_or, reply, user_or_caller,
             },
         },
         mfa_codes,
@@ -300,7 +300,9 @@ pub(crate) async fn list_virtual(cx: &Context, input: &Fields) -> Result<Fields,
         Some(name) => account.user(name).map(|u| shapes::user_summary(&account, &u.value)),
         None => None,
     };
-    let devices = account.mfa_devices().filter(|(r, _)| hardware_serial(&r.name).is_none());
+    let devices = account.resources_from(ResourceKind::MfaDevice, &page_start(cx, input));
+    let devices = devices.filter_map(|r| Some((&r.value, as_mfa_device(&r.value)?)));
+    let devices = devices.filter(|(r, _)| hardware_serial(&r.name).is_none());
     let devices = devices.filter(|(_, d)| matches_status(d)).map(|(r, d)| {
         let fields = Fields::new()
             .with("SerialNumber", account.mfa_serial(r))

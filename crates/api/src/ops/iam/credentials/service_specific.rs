@@ -20,7 +20,8 @@ use crate::{
     ops::iam::{
         credentials::owned::{self, status},
         support::{
-            change_resource, missing_user_or, new_resource, no_such, page, reply, user_or_caller,
+            change_resource, missing_user_or, new_resource, no_such, page, page_start, reply,
+            user_or_caller,
         },
     },
 };
@@ -226,9 +227,13 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         |resource: &Resource| service.is_empty() || body(resource).service == service;
     let is_owned =
         |resource: &Resource| all || split_owned_name(&resource.name).0.eq_ignore_ascii_case(&name);
+    // The names of a user's credentials have a common prefix.
+    let first = account.owned_by(KIND, &name).next().filter(|_| !all);
+    let first = first.map(|resource| resource.value.name.to_ascii_lowercase()).unwrap_or_default();
     let items = account
-        .resources(KIND)
-        .filter(|resource| matches_service(&resource.value) && is_owned(&resource.value))
+        .resources_from(KIND, &page_start(cx, input).max(first))
+        .take_while(|resource| is_owned(&resource.value))
+        .filter(|resource| matches_service(&resource.value))
         .map(|resource| {
             let user =
                 owned::canonical_user_name(&account, split_owned_name(&resource.value.name).0);

@@ -12,7 +12,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, no_such, page_with, reply},
+        support::{commit, no_such, page_start, page_with, reply},
     },
 };
 
@@ -33,7 +33,8 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let name = input.text_or_empty("GroupName");
     let (_, account) = cx.read(ResourceRef::Group(&name)).await?;
     let group = account.group(&name).ok_or_else(|| no_such("group", &name))?;
-    let members = account.members_of(&name).filter_map(|n| account.user(n));
+    let members =
+        account.members_from(&name, &page_start(cx, input)).filter_map(|n| account.user(n));
     let members = members.map(|u| (u.value.name.to_ascii_lowercase(), u));
     let page = page_with(cx, input, "Users", members, |u| {
         extensions::user(shapes::user_summary(&account, &u.value), &u.value, u.revision)
@@ -62,7 +63,8 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::All(Collection::Groups)).await?;
     let prefix = input.text_or_empty("PathPrefix");
-    let groups = account.groups().filter(|g| g.value.path.starts_with(&prefix));
+    let groups =
+        account.groups_from(&page_start(cx, input)).filter(|g| g.value.path.starts_with(&prefix));
     let groups = groups.map(|g| (g.value.name.to_ascii_lowercase(), g));
     page_with(cx, input, "Groups", groups, |g| {
         extensions::etag(shapes::group(&account, &g.value), g.revision)

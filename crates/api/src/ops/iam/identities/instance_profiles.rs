@@ -13,7 +13,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         shapes,
-        support::{change_resource, commit, find_resource, no_such, page, reply},
+        support::{change_resource, commit, find_resource, no_such, page, page_start, reply},
     },
 };
 
@@ -118,7 +118,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let (_, account) = cx.read(ResourceRef::All(Collection::InstanceProfiles)).await?;
     let prefix = input.text_or_empty("PathPrefix");
     let profiles = account
-        .resources(KIND)
+        .resources_from(KIND, &page_start(cx, input))
         .filter(|resource| resource.value.path.starts_with(&prefix))
         .map(|resource| {
             (resource.value.name.to_ascii_lowercase(), profile(&account, &resource.value).into())

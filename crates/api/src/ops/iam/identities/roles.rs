@@ -12,7 +12,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, no_such, page_with, reply},
+        support::{commit, no_such, page_start, page_with, reply},
     },
 };
 
@@ -103,7 +103,8 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (view, account) = cx.read(ResourceRef::All(Collection::Roles)).await?;
     let prefix = input.text_or_empty("PathPrefix");
-    let roles = account.roles().filter(|r| r.value.path.starts_with(&prefix));
+    let roles =
+        account.roles_from(&page_start(cx, input)).filter(|r| r.value.path.starts_with(&prefix));
     let roles = roles.map(|r| (r.value.name.to_ascii_lowercase(), r));
     page_with(cx, input, "Roles", roles, |r| {
         let fields = shapes::role_summary(&account, &display_role(&view, &r.value));

@@ -11,7 +11,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, no_such, page_with, reply, user_or_caller},
+        support::{commit, no_such, page_start, page_with, reply, user_or_caller},
     },
 };
 
@@ -70,7 +70,8 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (_, account) = cx.read(ResourceRef::All(Collection::Users)).await?;
     let prefix = input.text_or_empty("PathPrefix");
-    let users = account.users().filter(|u| u.value.path.starts_with(&prefix));
+    let users =
+        account.users_from(&page_start(cx, input)).filter(|u| u.value.path.starts_with(&prefix));
     let users = users.map(|u| (u.value.name.to_ascii_lowercase(), u));
     page_with(cx, input, "Users", users, |u| {
         extensions::user(shapes::user_summary(&account, &u.value), &u.value, u.revision)

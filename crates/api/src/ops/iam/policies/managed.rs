@@ -1,6 +1,6 @@
 //! Managed policies and their versions.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
@@ -15,7 +15,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, page, paginate, reply},
+        support::{commit, page, page_start, paginate, reply},
     },
 };
 
@@ -107,9 +107,10 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         used && (!only_attached || attached)
     };
     // Customer managed policies come first: a tilde sorts after every name.
+    let start = page_start(cx, input);
     let customer = account
-        .policies()
-        .filter(|_| scope != "AWS")
+        .policies_from(&start)
+        .take_while(|_| scope != "AWS")
         .filter(|p| p.meta.path.starts_with(&prefix))
         .map(|p| {
             let fields = shapes::policy_summary(&account, &p.meta);
@@ -119,6 +120,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         .iter()
         .filter(|p| scope != "Local" && p.path.starts_with(&prefix))
         .map(|p| (format!("~{}", p.arn), p))
+        .filter(|(key, _)| *key > start)
         .collect();
     aws.sort_by(|a, b| a.0.cmp(&b.0));
     let aws = aws.into_iter().map(|(key, p)| (key, shapes::aws_policy(&account, p)));
@@ -206,18 +208,6 @@ pub(crate) async fn delete_version(cx: &Context, input: &Fields) -> Result<Field
     change_version(cx, input, true).await
 }
 
-/// Returns the entities that have a policy attached or as their boundary.
-fn entities(account: &AccountState, arn: &str, usage: &str) -> BTreeSet<(EntityKind, String)> {
-    let mut all = BTreeSet::new();
-    if usage != "PermissionsBoundary" {
-        all.extend(account.entities_for(arn).map(|(kind, name)| (kind, name.to_string())));
-    }
-    if usage != "PermissionsPolicy" {
-        all.extend(account.entities_bounded_by(arn).map(|(kind, name)| (kind, name.to_string())));
-    }
-    all
-}
-
 /// Returns an entity's path and list entry, or `None` if it does not exist.
 fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(String, Fields)> {
     let (type_name, path, name, id) = match kind {
@@ -245,11 +235,18 @@ pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields
         // The filters for managed policies are valid, and match no entity.
         input.text("EntityFilter").is_none_or(|filter| filter.eq_ignore_ascii_case(kind.as_str()))
     };
-    let all = entities(&account, &arn, &input.text_or_empty("PolicyUsageFilter"))
+    let usage = input.text_or_empty("PolicyUsageFilter");
+    let usage = (usage != "PermissionsBoundary", usage != "PermissionsPolicy");
+    let start = page_start(cx, input);
+    let start = [EntityKind::User, EntityKind::Group, EntityKind::Role]
         .into_iter()
+        .find_map(|kind| Some((kind, start.strip_prefix(list_order(kind))?.strip_prefix('/')?)));
+    let all = account
+        .policy_entities_from(&arn, usage, start.unwrap_or((EntityKind::User, "")))
+        .map(|(kind, name)| (*kind, &**name))
         .filter(|(kind, _)| matches_filter(*kind))
         .filter_map(|(kind, name)| {
-            let (path, fields) = entity(&account, kind, &name)?;
+            let (path, fields) = entity(&account, kind, name)?;
             path.starts_with(&prefix)
                 .then(|| (format!("{}/{name}", list_order(kind)), (kind, name, fields)))
         });

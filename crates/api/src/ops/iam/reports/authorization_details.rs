@@ -9,7 +9,11 @@ use tidegate_policy::aws_managed;
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::{identities::instance_profiles, shapes, support::paginate},
+    ops::iam::{
+        identities::instance_profiles,
+        shapes,
+        support::{page_start, paginate},
+    },
 };
 
 /// The lists of the response, in the order in which pages go through them.
@@ -73,56 +77,56 @@ fn policy(account: &AccountState, p: &PolicyState) -> Fields {
         .with("PolicyVersionList", versions)
 }
 
-/// Returns the entries that match the filter, sorted by page key.
-fn all_entries(
-    uses: LastUses<'_>,
-    account: &AccountState,
+/// Returns the entries that match the filter, sorted by page key, from the key `start` on. Each is
+/// built only when it is reached.
+fn entries<'a>(
+    uses: LastUses<'a>,
+    account: &'a AccountState,
     filter: &[String],
-) -> Vec<(String, (DetailList, Fields))> {
-    let includes = |kind: &str| filter.is_empty() || filter.iter().any(|w| w == kind);
-    let mut all = Vec::new();
-    let mut add = |list: DetailList, name: &str, fields: Fields| {
-        all.push((format!("{}/{}", list as u8, name.to_ascii_lowercase()), (list, fields)));
+    start: &str,
+) -> impl Iterator<Item = (String, (DetailList, Fields))> + use<'a> {
+    let key =
+        |list: DetailList, name: &str| format!("{}/{}", list as u8, name.to_ascii_lowercase());
+    let entry = move |list, name: &str, fields| (key(list, name), (list, fields));
+    // Returns the first name of a list, or `None` if the list is excluded or already complete.
+    let first = |list, kind: &str| {
+        let prefix = key(list, "");
+        let name = start.strip_prefix(&prefix).or((*start < *prefix).then_some(""));
+        name.filter(|_| filter.is_empty() || filter.iter().any(|included| included == kind))
     };
-    if includes("User") {
-        account
-            .users()
-            .for_each(|u| add(DetailList::Users, &u.value.name, user(account, &u.value)));
-    }
-    if includes("Group") {
-        account
-            .groups()
-            .for_each(|g| add(DetailList::Groups, &g.value.name, group(account, &g.value)));
-    }
-    if includes("Role") {
-        account
-            .roles()
-            .for_each(|r| add(DetailList::Roles, &r.value.name, role(uses, account, &r.value)));
-    }
-    if includes("LocalManagedPolicy") {
-        account
-            .policies()
-            .for_each(|p| add(DetailList::Policies, &p.meta.name, policy(account, p)));
-    }
-    if includes("AWSManagedPolicy") {
-        // As in AWS, only policies that are in use are included.
-        let used = aws_managed::all().iter().filter(|p| {
-            account.entities_for(&account.aws_managed_arn(p.arn.as_str())).next().is_some()
-        });
-        for p in used {
-            let versions: Value = [shapes::aws_version(p, true)].into_iter().collect();
-            let fields = shapes::aws_policy(account, p).with("PolicyVersionList", versions);
-            add(DetailList::Policies, &format!("~{}", p.arn), fields);
-        }
-    }
-    all.sort_by(|a, b| a.0.cmp(&b.0));
-    all
+    let users = first(DetailList::Users, "User").map(|name| account.users_from(name));
+    let users = users.into_iter().flatten().map(|u| &u.value);
+    let groups = first(DetailList::Groups, "Group").map(|name| account.groups_from(name));
+    let groups = groups.into_iter().flatten().map(|g| &g.value);
+    let roles = first(DetailList::Roles, "Role").map(|name| account.roles_from(name));
+    let roles = roles.into_iter().flatten().map(|r| &r.value);
+    let local = first(DetailList::Policies, "LocalManagedPolicy");
+    let local = local.map(|name| account.policies_from(name)).into_iter().flatten();
+    // As in AWS, only policies that are in use are included.
+    let aws = first(DetailList::Policies, "AWSManagedPolicy").into_iter();
+    let mut aws: Vec<_> = aws
+        .flat_map(|_| aws_managed::all())
+        .filter(|p| account.entities_for(&account.aws_managed_arn(p.arn.as_str())).next().is_some())
+        .collect();
+    aws.sort_by_cached_key(|p| p.arn.to_ascii_lowercase());
+    let aws = aws.into_iter().map(move |p| {
+        let versions: Value = [shapes::aws_version(p, true)].into_iter().collect();
+        let fields = shapes::aws_policy(account, p).with("PolicyVersionList", versions);
+        entry(DetailList::Policies, &format!("~{}", p.arn), fields)
+    });
+    users
+        .map(move |u| entry(DetailList::Users, &u.name, user(account, u)))
+        .chain(groups.map(move |g| entry(DetailList::Groups, &g.name, group(account, g))))
+        .chain(roles.map(move |r| entry(DetailList::Roles, &r.name, role(uses, account, r))))
+        .chain(local.map(move |p| entry(DetailList::Policies, &p.meta.name, policy(account, p))))
+        .chain(aws)
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (view, account) = cx.read(ResourceRef::Account).await?;
-    let all = all_entries(view.last_uses(cx.now().0), &account, &input.texts("Filter"));
-    let (page, mut output) = paginate(cx, input, all.into_iter())?;
+    let uses = view.last_uses(cx.now().0);
+    let entries = entries(uses, &account, &input.texts("Filter"), &page_start(cx, input));
+    let (page, mut output) = paginate(cx, input, entries)?;
     for (expected, member) in LISTS {
         let entries =
             page.iter().filter(|(list, _)| *list == expected).map(|(_, fields)| fields.clone());
