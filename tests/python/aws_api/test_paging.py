@@ -21,7 +21,7 @@ def document(statement):
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def policy_arn(iam):
     """Fills the account, and returns a policy that is both attached and used as a boundary."""
     for name in NAMES:
@@ -62,32 +62,33 @@ def read_all(call, size, arguments):
         marker = {"Marker": page["Marker"]}
 
 
-@pytest.mark.parametrize(
-    ("operation", "arguments", "count"),
-    [
-        ("list_users", {}, 5),
-        ("list_groups", {}, 5),
-        ("list_roles", {}, 5),
-        ("list_instance_profiles", {}, 5),
-        ("list_virtual_mfa_devices", {}, 5),
-        ("get_group", {"GroupName": "ALPHA"}, 5),
-        ("list_policies", {"Scope": "Local"}, 5),
-        ("list_policies", {"OnlyAttached": True}, 3),
-        ("list_service_specific_credentials", {"AllUsers": True}, 5),
-        ("list_service_specific_credentials", {"UserName": "BETA"}, 1),
-        ("list_entities_for_policy", {}, 11),
-        ("list_entities_for_policy", {"PolicyUsageFilter": "PermissionsPolicy"}, 6),
-        ("list_entities_for_policy", {"PolicyUsageFilter": "PermissionsBoundary"}, 6),
-        ("list_entities_for_policy", {"EntityFilter": "Role"}, 3),
-        ("get_account_authorization_details", {}, 22),
-        ("get_account_authorization_details", {"Filter": ["Group", "AWSManagedPolicy"]}, 7),
-    ],
-)
-def test_pages_add_up_to_the_whole_list(iam, policy_arn, operation, arguments, count):
-    if operation == "list_entities_for_policy":
-        arguments = {**arguments, "PolicyArn": policy_arn}
-    call = getattr(iam, operation)
-    whole, _ = read_all(call, 1000, arguments)
-    assert sum(map(len, whole.values())) == count, whole
-    assert read_all(call, 1, arguments) == (whole, count)
-    assert read_all(call, 3, arguments)[0] == whole
+# Operation, arguments and number of items.
+LISTS = [
+    ("list_users", {}, 5),
+    ("list_groups", {}, 5),
+    ("list_roles", {}, 5),
+    ("list_instance_profiles", {}, 5),
+    ("list_virtual_mfa_devices", {}, 5),
+    ("get_group", {"GroupName": "ALPHA"}, 5),
+    ("list_policies", {"Scope": "Local"}, 5),
+    ("list_policies", {"OnlyAttached": True}, 3),
+    ("list_service_specific_credentials", {"AllUsers": True}, 5),
+    ("list_service_specific_credentials", {"UserName": "BETA"}, 1),
+    ("list_entities_for_policy", {}, 11),
+    ("list_entities_for_policy", {"PolicyUsageFilter": "PermissionsPolicy"}, 6),
+    ("list_entities_for_policy", {"PolicyUsageFilter": "PermissionsBoundary"}, 6),
+    ("list_entities_for_policy", {"EntityFilter": "Role"}, 3),
+    ("get_account_authorization_details", {}, 22),
+    ("get_account_authorization_details", {"Filter": ["Group", "AWSManagedPolicy"]}, 7),
+]
+
+
+def test_pages_add_up_to_the_whole_list(iam, policy_arn):
+    for operation, arguments, count in LISTS:
+        if operation == "list_entities_for_policy":
+            arguments = {**arguments, "PolicyArn": policy_arn}
+        call = getattr(iam, operation)
+        whole, _ = read_all(call, 1000, arguments)
+        assert sum(map(len, whole.values())) == count, (operation, whole)
+        assert read_all(call, 1, arguments) == (whole, count), operation
+        assert read_all(call, 3, arguments)[0] == whole, operation

@@ -108,7 +108,7 @@ fn entries<'a>(
         .flat_map(|_| aws_managed::all())
         .filter(|p| account.entities_for(&account.aws_managed_arn(p.arn.as_str())).next().is_some())
         .collect();
-    aws.sort_by_cached_key(|p| p.arn.to_ascii_lowercase());
+    aws.sort_by_cached_key(|p| p.arn.as_str().to_ascii_lowercase());
     let aws = aws.into_iter().map(move |p| {
         let versions: Value = [shapes::aws_version(p, true)].into_iter().collect();
         let fields = shapes::aws_policy(account, p).with("PolicyVersionList", versions);
