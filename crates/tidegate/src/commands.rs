@@ -1,5 +1,6 @@
 //! Command-line parsing, dispatch and exit codes.
 
+mod agent;
 mod audit;
 mod backup;
 mod call;
@@ -138,6 +139,11 @@ enum Command {
     ///
     /// The profile supplies the nodes, the CA and the gateway's own access key.
     Gateway(Box<gateway::GatewayArgs>),
+    /// Serve decisions to a local application from a copy of an account
+    ///
+    /// The profile supplies the nodes, the CA and the agent's own access key, which needs
+    /// `tidegate:Follow`. SIGHUP reloads the key.
+    Agent(agent::AgentArgs),
     /// Watch a change propagate across regions
     Demo(demo::DemoArgs),
     /// Test a cluster's consistency guarantees
@@ -288,6 +294,7 @@ async fn dispatch(
         Command::Node(args) => node::run(args, globals).await,
         Command::Dev(args) => dev::run(args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
+        Command::Agent(args) => agent::run(args, globals).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,

@@ -1,11 +1,13 @@
 """The behavior that all client libraries share. See clients/testdata/README.md."""
 
+import os
 import signal
 import uuid
 
 import pytest
 
 from support import drivers
+from support.agent import running_agent
 from support.clients import CASES, DOCUMENT, IAM, PATIENT, READ, policy, token_of
 from support.tools import free_port
 
@@ -16,8 +18,12 @@ MIXED = [READ | {"resource": f"{DOCUMENT}{'secret' * (n % 2)}{n}"} for n in rang
 
 
 @pytest.fixture(scope="module", params=drivers.NAMES)
-def process(request, cluster, tmp_path_factory):
-    command = drivers.build(request.param, tmp_path_factory.mktemp(request.param))
+def command(request, tmp_path_factory):
+    return drivers.build(request.param, tmp_path_factory.mktemp(request.param))
+
+
+@pytest.fixture(scope="module")
+def process(command, cluster):
     env = drivers.client_environment(cluster, cluster.service_keys)
     with drivers.running(command, env) as driver:
         yield driver
@@ -71,6 +77,28 @@ def assert_retryable(result: dict) -> None:
 def test_case(driver, case):
     result = driver.call(**PATIENT | case["command"])
     assert subset(result, case["expect"]) == case["expect"], result
+
+
+@pytest.mark.parametrize("tcp", [False, True], ids=["socket", "tcp"])
+def test_cases_through_an_agent(cluster, command, tcp):
+    with (
+        running_agent(cluster, cluster.service_keys, tcp=tcp) as agent,
+        drivers.running(command, agent.environment()) as driver,
+    ):
+        driver.ok("open")
+        for case in CASES["cases"]:
+            expected = case["expect"]
+            if case["name"] == "the principal defaults to the caller":
+                expected = {"error": {"reason": "VALIDATION_ERROR"}}
+            result = driver.call(**PATIENT | case["command"])
+            assert subset(result, expected) == expected, (case["name"], result)
+        assert_mixed(driver.ok("concurrent", requests=MIXED, **PATIENT))
+
+
+@pytest.mark.parametrize("address", ["http://192.0.2.1:1", "http://127.0.0.1.invalid:1", "unix:"])
+def test_an_agent_must_be_local(command, address):
+    with drivers.running(command, os.environ | {"TIDEGATE_AGENT": address}) as driver:
+        assert "127.0.0.1" in driver.call("open")["error"]["message"].replace(address, "")
 
 
 @pytest.mark.parametrize("case", CASES["plans"], ids=lambda case: case["name"])

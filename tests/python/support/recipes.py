@@ -46,6 +46,7 @@ EXCLUDED = {
 }
 # Slow pages that run only in the release checks. Other suites test the features that they show.
 RELEASE_PAGES = {
+    "docs/guides/agent.md",
     "docs/guides/application-principals.md",
     "docs/getting-started/protect-your-application.md",
     "docs/guides/aws-clients.md",

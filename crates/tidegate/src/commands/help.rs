@@ -28,7 +28,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Audit and incident response", &["audit", "sink", "compliance", "quarantine", "recover-root"]),
     (
         "Operations",
-        &["node", "gateway", "cluster", "health", "doctor", "backup", "restore", "metadata"],
+        &["node", "gateway", "agent", "cluster", "health", "doctor", "backup", "restore", "metadata"],
     ),
     ("Testing and tools", &["check", "sim", "protocol", "completions"]),
 ];

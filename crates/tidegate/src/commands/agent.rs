@@ -1,0 +1,128 @@
+//! `tidegate agent`: decides next to an application, from a local copy of its account's policies.
+
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
+
+use tidegate_agent::{Config, Server};
+use tidegate_client::{AgentAddress, Client, Credentials, Retries};
+use tidegate_follower::Follower;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{BoxError, GlobalOptions, output, report::UsageError};
+use crate::profile::{self, Profile};
+
+/// Enough for every client connection and the rest of the process.
+const OPEN_FILES: u64 = 2_048;
+
+/// Arguments of `tidegate agent`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AgentArgs {
+    /// Address to serve: `unix:PATH`, or `http://127.0.0.1:PORT` with --token-file
+    #[arg(long, value_name = "ADDRESS", env = "TIDEGATE_AGENT", value_parser = parse_address)]
+    listen: AgentAddress,
+    /// Permissions of the Unix socket, in octal; 660 also admits its group
+    #[arg(long, value_name = "MODE", default_value = "600", value_parser = parse_mode)]
+    socket_mode: u32,
+    /// File with a token of at least 32 characters that callers must present
+    #[arg(long, value_name = "FILE", env = "TIDEGATE_AGENT_TOKEN_FILE")]
+    token_file: Option<PathBuf>,
+    /// Stop deciding locally if the state may be older than this
+    #[arg(long, value_name = "DURATION", default_value = "5m")]
+    max_staleness: humantime::Duration,
+    /// Name in the list of followers [default: the host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Address for /healthz, /readyz and /metrics, without authentication
+    #[arg(long, value_name = "ADDR")]
+    admin_listen: Option<SocketAddr>,
+    /// Print `ready` and the address once the agent can decide
+    #[arg(long)]
+    print_ready: bool,
+}
+
+/// Also accepts `HOST:PORT`, like the other commands that listen.
+fn parse_address(text: &str) -> Result<AgentAddress, tidegate_client::ClientError> {
+    text.parse().or_else(|error| format!("http://{text}").parse().map_err(|_| error))
+}
+
+fn parse_mode(text: &str) -> Result<u32, &'static str> {
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    mode.ok_or("expected three octal digits, such as 660")
+}
+
+fn credentials(profile: &Profile) -> Result<Credentials, BoxError> {
+    if profile.access_key_id.is_empty() {
+        return Err("the agent needs a profile with an access key".into());
+    }
+    Ok(Credentials {
+        access_key_id: profile.access_key_id.clone(),
+        secret_access_key: profile.secret_access_key.clone(),
+        session_token: profile.session_token.clone(),
+    })
+}
+
+fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower, BoxError> {
+    if globals.consistency.0.is_some() {
+        let message = "this command does not support --consistency; use --max-staleness";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    let profile = profile::read(&globals.profile)?;
+    let mut addresses = Vec::new();
+    for target in globals.at.split(',') {
+        addresses.extend(profile::endpoints(&profile, target)?.iter().map(|e| e.address.clone()));
+    }
+    let ca = profile::read_ca(profile.ca.as_deref())?;
+    let client = Client::connect_lazy(&addresses, &ca, credentials(&profile)?)?;
+    let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };
+    let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+    let name = args.name.clone().or_else(host_name).unwrap_or_else(|| "agent".to_owned());
+    let builder = Follower::builder(client.with_retries(retries));
+    Ok(builder.name(name.trim()).max_staleness(*args.max_staleness).start())
+}
+
+/// Serves until SIGINT or SIGTERM. SIGHUP reloads the profile's credentials.
+pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let mut hangup = signal(SignalKind::hangup())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    if rlimit::increase_nofile_limit(OPEN_FILES).is_ok_and(|limit| limit < OPEN_FILES) {
+        tracing::warn!("the limit on open files is below {OPEN_FILES}");
+    }
+    let follower = start_follower(&args, globals)?;
+    let AgentArgs { listen, socket_mode, token_file, admin_listen, print_ready, .. } = args;
+    let config = Config { listen, socket_mode, token_file, admin_listen };
+    let server = Server::start(&config, follower.clone()).await?;
+    eprintln!("Listening on {}", server.address());
+    if let Some(address) = server.admin_address() {
+        eprintln!("Health checks and metrics are at http://{address}");
+    }
+    let mut is_starting = true;
+    let result: Result<ExitCode, BoxError> = loop {
+        tokio::select! {
+            result = follower.ready(), if is_starting => match result {
+                Ok(()) => {
+                    is_starting = false;
+                    if print_ready {
+                        output::print(&format!("ready {}\n", server.address()))?;
+                    }
+                }
+                Err(error) if error.retryable() => {
+                    tracing::warn!(%error, "waiting for a node");
+                    tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+                }
+                Err(error) => break Err(error.into()),
+            },
+            _ = hangup.recv() => {
+                let profile = profile::read(&globals.profile).map_err(BoxError::from);
+                match profile.and_then(|profile| credentials(&profile)) {
+                    Ok(credentials) => follower.set_credentials(credentials),
+                    Err(error) => tracing::error!(%error, "failed to reload the credentials"),
+                }
+            }
+            _ = terminate.recv() => break Ok(ExitCode::SUCCESS),
+            _ = interrupt.recv() => break Ok(ExitCode::SUCCESS),
+        }
+    };
+    server.shutdown().await;
+    follower.shutdown().await;
+    result
+}
