@@ -169,7 +169,7 @@ pub(crate) const RELEASE: &[Step] = &[
                    sim --world pure --seeds 0..100000 --require-coverage
                    sim --world nodes --seeds 0..2000 --seconds 300 --require-coverage
                    for name in operator-errors majority-store-loss hostile-peer \
-                       password-guessing wrong-clocks inactivity; do
+                       password-guessing wrong-clocks inactivity power-loss; do
                      sim --scenario crates/sim/scenarios/$name.toml --seeds 0..500
                    done"#,
         requires: &[],
@@ -177,16 +177,19 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "benchmarks",
         script: "cargo build --release --workspace
-                 for name in grpc aws propagation urgent backup memory audit; do
+                 for name in aws propagation urgent backup audit; do
                    $TARGET/release/bench $name
                  done
                  cargo bench --workspace --bench '*'",
         requires: &[],
     },
     Step {
-        name: "write-benchmark",
-        script: "cargo build --release --workspace; $TARGET/release/bench writes",
-        requires: &[Requirement { description: "etcd", probe: "etcd --version" }],
+        name: "comparison",
+        script: "tests/bench --no-update",
+        requires: &[Requirement {
+            description: "micromamba, npm and strace",
+            probe: "hash micromamba npm strace",
+        }],
     },
     Step {
         name: "gateway-benchmark",

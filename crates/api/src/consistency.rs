@@ -135,6 +135,7 @@ impl ReadView {
         }
         // Views never go back, so the current one is at least as new as the one waited for.
         let view = Self::current(cluster);
+        view.check_replayed(groups.iter().copied())?;
         view.check_ceiling(cluster, groups)?;
         Ok(view)
     }
@@ -166,7 +167,8 @@ impl ReadView {
         self.view.region.usage(now)
     }
 
-    fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
+    /// Returns the staleness bound of `groups`, unless it is unknown.
+    pub(crate) fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
         max_staleness(&self.freshness, cluster.platform.monotonic(), groups)
     }
 
