@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 
 use crate::{
-    decisions::{TOKENS_MAX, check_principal, decide_batch, from_call, header_tokens},
+    decisions::{check_principal, decide_batch, from_call, header_tokens},
     response::status,
     stream,
 };
@@ -51,25 +51,6 @@ fn respond<O: Operation>(
         response.metadata_mut().insert("x-tidegate-joined", joined);
     }
     Ok(response)
-}
-
-impl Decisions {
-    /// Sends a request to a node that has reached `tokens` and the follower's own state.
-    async fn forward<O: Operation>(
-        &self,
-        tokens: &[String],
-        request: &O,
-    ) -> Result<Response<O::Response>, Status> {
-        // A session of its own keeps one caller's tokens from affecting another's requests.
-        let client = self.follower.client().session();
-        for token in tokens {
-            client.observe_token(token);
-        }
-        if tokens.len() < TOKENS_MAX {
-            client.observe_token(&self.follower.status().token);
-        }
-        respond::<O>(tokens, client.send(request).await.map_err(from_call))
-    }
 }
 
 #[tonic::async_trait]
@@ -116,7 +97,8 @@ impl DecisionService for Decisions {
     ) -> Result<Response<ExplainResponse>, Status> {
         let (tokens, message) = split(request)?;
         check(message.request.as_ref())?;
-        self.forward(&tokens, &message).await
+        let result = self.follower.explain_after(&tokens, &message).await;
+        respond::<ExplainRequest>(&tokens, result.map_err(from_call))
     }
 
     async fn plan_resources(
@@ -125,6 +107,7 @@ impl DecisionService for Decisions {
     ) -> Result<Response<PlanResourcesResponse>, Status> {
         let (tokens, message) = split(request)?;
         check(message.request.as_ref())?;
-        self.forward(&tokens, &message).await
+        let result = self.follower.plan_resources_after(&tokens, &message).await;
+        respond::<PlanResourcesRequest>(&tokens, result.map_err(from_call))
     }
 }

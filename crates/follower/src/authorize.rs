@@ -11,6 +11,7 @@ use tidegate_proto::{
     common::v1::{Consistency, ConsistencyMetadata, ErrorReason, consistency::Mode},
     decision::v1::{
         AuthorizeRequest, AuthorizeResponse, BatchAuthorizeRequest, BatchAuthorizeResponse,
+ ExplainRequest, ExplainResponse, PlanResourcesRequest, PlanResourcesResponse,
     },
 };
 use tidegate_service::{Reason, ServiceError};
@@ -27,6 +28,7 @@ const HEADER_TOKENS_MAX: usize = 32;
 const COVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The work that a whole batch may do locally: about 50 ms.
 const BATCH_STEPS: u64 = 50 * INLINE_STEPS;
+const NOT_A_DECISION: DecideError = DecideError::NeedsNode("only nodes explain and plan");
 
 fn mode(consistency: Option<&Consistency>) -> Option<&Mode> {
     consistency.and_then(|consistency| consistency.mode.as_ref())
@@ -105,6 +107,40 @@ impl Follower {
             BatchAuthorizeRequest { consistency: Some(self.bounded(mode)), ..request.clone() };
         self.shared.forwarded_decisions.fetch_add(request.requests.len() as u64, Ordering::Relaxed);
         let response = Box::pin(self.forward(tokens, &message, cause)).await?;
+        self.check_staleness(mode, response.consistency_metadata.as_ref())?;
+        Ok(response)
+    }
+
+    /// Sends `Explain` to a node that is within the staleness limit and has reached `tokens`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::authorize`].
+    pub async fn explain_after(
+        &self,
+        tokens: &[String],
+        request: &ExplainRequest,
+    ) -> Result<ExplainResponse, CallError> {
+        let mode = mode(request.consistency.as_ref());
+        let message = ExplainRequest { consistency: Some(self.bounded(mode)), ..request.clone() };
+        let response = self.forward(tokens, &message, NOT_A_DECISION).await?;
+        self.check_staleness(mode, response.consistency_metadata.as_ref())?;
+        Ok(response)
+    }
+
+    /// Like [`Self::explain_after`], for `PlanResources`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::authorize`].
+    pub async fn plan_resources_after(
+        &self,
+        tokens: &[String],
+        request: &PlanResourcesRequest,
+    ) -> Result<PlanResourcesResponse, CallError> {
+        let mode = mode(request.consistency.as_ref());
+        let message = PlanResourcesRequest { consistency: Some(self.bounded(mode)), ..request.clone() };
+        let response = self.forward(tokens, &message, NOT_A_DECISION).await?;
         self.check_staleness(mode, response.consistency_metadata.as_ref())?;
         Ok(response)
     }

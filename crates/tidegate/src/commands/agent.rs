@@ -98,19 +98,15 @@ pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<Exit
     let mut is_starting = true;
     let result: Result<ExitCode, BoxError> = loop {
         tokio::select! {
-            result = follower.ready(), if is_starting => match result {
-                Ok(()) => {
-                    is_starting = false;
-                    if print_ready {
-                        output::print(&format!("ready {}\n", server.address()))?;
-                    }
+            result = follower.ready(), if is_starting => {
+                is_starting = false;
+                if let Err(error) = result {
+                    break Err(error.into());
                 }
-                Err(error) if error.retryable() => {
-                    tracing::warn!(%error, "waiting for a node");
-                    tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+                if print_ready {
+                    output::print(&format!("ready {}\n", server.address()))?;
                 }
-                Err(error) => break Err(error.into()),
-            },
+            }
             _ = hangup.recv() => {
                 let profile = profile::read(&globals.profile).map_err(BoxError::from);
                 match profile.and_then(|profile| credentials(&profile)) {
