@@ -76,7 +76,8 @@ pub(crate) fn authority(parts: &Parts) -> Option<Authority> {
 pub(crate) fn reject_browsers(parts: &Parts) -> Result<(), ServiceError> {
     let is_local = |authority: Authority| {
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|a: IpAddr| a.is_loopback())
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|a: IpAddr| a.is_loopback())
     };
     let message = if parts.headers.contains_key(ORIGIN) {
         "the agent does not accept requests from web pages"

@@ -122,7 +122,11 @@ async fn stopping(stop: &mut watch::Receiver<bool>) {
 }
 
 /// Keeps the gRPC health service up to date, and logs changes of readiness.
-async fn report_status(follower: Follower, health: HealthReporter, mut stop: watch::Receiver<bool>) {
+async fn report_status(
+    follower: Follower,
+    health: HealthReporter,
+    mut stop: watch::Receiver<bool>,
+) {
     let mut was_ready = false;
     while timeout(STATUS_INTERVAL, stopping(&mut stop)).await.is_err() {
         let status = follower.status();

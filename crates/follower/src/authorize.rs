@@ -11,7 +11,7 @@ use tidegate_proto::{
     common::v1::{Consistency, ConsistencyMetadata, ErrorReason, consistency::Mode},
     decision::v1::{
         AuthorizeRequest, AuthorizeResponse, BatchAuthorizeRequest, BatchAuthorizeResponse,
- ExplainRequest, ExplainResponse, PlanResourcesRequest, PlanResourcesResponse,
+        ExplainRequest, ExplainResponse, PlanResourcesRequest, PlanResourcesResponse,
     },
 };
 use tidegate_service::{Reason, ServiceError};
@@ -139,7 +139,8 @@ impl Follower {
         request: &PlanResourcesRequest,
     ) -> Result<PlanResourcesResponse, CallError> {
         let mode = mode(request.consistency.as_ref());
-        let message = PlanResourcesRequest { consistency: Some(self.bounded(mode)), ..request.clone() };
+        let message =
+            PlanResourcesRequest { consistency: Some(self.bounded(mode)), ..request.clone() };
         let response = self.forward(tokens, &message, NOT_A_DECISION).await?;
         self.check_staleness(mode, response.consistency_metadata.as_ref())?;
         Ok(response)
