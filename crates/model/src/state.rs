@@ -193,7 +193,7 @@ impl AccountState {
 
     /// Looks up a customer managed policy by its exact ARN.
     pub fn policy(&self, arn: &str) -> Option<&Arc<PolicyState>> {
-        let policy = self.policies.get(policy_name(arn)?.as_str())?;
+        let policy = self.policy_by_name(arn.rsplit_once('/')?.1)?;
         (self.policy_arn(&policy.meta) == arn).then_some(policy)
     }
 
@@ -335,7 +335,8 @@ impl AccountState {
 
     /// Returns the ARN of a customer managed policy.
     pub fn policy_arn(&self, policy: &Policy) -> String {
-        format!("arn:{}:iam::{}:policy{}{}", self.partition(), self.id, policy.path, policy.name)
+        let (partition, account) = (self.partition(), self.id.as_str());
+        ["arn:", partition, ":iam::", account, ":policy", &policy.path, &policy.name].concat()
     }
 
     /// Returns a compiled AWS managed or customer managed policy.

@@ -17,6 +17,7 @@ pub struct CompiledPolicy {
     kind: PolicyKind,
     text: Arc<str>,
     statements: Box<[CompiledStatement]>,
+    estimated_bytes: usize,
     /// Built lazily, because most identity policies are only evaluated through the index of a
     /// [`crate::ComposedPolicies`].
     index: OnceLock<StatementIndex>,
@@ -33,7 +34,11 @@ impl CompiledPolicy {
             .map(|s| CompiledStatement::new(s, kind, version))
             .collect();
         let text = Arc::clone(&document.source);
-        let policy = Self { source, kind, text, statements, index: OnceLock::new() };
+        // Each of these starts a statement, a list item, a variable or a segment of a pattern.
+        let parts = text.bytes().filter(|b| matches!(b, b'{' | b',' | b'*' | b'?')).count();
+        let estimated_bytes = 1_536 + 4 * text.len() + 256 * parts;
+        let policy =
+            Self { source, kind, text, statements, estimated_bytes, index: OnceLock::new() };
         if matches!(kind, PolicyKind::Resource | PolicyKind::Trust | PolicyKind::Session) {
             policy.prepare();
         }
@@ -57,9 +62,7 @@ impl CompiledPolicy {
 
     /// Returns a generous estimate of the policy's size in memory, including its index.
     pub fn estimated_bytes(&self) -> usize {
-        // Each of these starts a statement, a list item, a variable or a segment of a pattern.
-        let parts = self.text.bytes().filter(|b| matches!(b, b'{' | b',' | b'*' | b'?')).count();
-        1_536 + 4 * self.text.len() + 256 * parts
+        self.estimated_bytes
     }
 
     /// Returns the number of statements.

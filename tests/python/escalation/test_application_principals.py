@@ -340,7 +340,7 @@ def test_audit_log_names_the_subject_but_not_the_token(env, app, issuer):
 
 def test_only_a_veto_has_a_message_unless_it_is_requested(env, app):
     user = env.user()
-    arn = env.arn(f"user/{user.name}")
+    arn = user.arn
 
     def messages(caller, principal: str, **fields) -> list[str]:
         resources = (f"{ORDERS}/1", "arn:aws:audited:::order/1")
@@ -362,7 +362,7 @@ def test_permission_to_query_follows_the_tags_of_a_cached_principal(env):
         when("tidegate:Authorize", "aws:ResourceTag/private", "yes") | {"Effect": "Deny"},
     )
     user = env.user({"Action": "shop:Get"})
-    arn = env.arn(f"user/{user.name}")
+    arn = user.arn
     assert outcome(app, arn, "shop:Get") == ALLOW
     env.as_root("TagUser", UserName=user.name, Tags=[{"Key": "private", "Value": "yes"}])
     assert outcome(app, arn, "shop:Get") == FORBIDDEN
