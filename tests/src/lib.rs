@@ -7,6 +7,8 @@ use std::{
     collections::BTreeMap,
     error::Error,
     fs,
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -192,6 +194,16 @@ impl Cluster {
             secret_access_key: self.profile.secret_access_key.clone(),
             session_token: None,
         }
+    }
+
+    /// Writes a CLI profile for this cluster with an access key.
+    pub fn write_profile(&self, path: &Path, credentials: &Credentials) -> Result<(), BoxError> {
+        let mut profile: toml::Table =
+            toml::from_str(&fs::read_to_string(self.dir.join("profile.toml"))?)?;
+        profile.insert("access_key_id".into(), credentials.access_key_id.as_str().into());
+        profile.insert("secret_access_key".into(), credentials.secret_access_key.as_str().into());
+        let mut file = fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        Ok(file.write_all(toml::to_string(&profile)?.as_bytes())?)
     }
 
     /// Switches to the credentials of `other`, for a cluster restored from its backup.

@@ -8,6 +8,7 @@ use std::{
 
 use prost::Message;
 use tidegate_client::Client;
+use tidegate_follower::Follower;
 use tidegate_proto::decision::v1::{AuthorizeRequest, BatchAuthorizeRequest};
 use tidegate_tests::{BoxError, Cluster};
 use tonic::transport::Endpoint;
@@ -102,9 +103,9 @@ async fn start_echo(
     let (account, client) = node.account(0)?;
     let client = client.session();
     let case = |n| request(account, &workload.case(n, workload.user(n)));
-    let one = AuthorizeRequest { request: Some(case(0)), consistency: None };
+    let one = AuthorizeRequest { request: Some(case(0)), ..Default::default() };
     let batch =
-        BatchAuthorizeRequest { requests: (0..BATCH).map(case).collect(), consistency: None };
+        BatchAuthorizeRequest { requests: (0..BATCH).map(case).collect(), ..Default::default() };
     fs::write(run.dir.join("one"), client.send(&one).await?.encode_to_vec())?;
     fs::write(run.dir.join("batch"), client.send(&batch).await?.encode_to_vec())?;
     let mut command = Command::new(std::env::current_exe()?);
@@ -117,6 +118,66 @@ async fn start_echo(
         channels.push(Client::connect(&addresses, &ca_pem, cluster.operator()).await?.channel());
     }
     Ok((process, Tidegate { channels: channels.into(), server: Server::Echo, ..node.clone() }))
+}
+
+/// Starts an agent on a Unix socket, with the application's credentials.
+async fn start_agent(
+    run: &Run<'_>,
+    cluster: &Cluster,
+    node: &Tidegate,
+) -> Result<(Process, Tidegate), BoxError> {
+    let profile = run.dir.join("application.toml");
+    cluster.write_profile(&profile, &node.account(0)?.0.credentials)?;
+    let address = format!("unix:{}", run.dir.join("agent.sock").display());
+    let mut command = Command::new(run.binary);
+    command.arg("--profile").arg(profile).args(["--at", "n1", "agent", "--listen", &address]);
+    let mut process = Process::start(command.arg("--print-ready"), &run.dir.join("agent.log"))?;
+    process.wait_for_line("ready").await?;
+    let mut channels = Vec::new();
+    for _ in 0..CONNECTIONS {
+        channels.push(Endpoint::from_shared(address.clone())?.connect().await?);
+    }
+    Ok((process, Tidegate { channels: channels.into(), server: Server::Agent, ..node.clone() }))
+}
+
+/// Measures one thread that decides with a follower, which is connected only for this round.
+async fn measure_in_process(
+    node: &Tidegate,
+    workload: Workload,
+    round: usize,
+    time: Duration,
+) -> Result<Round, BoxError> {
+    let (account, client) = node.account(0)?;
+    let follower = Follower::builder(client.session()).connect().await?;
+    let cases = request_numbers(workload, round).map(|n| workload.case(n, workload.user(n)));
+    let requests: Vec<_> = cases.map(|case| (request(account, &case), case)).collect();
+    let decide = move || {
+        let run_for = |time| {
+            let (start, mut latencies) = (Instant::now(), Vec::new());
+            let mut previous = start;
+            for (request, case) in requests.iter().cycle() {
+                if follower.decide(request)?.is_allowed() != case.is_allowed {
+                    return Err(BoxError::from(format!("wrong decision for {case:?}")));
+                }
+                let now = Instant::now();
+                latencies.push(now - previous);
+                previous = now;
+                if now - start >= time {
+                    break;
+                }
+            }
+            Ok((latencies, previous - start))
+        };
+        // Warm up.
+        run_for(time / 4)?;
+        run_for(time)
+    };
+    let measurement = async { tokio::task::spawn_blocking(decide).await? };
+    let (mut latencies, elapsed) = with_writes(node, workload, measurement).await?;
+    latencies.sort_unstable();
+    let (items, [p50, p99]) =
+        (latencies.len() as f64, [0.5, 0.99].map(|q| percentile(&latencies, q)));
+    Ok(Round { items, rate: items / elapsed.as_secs_f64(), p50, p99 })
 }
 
 fn table(in_process: &Samples, systems: &[System]) -> String {
@@ -153,10 +214,12 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
     let (accounts, _) = fill(&cluster.client(NODE).await?, users, Duration::MAX).await?;
     let node = Tidegate::connect(&cluster, NODE, &accounts).await?;
     create_teams(&node.account(0)?.1, users).await?;
+    let (agent_process, agent) = start_agent(run, &cluster, &node).await?;
     let (echo_process, echo) = start_echo(run, &cluster, &node, workload).await?;
     let (opa_process, opa) = Opa::start(run.dir, users).await?;
     let (cerbos_process, cerbos) = Cerbos::start(run.dir, BATCH).await?;
     let mut systems = [
+        System::new("Tidegate agent, Unix socket", agent_process.id(), agent),
         System::new("Tidegate node, gRPC with TLS", cluster.pid(NODE)?, node.clone()),
         System::new("tonic echo, gRPC with TLS", echo_process.id(), echo),
         System::new("OPA, HTTP", opa_process.id(), opa),
@@ -169,6 +232,10 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
             let result = system.measure(workload, round, run.time).await;
             result.map_err(|error| format!("{}: {error}", system.name))?;
         }
+        let result = measure_in_process(&node, workload, round, run.time).await;
+        let result = result.map_err(|error| format!("{IN_PROCESS}: {error}"))?;
+        in_process.cpu.push(1e6 / result.rate);
+        in_process.latency.push(result);
     }
     let results = format!(
         "{}\n{users} users, {WRITES_PER_SECOND} writes per second, OPA {opa_version}, \

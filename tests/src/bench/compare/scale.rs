@@ -98,12 +98,13 @@ pub(super) async fn run(
             rounds.push(with_writes(&engine, workload, requests.measure(1, run.time)).await?);
         }
         let (filled, restarted, latency) = (memory(filled), memory(restarted), latency(&rounds));
+        eprintln!("{name}: decisions take {latency}");
         rows.push(format!("| {name} | {filled} | {restarted} | {startup:.1} s | {latency} |\n"));
     }
     Ok(format!(
         "| node | memory after the writes | memory after a restart | time to start | \
          unary decision, p50 / p99 |\n|---|---|---|---|---|\n{}\n\
-         {users} users in {} accounts, with policies of {} bytes, created in {filled_in} s.\n",
+         Users: {users}, created in {filled_in} s. Accounts: {}. Policy size: {} bytes.\n",
         rows.concat(),
         accounts.len(),
         user_policy(0, 0).len(),
