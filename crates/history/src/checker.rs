@@ -140,9 +140,18 @@ fn translate(log: &Log) -> Translated {
         translated.history.ops.push(Op { start: event.start, end: event.end, kind });
         translated.event_indexes.push(index);
     }
-    let acknowledged: BTreeSet<WriteId> = translated
-        .history
-        .ops
+    drop_unknown_registers(&mut finals, &translated.history.ops, unknown_at_end);
+    translated.history.finals = finals;
+    translated
+}
+
+/// Removes the registers whose final state cannot be checked.
+fn drop_unknown_registers(
+    finals: &mut BTreeMap<u64, FinalState>,
+    ops: &[Op],
+    mut unknown_at_end: Vec<u32>,
+) {
+    let acknowledged: BTreeSet<WriteId> = ops
         .iter()
         .filter_map(|op| match op.kind {
             OpKind::Write { id, revision: Some(_), .. } => Some(id),
@@ -162,8 +171,6 @@ fn translate(log: &Log) -> Translated {
             last.registers.remove(register);
         }
     }
-    translated.history.finals = finals;
-    translated
 }
 
 /// Maps a register rule to its guarantee.
@@ -205,6 +212,15 @@ impl<'a> LogIndex<'a> {
         self.log.events.get(index)
     }
 
+    /// Returns a write's revision, or 0 if it was not acknowledged.
+    fn revision(&self, id: WriteId) -> u64 {
+        let event = self.writes.get(&id).and_then(|index| self.event(*index));
+        match event.map(|e| &e.kind) {
+            Some(EventKind::Write { revision: Some(revision), .. }) => *revision,
+            _ => 0,
+        }
+    }
+
     /// Returns the log indexes of a minimal set of events that demonstrates a missed write.
     fn minimal_evidence(&self, violation: &Violation) -> Vec<usize> {
         let Violation::Missed { rule, at, node, register, required: wanted, .. } = violation else {
@@ -219,16 +235,9 @@ impl<'a> LogIndex<'a> {
                 )
         };
         let Some(read) = ops.iter().position(missed) else { return Vec::new() };
-        let revision = |id: &WriteId| {
-            let event = self.writes.get(id).and_then(|index| self.event(*index));
-            match event.map(|e| &e.kind) {
-                Some(EventKind::Write { revision: Some(revision), .. }) => *revision,
-                _ => 0,
-            }
-        };
-        let read_floor = match ops.get(read).map(|op| &op.kind) {
-            Some(OpKind::Read { floor, .. }) => floor.as_slice(),
-            _ => &[],
+        let revision = |id: &WriteId| self.revision(*id);
+        let Some(OpKind::Read { floor, seen, .. }) = ops.get(read).map(|op| &op.kind) else {
+            return Vec::new();
         };
         let is_earlier_report = |op: &Op, id: &WriteId| {
             *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
@@ -245,14 +254,10 @@ impl<'a> LogIndex<'a> {
                 }
                 // Keep the observed write, or the read would look like a phantom value.
                 OpKind::Write { id, .. } => {
-                    let seen = matches!(
-                        ops.get(read).map(|o| &o.kind),
-                        Some(OpKind::Read { seen: Some(s), .. }) if s == id
-                    );
-                    if seen {
+                    if *seen == Some(*id) {
                         retained.push(index);
                     }
-                    *rule == rule::TOKEN && read_floor.contains(id) && revision(id) >= *wanted
+                    *rule == rule::TOKEN && floor.contains(id) && revision(id) >= *wanted
                 }
                 OpKind::Read { register: r, node: n, seen: Some(seen), .. } => {
                     *rule == rule::MONOTONIC

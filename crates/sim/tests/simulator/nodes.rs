@@ -3,6 +3,8 @@
 
 use std::process::{Command, Output};
 
+use tidegate_sim::counts::Counts;
+
 /// Seeds that failed in the past. In seed 2, a write acknowledged on retry reported the revision of
 /// the retry.
 const REGRESSIONS: [u64; 1] = [2];
@@ -46,9 +48,15 @@ fn runs_are_deterministic() {
 fn regression_seeds_pass() {
     let [a, b] = [REGRESSIONS[0], 12].map(|seed| seed.to_string());
     let args_for = |seed| ["--in-process", "--seconds", "30", "--seed", seed];
+    let mut counts = Counts::default();
     for output in run_parallel([&args_for(&a), &args_for(&b)]) {
-        assert!(output.status.success(), "{}", stdout_text(&output));
+        let stdout = stdout_text(&output);
+        assert!(output.status.success(), "{stdout}");
+        stdout.lines().for_each(|line| _ = counts.parse_line(line));
     }
+    println!("{counts}");
+    let missed = counts.missed();
+    assert!(!missed.iter().any(|name| name.ends_with(", on followers")), "{missed:?}");
 }
 
 #[test]
