@@ -47,7 +47,7 @@ fn runs_are_deterministic() {
 #[test]
 fn regression_seeds_pass() {
     let [a, b] = [REGRESSIONS[0], 12].map(|seed| seed.to_string());
-    let args_for = |seed| ["--in-process", "--seconds", "30", "--seed", seed];
+    let args_for = |seed| ["--in-process", "--emit-counts", "--seconds", "30", "--seed", seed];
     let mut counts = Counts::default();
     for output in run_parallel([&args_for(&a), &args_for(&b)]) {
         let stdout = stdout_text(&output);
