@@ -123,7 +123,7 @@ impl Follower {
         let result = Decider::new(&self.shared, tokens, mode);
         let can_wait = matches!(result, Err(DecideError::NeedsNode(_)))
             && mode != Some(&Mode::Strong(true))
-            && self.link.borrow().is_connected;
+            && self.shared.is_connected();
         if can_wait
             && Box::pin(self.cover(&[tokens, tokens_of(mode)].concat(), COVER_TIMEOUT))
                 .await

@@ -115,9 +115,15 @@ impl Follower {
         timeout: Duration,
     ) -> Result<(), ServiceError> {
         let rejected = || ServiceError::new(Reason::InvalidToken, "a node rejected the token");
+        let is_covered = |token: &str| {
+            self.shared
+                .checkpoint
+                .load_full()
+                .is_some_and(|latest| self.shared.covers(&latest, token))
+        };
         let wait = async {
             for token in tokens {
-                while !self.shared.covers(token) {
+                while !is_covered(token) {
                     if token.len() > TOKEN_BYTES_MAX {
                         return Err(rejected());
                     }
@@ -209,7 +215,7 @@ impl Follower {
         let link = self.link.borrow();
         let mut status = Status {
             is_ready,
-            is_connected: is_running && link.is_connected,
+            is_connected: is_running && shared.is_connected(),
             last_error: link.last_error.as_ref().map(|status| status.message().to_owned()),
             local_decisions: shared.local_decisions.load(Ordering::Relaxed),
             forwarded_decisions: shared.forwarded_decisions.load(Ordering::Relaxed),

@@ -82,7 +82,7 @@ impl<'a> Decider<'a> {
             Some(staleness) if staleness <= limit => staleness,
             staleness => return Err(DecideError::TooStale { staleness, limit }),
         };
-        let is_covered = |token: &String| shared.tokens.lock().covers(checkpoint.number, token);
+        let is_covered = |token: &String| shared.covers(&checkpoint, token);
         if !tokens.iter().chain(tokens_of(mode)).all(is_covered) {
             return Err(DecideError::NeedsNode("it has an unknown consistency token"));
         }

@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use tidegate_client::Client;
+use tidegate_client::{Client, token_covers};
 use tidegate_policy::{Context, UnixMillis};
 use tidegate_service::{Caller, DetailLevel, Reason, ServiceError, follower::Replica};
 use tokio::time::Instant;
@@ -85,6 +85,8 @@ pub(crate) struct Shared {
     /// Set while the follower has lost access.
     pub(crate) revocation: ArcSwapOption<ServiceError>,
     pub(crate) is_shut_down: AtomicBool,
+    /// True if the current stream has delivered a checkpoint.
+    pub(crate) is_connected: AtomicBool,
     pub(crate) tokens: Mutex<CoveredTokens>,
     pub(crate) uses: Mutex<Uses>,
     pub(crate) local_decisions: AtomicU64,
@@ -103,6 +105,7 @@ impl Shared {
             checkpoint: ArcSwapOption::empty(),
             revocation: ArcSwapOption::empty(),
             is_shut_down: AtomicBool::new(false),
+            is_connected: AtomicBool::new(false),
             tokens: Mutex::default(),
             uses: Mutex::default(),
             local_decisions: AtomicU64::new(0),
@@ -127,10 +130,18 @@ impl Shared {
         })
     }
 
-    /// Returns true if the latest checkpoint is known to cover `token`.
-    pub(crate) fn covers(&self, token: &str) -> bool {
-        let number = self.checkpoint.load().as_deref().map(|checkpoint| checkpoint.number);
-        number.is_some_and(|number| self.tokens.lock().covers(number, token))
+    pub(crate) fn is_connected(&self) -> bool {
+        self.is_connected.load(Ordering::Acquire)
+    }
+
+    /// Returns true if `checkpoint` is known to cover `token`.
+    ///
+    /// Without a node to ask, it compares positions, or an idle client whose token has been evicted
+    /// would get no decisions during an outage. A forged token gains nothing: the same request
+    /// without a token has the same result.
+    pub(crate) fn covers(&self, checkpoint: &Checkpoint, token: &str) -> bool {
+        let is_confirmed = self.tokens.lock().covers(checkpoint.number, token);
+        is_confirmed || (!self.is_connected() && token_covers(&checkpoint.source.token, token))
     }
 }
 
