@@ -89,6 +89,7 @@ pub(crate) struct Shared {
     pub(crate) is_connected: AtomicBool,
     pub(crate) tokens: Mutex<CoveredTokens>,
     pub(crate) uses: Mutex<Uses>,
+    pub(crate) connections: AtomicU64,
     pub(crate) local_decisions: AtomicU64,
     pub(crate) forwarded_decisions: AtomicU64,
 }
@@ -108,6 +109,7 @@ impl Shared {
             is_connected: AtomicBool::new(false),
             tokens: Mutex::default(),
             uses: Mutex::default(),
+            connections: AtomicU64::new(0),
             local_decisions: AtomicU64::new(0),
             forwarded_decisions: AtomicU64::new(0),
         }

@@ -435,11 +435,13 @@ def only_grpc(e: Entities) -> dict:
         "DecisionService/PlanResources": lambda: {
             "request": authz["request"] | {"action": "docs:Read", "resource": "arn:aws:docs:::a/"}
         },
+        "FollowerService/Follow": lambda: {"start": {}},
         "GatewayService/AuthorizeSignedRequest": lambda: {"anonymous": True},
         "GatewayService/VerifySignatures": lambda: {"credential": {}, "signed": [{}]},
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
         "PropagationService/WatchPropagation": dict,
         "PropagationService/GetReplicationStatus": dict,
+        "PropagationService/ListFollowers": dict,
         "QuarantineService/Quarantine": lambda: quarantine_request(
             {"principal_arn": e.arn(f"user/staff/{e.user()}")}
         ),
