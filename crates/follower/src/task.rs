@@ -47,11 +47,9 @@ const LAG_MAX: Duration = Duration::from_secs(10);
 /// How long the follower keeps reporting uses after it has been shut down or dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The state of the connection.
+/// The failures since the last checkpoint. Its receivers are also notified of every checkpoint.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
-    /// True if the current stream has delivered a checkpoint.
-    pub(crate) is_connected: bool,
     /// The number of streams that have failed since the last checkpoint.
     pub(crate) failures: u32,
     pub(crate) last_error: Option<Status>,
@@ -130,6 +128,7 @@ impl Task {
                 is_revoked: false,
             };
             let result = self.follow(&client, node, &mut progress).await;
+            self.shared.is_connected.store(false, Ordering::Release);
             for used in progress.exchange.unconfirmed_uses.drain(..) {
                 self.shared.uses.lock().insert(used);
             }
@@ -170,12 +169,7 @@ impl Task {
                 tracing::warn!(error = status.message(), "follower disconnected; retrying");
             }
             let failures = link.failures.saturating_add(1);
-            *link = Link {
-                is_connected: false,
-                failures,
-                last_error: Some(status),
-                generation: self.generation,
-            };
+            *link = Link { failures, last_error: Some(status), generation: self.generation };
         });
     }
 
@@ -311,7 +305,8 @@ impl Task {
         self.cursor.clone_from(&checkpoint.cursor);
         shared.connections.fetch_add(u64::from(!progress.has_checkpoint), Ordering::Relaxed);
         (progress.has_checkpoint, self.accepted_generation) = (true, Some(self.generation));
-        self.link.send_replace(Link { is_connected: true, ..Link::default() });
+        shared.is_connected.store(true, Ordering::Release);
+        self.link.send_replace(Link::default());
         progress.exchange.acknowledge(checkpoint);
         Ok(())
     }

@@ -102,6 +102,7 @@ async fn a_follower_fails_over_and_then_decides_up_to_its_staleness_limit() {
     let root = cluster.client(1).await;
     create_user(&root, "ada").await;
     let shop = user_with_key(&root, "shop").await;
+    let early = set_policy(&root, "ada", DENY_SECRETS).await.metadata.unwrap().token;
     let (first, second) = (Proxy::start(&cluster, 1).await, Proxy::start(&cluster, 2).await);
     let (client, ahead) = with_adjustable_clock(&connect(&cluster, &[&first, &second], shop).await);
     let limit = Duration::from_secs(3_600);
@@ -118,9 +119,11 @@ async fn a_follower_fails_over_and_then_decides_up_to_its_staleness_limit() {
     let earlier = follower.decide(&get_order()).unwrap();
     let later = follower.decide(&get_order()).unwrap();
     assert!(later.is_allowed() && later.staleness() >= earlier.staleness());
-    let covered = follower.authorize(&message(get_order(), Some(at_least(&token)))).await;
-    assert_eq!(covered.unwrap().decision.unwrap().effect(), Effect::Allow);
-    for mode in [at_least(&unseen), Mode::Strong(true)] {
+    for token in [token, early] {
+        let covered = follower.authorize(&message(get_order(), Some(at_least(&token)))).await;
+        assert_eq!(covered.unwrap().decision.unwrap().effect(), Effect::Allow);
+    }
+    for mode in [at_least(&unseen), at_least("forged"), Mode::Strong(true)] {
         follower.authorize(&message(get_order(), Some(mode))).await.unwrap_err();
     }
 
