@@ -138,10 +138,11 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
         return Ok(UNSIGNED_BODY_TIMEOUT);
     }
     let view = cluster.views.load();
-    let account = view.directory.account_of_key(id).and_then(|account| view.account(account).ok());
+    let account = view.directory.account_of_key(id).map(|account| view.account(account));
+    let is_fenced = matches!(&account, Some(Err(error)) if error.reason == Reason::AccountFenced);
     let session = header(parts, "x-amz-security-token")
         .map(|token| Session::open(&cluster.cluster_key, token, cluster.platform.wall().0));
-    if account.is_some_and(|account| account.access_key(id).is_some())
+    if matches!(account, Some(Ok(account)) if account.access_key(id).is_some())
         || matches!(session, Some(Ok(_)))
     {
         return Ok(BODY_TIMEOUT);
@@ -151,7 +152,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
         return Err(ServiceError::new(Reason::ExpiredToken, error.to_string()));
     }
     // The key may arrive with the positions that the tokens cover, or once the node is ready.
-    if tokens(parts).is_some() || cluster.check_ready().is_err() {
+    if tokens(parts).is_some() || is_fenced || cluster.check_ready().is_err() {
         return Ok(UNSIGNED_BODY_TIMEOUT);
     }
     Err(unknown_key_error(id))
