@@ -67,6 +67,10 @@ pub(super) fn caller(req: &Request<'_>, credentials: &Credentials) -> Result<Cal
 async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerError> {
     let (cluster, ended) = (req.cluster, || HandlerError::SignIn(SignInReason::Ended));
     cluster.check_ready()?;
+    if let Ok(account) = AccountId::from_u64(handle.account) {
+        let view = cluster.views.load();
+        view.check_replayed(view.groups_of(account))?;
+    }
     req.wait_for(&handle.token).await;
     let state = req.account(handle.account).ok_or_else(ended)?;
     let session = state.sign_in_session(&handle.session, req.now()).ok_or_else(ended)?.clone();
