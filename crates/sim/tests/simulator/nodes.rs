@@ -153,7 +153,7 @@ fn faults_do_not_grant_extra_sign_in_attempts() {
 #[ignore = "integration tier"]
 fn deleted_keys_stay_deleted_after_power_loss() {
     let scenario = "scenarios/power-loss.toml";
-    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..1"]]);
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
     let stdout = stdout_text(&output);
     assert!(output.status.success(), "{stdout}");
     for outcome in ["restarts that waited for a leader", "restarts that served without a leader"] {
