@@ -449,11 +449,23 @@ impl NodeStore {
         after: Dot,
         row: &mut Option<Bytes>,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let step = self.index_step(after.origin, after.sequence, row.as_ref())?.unwrap_or_default();
-        if let Some(last) = step.last() {
-            *row = Some(last.row.clone());
+        let Dot { origin, sequence } = after;
+        loop {
+            let position = self.position(origin)?;
+            let mut step = self.index_step(origin, sequence, row.as_ref())?.unwrap_or_default();
+            // A scan can miss both the old and the new row of a key that is written meanwhile. The
+            // new row follows `position`, so the next scan must start no later.
+            if self.position(origin)? != position {
+                step.retain(|found| found.sequence <= position);
+                if step.is_empty() {
+                    continue;
+                }
+            }
+            if let Some(last) = step.last() {
+                *row = Some(last.row.clone());
+            }
+            return Ok(step.into_iter().map(|found| found.key).collect());
         }
-        Ok(step.into_iter().map(|row| row.key).collect())
     }
 
     /// Returns the merged position of one origin.
