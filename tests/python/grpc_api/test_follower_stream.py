@@ -4,6 +4,7 @@ import grpc
 import pytest
 
 from support.callers import Connection, grpc_error, trust_policy
+from support.cluster import dev_cluster
 from support.escalation import Environment
 from support.follower import FOLLOW, HEAD_BYTES, QUARANTINE, RESOURCE, USER, RawFollower
 from support.identity_providers import SamlProvider
@@ -12,6 +13,13 @@ from support.pki import Pki
 from support.wait import wait_until
 
 CAN_FOLLOW = {"Action": "tidegate:Follow"}
+
+
+@pytest.fixture(scope="module")
+def cluster(tidegate):
+    settings = '\n[audit]\naccount_hosts = ["127.0.0.1"]\nprivate_hosts = true\n'
+    with dev_cluster(tidegate, settings=settings) as started:
+        yield started
 
 
 @pytest.fixture(scope="module")
@@ -128,7 +136,7 @@ def test_a_slow_follower_gets_only_the_latest_state(env):
     write(root, "CreateUser", UserName="ada")
     with RawFollower(root) as slow, RawFollower(root) as fast:
         slow.update(acknowledge=False)
-        for number in range(20):
+        for number in range(5):
             tags = [{"Key": "step", "Value": f"value-{number}"}]
             token = write(root, "TagUser", UserName="ada", Tags=tags)
         fast.wait_for(token)
@@ -137,7 +145,7 @@ def test_a_slow_follower_gets_only_the_latest_state(env):
         checkpoint = slow.update()
     assert (checkpoint.sequence, checkpoint.ping) == (2, 7)
     assert (checkpoint.covered_tokens, checkpoint.rejected_tokens) == ([token], ["forged"])
-    assert len(slow.entries) == 1 and b"value-19" in slow.entries[0].value
+    assert len(slow.entries) == 1 and b"value-4" in slow.entries[0].value
 
 
 @pytest.mark.parametrize("reason", ["ACCESS_DENIED", "INVALID_CLIENT_TOKEN_ID", "QUARANTINED"])

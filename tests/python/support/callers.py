@@ -126,7 +126,8 @@ def grpc_error(error: grpc.RpcError) -> Response:
     """Converts an error. The code is the reason in its ErrorInfo, or else its status code."""
     details = dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
     # The reason is the first field of ErrorInfo. Matching it avoids depending on google.rpc.
-    match = re.search(rb"google\.rpc\.ErrorInfo\x12.{1,2}\n.([A-Z_]+)", details, re.DOTALL)
+    pattern = rb"google\.rpc\.ErrorInfo\x12[\x80-\xff]?[\x00-\x7f]\n.([A-Z_]+)"
+    match = re.search(pattern, details, re.DOTALL)
     return Response(match[1].decode() if match else error.code().name, error.details() or "")
 
 
