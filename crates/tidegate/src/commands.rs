@@ -1,5 +1,6 @@
 //! Command-line parsing, dispatch and exit codes.
 
+mod agent;
 mod audit;
 mod backup;
 mod call;
@@ -66,7 +67,7 @@ pub(crate) struct GlobalOptions {
     /// Read consistency: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN
     #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
     consistency: call::ConsistencyArg,
-    /// Wait until the change has propagated to: all (default), quorum, region:NAME or nodes:n4,n5
+    /// Wait until the change has reached: all (default), followers, quorum, region:NAME or nodes:n4
     #[arg(
         long,
         global = true,
@@ -138,6 +139,11 @@ enum Command {
     ///
     /// The profile supplies the nodes, the CA and the gateway's own access key.
     Gateway(Box<gateway::GatewayArgs>),
+    /// Serve decisions to a local application from a copy of an account
+    ///
+    /// The profile supplies the nodes, the CA and the agent's own access key, which needs
+    /// `tidegate:Follow`. SIGHUP reloads the key.
+    Agent(agent::AgentArgs),
     /// Watch a change propagate across regions
     Demo(demo::DemoArgs),
     /// Test a cluster's consistency guarantees
@@ -288,6 +294,7 @@ async fn dispatch(
         Command::Node(args) => node::run(args, globals).await,
         Command::Dev(args) => dev::run(args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
+        Command::Agent(args) => agent::run(args, globals).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,
