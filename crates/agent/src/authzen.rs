@@ -178,6 +178,7 @@ fn to_request(
         resource,
         context: context.collect(),
         subject,
+        include_message: true,
         ..pb::AuthorizationRequest::default()
     }
 }
