@@ -7,6 +7,7 @@ use crate::{
     guarantee::Guarantee,
     log::{Event, EventKind, Log, ReadConsistency, State},
     registers::{FinalState, History, Op, OpKind, Report, Violation, WriteId, analyze, rule},
+    servers,
 };
 
 /// A violation of a guarantee.
@@ -25,6 +26,8 @@ pub struct Finding {
 pub struct Verdict {
     /// How often each guarantee was exercised. Guarantees that were never exercised are absent.
     pub exercised: BTreeMap<Guarantee, u64>,
+    /// How often each guarantee constrained a follower's decision.
+    pub exercised_on_followers: BTreeMap<Guarantee, u64>,
     /// The violations found.
     pub findings: Vec<Finding>,
 }
@@ -121,6 +124,9 @@ fn translate(log: &Log) -> Translated {
                 }
             }
             EventKind::Propagated { id } => OpKind::Propagated { id: *id },
+            &EventKind::ReachedFollower { id, follower } => {
+                OpKind::ReachedFollower { id, follower }
+            }
             EventKind::FinalRead { register, state } => {
                 let last = finals.entry(event.node).or_default();
                 match writers.observed(*register, state, event) {
@@ -134,9 +140,18 @@ fn translate(log: &Log) -> Translated {
         translated.history.ops.push(Op { start: event.start, end: event.end, kind });
         translated.event_indexes.push(index);
     }
-    let acknowledged: BTreeSet<WriteId> = translated
-        .history
-        .ops
+    drop_unknown_registers(&mut finals, &translated.history.ops, unknown_at_end);
+    translated.history.finals = finals;
+    translated
+}
+
+/// Removes the registers whose final state cannot be checked.
+fn drop_unknown_registers(
+    finals: &mut BTreeMap<u64, FinalState>,
+    ops: &[Op],
+    mut unknown_at_end: Vec<u32>,
+) {
+    let acknowledged: BTreeSet<WriteId> = ops
         .iter()
         .filter_map(|op| match op.kind {
             OpKind::Write { id, revision: Some(_), .. } => Some(id),
@@ -156,8 +171,6 @@ fn translate(log: &Log) -> Translated {
             last.registers.remove(register);
         }
     }
-    translated.history.finals = finals;
-    translated
 }
 
 /// Maps a register rule to its guarantee.
@@ -199,6 +212,15 @@ impl<'a> LogIndex<'a> {
         self.log.events.get(index)
     }
 
+    /// Returns a write's revision, or 0 if it was not acknowledged.
+    fn revision(&self, id: WriteId) -> u64 {
+        let event = self.writes.get(&id).and_then(|index| self.event(*index));
+        match event.map(|e| &e.kind) {
+            Some(EventKind::Write { revision: Some(revision), .. }) => *revision,
+            _ => 0,
+        }
+    }
+
     /// Returns the log indexes of a minimal set of events that demonstrates a missed write.
     fn minimal_evidence(&self, violation: &Violation) -> Vec<usize> {
         let Violation::Missed { rule, at, node, register, required: wanted, .. } = violation else {
@@ -213,16 +235,12 @@ impl<'a> LogIndex<'a> {
                 )
         };
         let Some(read) = ops.iter().position(missed) else { return Vec::new() };
-        let revision = |id: &WriteId| {
-            let event = self.writes.get(id).and_then(|index| self.event(*index));
-            match event.map(|e| &e.kind) {
-                Some(EventKind::Write { revision: Some(revision), .. }) => *revision,
-                _ => 0,
-            }
+        let revision = |id: &WriteId| self.revision(*id);
+        let Some(OpKind::Read { floor, seen, .. }) = ops.get(read).map(|op| &op.kind) else {
+            return Vec::new();
         };
-        let read_floor = match ops.get(read).map(|op| &op.kind) {
-            Some(OpKind::Read { floor, .. }) => floor.as_slice(),
-            _ => &[],
+        let is_earlier_report = |op: &Op, id: &WriteId| {
+            *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
         };
         let mut retained: Vec<usize> = Vec::new();
         let mut witness: Option<usize> = None;
@@ -236,14 +254,10 @@ impl<'a> LogIndex<'a> {
                 }
                 // Keep the observed write, or the read would look like a phantom value.
                 OpKind::Write { id, .. } => {
-                    let seen = matches!(
-                        ops.get(read).map(|o| &o.kind),
-                        Some(OpKind::Read { seen: Some(s), .. }) if s == id
-                    );
-                    if seen {
+                    if *seen == Some(*id) {
                         retained.push(index);
                     }
-                    *rule == rule::TOKEN && read_floor.contains(id) && revision(id) >= *wanted
+                    *rule == rule::TOKEN && floor.contains(id) && revision(id) >= *wanted
                 }
                 OpKind::Read { register: r, node: n, seen: Some(seen), .. } => {
                     *rule == rule::MONOTONIC
@@ -253,7 +267,10 @@ impl<'a> LogIndex<'a> {
                         && revision(seen) >= *wanted
                 }
                 OpKind::Propagated { id } => {
-                    *rule == rule::PROPAGATED && op.end < *at && revision(id) >= *wanted
+                    !servers::is_follower(*node) && is_earlier_report(op, id)
+                }
+                OpKind::ReachedFollower { id, follower } => {
+                    follower == node && is_earlier_report(op, id)
                 }
                 OpKind::Read { .. } => false,
             };
@@ -263,7 +280,8 @@ impl<'a> LogIndex<'a> {
         }
         retained.extend(witness);
         // Keep the write that the propagation report refers to.
-        if let Some(OpKind::Propagated { id }) = witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
+        if let Some(OpKind::Propagated { id } | OpKind::ReachedFollower { id, .. }) =
+            witness.and_then(|p| ops.get(p)).map(|op| &op.kind)
         {
             let is_named_write =
                 |op: &Op| matches!(&op.kind, OpKind::Write { id: i, .. } if i == id);
@@ -431,7 +449,8 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
                 // A not-found error has no staleness bound.
                 if staleness.is_some_and(|s| s > *consistency) {
                     let message = format!(
-                        "n{node} exceeded the requested staleness bound of {consistency:?}"
+                        "{} exceeded the requested staleness bound of {consistency:?}",
+                        servers::name(node)
                     );
                     report(Guarantee::StalenessBound, message, vec![index]);
                 }
@@ -474,6 +493,9 @@ fn check_nodes(log: &Log, verdict: &mut Verdict) {
 /// Counts how often each guarantee was exercised, including those that the register rules do not
 /// count.
 fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &mut Verdict) {
+    let on_followers = report.exercised_on_followers.iter().filter(|(r, _)| **r != rule::TOKEN);
+    verdict.exercised_on_followers =
+        on_followers.map(|(rule, n)| (guarantee(rule, false), *n)).collect();
     let exercised = &mut verdict.exercised;
     for (rule, n) in report.exercised.iter().filter(|(rule, _)| **rule != rule::TOKEN) {
         *exercised.entry(guarantee(rule, false)).or_default() += n;
@@ -488,6 +510,12 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
             continue;
         };
         *exercised.entry(Guarantee::NoPhantomValues).or_default() += 1;
+        let mut count = |guarantee| {
+            *exercised.entry(guarantee).or_default() += 1;
+            if servers::is_follower(event.node) {
+                *verdict.exercised_on_followers.entry(guarantee).or_default() += 1;
+            }
+        };
         if let ReadConsistency::AtLeast(ids) = consistency {
             let is_own = |id: &WriteId| {
                 index
@@ -497,10 +525,10 @@ fn count_exercised(log: &Log, index: &LogIndex<'_>, report: &Report, verdict: &m
                     .is_some_and(|e| e.session == event.session)
             };
             if ids.iter().any(is_own) {
-                *exercised.entry(Guarantee::ReadYourWrites).or_default() += 1;
+                count(Guarantee::ReadYourWrites);
             }
             if ids.iter().any(|id| !is_own(id)) {
-                *exercised.entry(Guarantee::TokenFloor).or_default() += 1;
+                count(Guarantee::TokenFloor);
             }
         }
         let write = if let State::WrittenBy(id) = state { index.writes.get(id) } else { None };

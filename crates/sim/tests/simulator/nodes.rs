@@ -3,6 +3,8 @@
 
 use std::process::{Command, Output};
 
+use tidegate_sim::counts::Counts;
+
 /// Seeds that failed in the past. In seed 2, a write acknowledged on retry reported the revision of
 /// the retry.
 const REGRESSIONS: [u64; 1] = [2];
@@ -45,10 +47,16 @@ fn runs_are_deterministic() {
 #[test]
 fn regression_seeds_pass() {
     let [a, b] = [REGRESSIONS[0], 12].map(|seed| seed.to_string());
-    let args_for = |seed| ["--in-process", "--seconds", "30", "--seed", seed];
+    let args_for = |seed| ["--in-process", "--emit-counts", "--seconds", "30", "--seed", seed];
+    let mut counts = Counts::default();
     for output in run_parallel([&args_for(&a), &args_for(&b)]) {
-        assert!(output.status.success(), "{}", stdout_text(&output));
+        let stdout = stdout_text(&output);
+        assert!(output.status.success(), "{stdout}");
+        stdout.lines().for_each(|line| _ = counts.parse_line(line));
     }
+    println!("{counts}");
+    let missed = counts.missed();
+    assert!(!missed.iter().any(|name| name.ends_with(", on followers")), "{missed:?}");
 }
 
 #[test]
@@ -114,6 +122,21 @@ fn detects_skipped_syncs() {
 
 #[test]
 #[ignore = "integration tier"]
+fn detects_a_wait_that_skips_followers() {
+    // These seeds have a heavy load, and so many waits.
+    let is_detected = [["0", "5"], ["10", "15"], ["20", "25"], ["30", "35"]].iter().any(|seeds| {
+        let bug = "wait-skips-followers";
+        let args_for = |seed| ["--in-process", "--seconds", "40", "--bug", bug, "--seed", seed];
+        let outputs = run_parallel([&args_for(seeds[0]), &args_for(seeds[1])]);
+        outputs.iter().map(stdout_text).any(|stdout| {
+            stdout.lines().any(|line| line.contains("is visible: at") && line.contains(", f"))
+        })
+    });
+    assert!(is_detected, "none of eight seeds found a follower without a propagated write");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn faults_do_not_grant_extra_sign_in_attempts() {
     let [output] = run_parallel([&[
         "--shrink",
@@ -130,7 +153,7 @@ fn faults_do_not_grant_extra_sign_in_attempts() {
 #[ignore = "integration tier"]
 fn deleted_keys_stay_deleted_after_power_loss() {
     let scenario = "scenarios/power-loss.toml";
-    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..1"]]);
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
     let stdout = stdout_text(&output);
     assert!(output.status.success(), "{stdout}");
     for outcome in ["restarts that waited for a leader", "restarts that served without a leader"] {
