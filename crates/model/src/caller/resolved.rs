@@ -19,7 +19,7 @@ const COMPOSE_POLICIES_MIN: usize = 5;
 const COMPOSED_BYTES_MAX: usize = 64 << 20;
 /// The cost of compiling and indexing one byte of a policy, in steps of a [`Budget`].
 const COMPILE_STEPS_PER_BYTE: usize = 16;
-/// Maximum charge for one caller. It leaves a single decision half of its limit on a serving thread.
+/// Maximum charge for one caller. It leaves a decision half of its limit on a serving thread.
 const COMPILE_STEPS_MAX: usize = 500_000;
 
 static COMPOSED_BYTES: AtomicUsize = AtomicUsize::new(0);

@@ -1,6 +1,6 @@
 //! A cache of compiled policies, shared by all accounts in the process.
 //!
-//! A compiled policy is about ten times the size of its document, and most policies of a large
+//! A compiled policy is several times the size of its document, and most policies of a large
 //! account are idle, so the state holds only documents. Compilation is a pure function of a
 //! document, so the contents of the cache affect no result.
 
@@ -159,7 +159,6 @@ mod tests {
             let weight = compile().estimated_bytes();
             let heap = allocation_counter::measure(|| kept = Some(compile())).bytes_current;
             let heap = usize::try_from(heap).unwrap();
-            println!("{weight} {heap}");
             assert!(weight >= heap, "{weight} for {heap} bytes: {text:.120}");
         }
     }

@@ -84,7 +84,6 @@ fn a_user_with_a_policy_and_a_key_fits_the_memory_budget() {
             }
         });
         let per_user = heap.bytes_current.unsigned_abs() / USERS;
-        println!("PERUSER {per_user}");
         assert!(per_user <= bytes_max, "{per_user} bytes per user; inline: {is_inline}");
     }
 }
