@@ -37,7 +37,7 @@ struct Finished {
 }
 
 enum Event {
-    Finished(Box<Finished>),
+    Finished(Finished),
     Received(Result<Option<AuthorizeStreamRequest>, Status>),
     Stop,
 }
@@ -47,14 +47,14 @@ async fn decide(
     floor: Vec<String>,
     sequence: u64,
     message: AuthorizeStreamRequest,
-) -> Box<Finished> {
+) -> Finished {
     let bytes = message.encoded_len();
     let AuthorizeStreamRequest { correlation_id, request, consistency, in_order } = message;
     let mode = consistency.as_ref().and_then(|consistency| consistency.mode.as_ref());
     let has_own_tokens = matches!(mode, Some(Mode::AtLeastAsFresh(own)) if !own.tokens.is_empty());
     let item = request.ok_or_else(missing_request);
     let result = decide_batch(follower, &floor, [item], consistency).await;
-    Box::new(Finished { sequence, bytes, correlation_id, in_order, has_own_tokens, floor, result })
+    Finished { sequence, bytes, correlation_id, in_order, has_own_tokens, floor, result }
 }
 
 impl Finished {

@@ -1,4 +1,4 @@
-"""One node and two agents that all tests share."""
+"""One node that all tests share, and agents that follow it."""
 
 import pytest
 from tidegate import Client

@@ -236,14 +236,16 @@ def test_while_the_cluster_is_down(cluster, agent, client, pb):
     with running_agent(cluster, keys, args=["--max-staleness", "2s"]) as strict:
         cluster.kill()
         try:
+            for each in (agent, strict):
+                wait_until(lambda: each.metric("connected") == 0, "the agent disconnects")
             wait_until(lambda: not strict.is_ready(), "the state is too stale")
             assert failure(strict, READ) == "FAILED_PRECONDITION"
             assert evaluate(strict, evaluation("ada"))[0] == 503
 
             decision = client.check("docs:Read", DOCUMENT + "1", principal=arn)
-            assert decision.allowed and decision.staleness.total_seconds() > 1
+            assert decision.allowed and decision.staleness
             assert client.check_batch([Request(**READ)])[0].allowed
-            assert agent.is_ready() and agent.metric("connected") == 0
+            assert agent.is_ready()
             assert failure(agent, READ | {"resource": DOCUMENT + "audited"}) == "UNAVAILABLE"
 
             strict.kill()

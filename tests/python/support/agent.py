@@ -75,7 +75,8 @@ class Agent:
         return os.environ | {"TIDEGATE_AGENT": self.address} | token
 
     def channel(self) -> grpc.Channel:
-        return grpc.insecure_channel(self.address.removeprefix("http://"))
+        options = [("grpc.default_authority", "localhost")]
+        return grpc.insecure_channel(self.address.removeprefix("http://"), options)
 
     def request(self, path: str, body=None, **headers) -> tuple[int, str]:
         """Sends a GET, or a POST with a JSON body. A header that is `None` is omitted."""
