@@ -191,7 +191,8 @@ func TestHungConnectionIsReplaced(t *testing.T) {
 	client := newTestClient(t, Config{AttemptTimeout: 50 * time.Millisecond}, always(allow))
 	var latest atomic.Pointer[lossyConn]
 	n := client.nodes[0]
-	n.transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	transport := n.transport.(*http.Transport)
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := n.dial(ctx, network, address)
 		lossy := &lossyConn{Conn: conn}
 		latest.Store(lossy)

@@ -1,12 +1,14 @@
 """Who can call an agent, and which calls it accepts."""
 
 import json
+import re
 import socket
 import stat
 import subprocess
 
 import grpc
 import pytest
+import requests
 from tidegate import Client, Request, TidegateError
 
 from support import authzen
@@ -111,6 +113,18 @@ def test_socket_permissions(cluster, agent):
     assert stat.S_IMODE(agent.socket.stat().st_mode) == 0o600
     with running_agent(cluster, cluster.service_keys, args=["--socket-mode", "660"]) as shared:
         assert stat.S_IMODE(shared.socket.stat().st_mode) == 0o660
+
+
+def test_the_admin_listener_serves_no_decisions(cluster):
+    args = ["--admin-listen", "127.0.0.1:0"]
+    with (
+        running_agent(cluster, cluster.service_keys, args=args) as agent,
+        requests.Session() as http,
+    ):
+        url, http.trust_env = re.search(r"are at (\S+)", agent.log.read_text())[1], False
+        assert "tidegate_agent_ready 1" in http.get(url + "/metrics").text
+        assert http.post(url + EVALUATION, json=BODY).status_code == 404
+        cluster.tidegate("health", url.removeprefix("http://"))
 
 
 def test_unsafe_settings_are_rejected(agent, tcp_agent):

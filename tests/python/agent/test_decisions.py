@@ -11,7 +11,7 @@ from tidegate import AtLeast, Client, Request, TidegateError
 
 from support import authzen
 from support.agent import PERMISSIONS, SERVICE, running_agent, write_profile
-from support.clients import DOCUMENT, IAM, READ
+from support.clients import DOCUMENT, IAM, READ, policy
 from support.grpc import GrpcClient
 from support.wait import wait_until
 
@@ -158,6 +158,18 @@ def test_quarantine_and_lift(cluster, client):
     assert quarantine.reason == "leaked"
     cluster.tidegate("quarantine", "lift", quarantine.id)
     wait_until(lambda: effect(client, arn) == "allow", "the lift arrives")
+
+
+def test_a_revoked_session_is_denied(cluster, client):
+    role, user = IAM + "role/customer", cluster.create_user("sts:AssumeRole")[0]
+    sts = cluster.client("sts", keys=cluster.create_key(user))
+    session = sts.assume_role(RoleArn=role, RoleSessionName="work")["Credentials"]
+    identity = cluster.client_for("sts", session).get_caller_identity()
+    caller = identity["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-caller"]
+    grant = {"Effect": "Allow", "Principal": {"AWS": role}, "Action": "docs:Read", "Resource": "*"}
+    assert effect(client, caller, resource_policy=policy(grant)) == "allow"
+    cluster.tidegate("quarantine", "revoke-sessions", role)
+    assert effect(client, caller, resource_policy=policy(grant)) == "implicit_deny"
 
 
 def test_audited_decisions_reach_the_audit_log(cluster, agent, client):

@@ -232,8 +232,8 @@ pub(crate) async fn run(
 
 /// Connects to the agent that the command names, which needs no profile, or else to the nodes.
 async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Client, BoxError> {
-    if let ClientCommand::Authorize(args) | ClientCommand::Explain(args) | ClientCommand::Plan(args) =
-        command
+    use ClientCommand::{Authorize, Explain, Plan};
+    if let Authorize(args) | Explain(args) | Plan(args) = command
         && let Some(agent) = &args.agent
     {
         let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
