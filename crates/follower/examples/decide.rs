@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let credentials = Credentials {
         access_key_id: variable("AWS_ACCESS_KEY_ID")?,
         secret_access_key: variable("AWS_SECRET_ACCESS_KEY")?,
-        session_token: env::var("AWS_SESSION_TOKEN").ok(),
+        session_token: env::var("AWS_SESSION_TOKEN").ok().filter(|token| !token.is_empty()),
     };
     let client = Client::connect(&endpoints, &ca, credentials).await?;
     let limit = Duration::from_secs(60);
