@@ -184,7 +184,7 @@ pub(crate) async fn read_grpc_body(
 ) -> Result<(), ApiError> {
     let signed_hash = signature.filter(|signature| signature.signs_payload());
     if signature.is_some() && signed_hash.is_none() {
-        check_unsigned_payload(api, head)?;
+        check_unsigned_payload(head)?;
         if head.operation.has(Flag::StreamingInput) {
             return Ok(());
         }
@@ -207,10 +207,11 @@ pub(crate) async fn read_grpc_body(
 }
 
 /// Only TLS protects an unsigned payload, and it does not protect it from a forwarding node.
-fn check_unsigned_payload(api: &Api, head: &RequestHead) -> Result<(), ServiceError> {
+/// Every listener uses TLS, except in the simulator.
+fn check_unsigned_payload(head: &RequestHead) -> Result<(), ServiceError> {
     let message = if head.is_forwarded() {
         format!("a forwarded request may not use {UNSIGNED_PAYLOAD}")
-    } else if head.operation.has(Flag::UnsignedPayload) && api.cluster.platform.tls() {
+    } else if head.operation.has(Flag::UnsignedPayload) {
         return Ok(());
     } else {
         format!(

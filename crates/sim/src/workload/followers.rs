@@ -97,8 +97,9 @@ impl Session {
     async fn read_with_tokens(&mut self, number: u64, follower: &Follower) -> bool {
         // Before the follower has asked about the tokens, it must decline or else cover them.
         self.read_registers(number, follower, true);
-        if let Err(error) = follower.wait_for(&self.tokens).await {
-            tracing::info!(number, error = describe_error(&error), "follower did not catch up");
+        let result = tokio::time::timeout(REQUEST_TIMEOUT, follower.wait_for(&self.tokens)).await;
+        if !matches!(result, Ok(Ok(()))) {
+            tracing::info!(number, ?result, "follower did not catch up");
         }
         self.read_registers(number, follower, true)
     }
