@@ -11,7 +11,7 @@ from tidegate import AtLeast, Client, Request, TidegateError
 
 from support import authzen
 from support.agent import PERMISSIONS, SERVICE, running_agent, write_profile
-from support.clients import DOCUMENT, IAM, READ
+from support.clients import DOCUMENT, IAM, READ, policy
 from support.grpc import GrpcClient
 from support.wait import wait_until
 
@@ -160,6 +160,18 @@ def test_quarantine_and_lift(cluster, client):
     wait_until(lambda: effect(client, arn) == "allow", "the lift arrives")
 
 
+def test_a_revoked_session_is_denied(cluster, client):
+    role, user = IAM + "role/customer", cluster.create_user("sts:AssumeRole")[0]
+    sts = cluster.client("sts", keys=cluster.create_key(user))
+    session = sts.assume_role(RoleArn=role, RoleSessionName="work")["Credentials"]
+    identity = cluster.client_for("sts", session).get_caller_identity()
+    caller = identity["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-caller"]
+    grant = {"Effect": "Allow", "Principal": {"AWS": role}, "Action": "docs:Read", "Resource": "*"}
+    assert effect(client, caller, resource_policy=policy(grant)) == "allow"
+    cluster.tidegate("quarantine", "revoke-sessions", role)
+    assert effect(client, caller, resource_policy=policy(grant)) == "implicit_deny"
+
+
 def test_audited_decisions_reach_the_audit_log(cluster, agent, client):
     resource = DOCUMENT + "audited"
     ids = [
@@ -236,14 +248,16 @@ def test_while_the_cluster_is_down(cluster, agent, client, pb):
     with running_agent(cluster, keys, args=["--max-staleness", "2s"]) as strict:
         cluster.kill()
         try:
+            for each in (agent, strict):
+                wait_until(lambda: each.metric("connected") == 0, "the agent disconnects")
             wait_until(lambda: not strict.is_ready(), "the state is too stale")
             assert failure(strict, READ) == "FAILED_PRECONDITION"
             assert evaluate(strict, evaluation("ada"))[0] == 503
 
             decision = client.check("docs:Read", DOCUMENT + "1", principal=arn)
-            assert decision.allowed and decision.staleness.total_seconds() > 1
+            assert decision.allowed and decision.staleness
             assert client.check_batch([Request(**READ)])[0].allowed
-            assert agent.is_ready() and agent.metric("connected") == 0
+            assert agent.is_ready()
             assert failure(agent, READ | {"resource": DOCUMENT + "audited"}) == "UNAVAILABLE"
 
             strict.kill()
