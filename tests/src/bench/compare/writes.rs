@@ -31,7 +31,7 @@ const NODES: [u64; 3] = [1, 2, 3];
 /// Numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
 /// Number of distinct users (Tidegate) or keys (etcd) written.
-const ENTITIES: usize = 1_000;
+const ENTITIES: usize = 256;
 /// Size of each value.
 const VALUE_BYTES: usize = 256;
 /// Number of connections shared by the clients.
