@@ -49,7 +49,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let message = AuthorizeRequest { request: Some(request), consistency: None };
                 match follower.authorize(&message).await.map(|response| response.decision) {
                     Ok(decision) => {
-                        println!("{:?} ({cause})", decision.unwrap_or_default().effect())
+                        println!("{:?} ({cause})", decision.unwrap_or_default().effect());
                     }
                     Err(error) => println!("Error: {error}"),
                 }

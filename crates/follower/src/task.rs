@@ -215,7 +215,7 @@ impl Task {
         let interval = (self.shared.max_staleness / 4).clamp(INTERVAL_MIN, PING_INTERVAL);
         let (mut last_received, mut next_ping) = (Instant::now(), Instant::now() + interval);
         loop {
-            let patience = if progress.has_checkpoint { SILENCE_TIMEOUT } else { SNAPSHOT_TIMEOUT };
+            let timeout = if progress.has_checkpoint { SILENCE_TIMEOUT } else { SNAPSHOT_TIMEOUT };
             let exchange = &mut progress.exchange;
             if flush && exchange.unconfirmed_uses.is_empty() && self.shared.uses.lock().len() == 0 {
                 return Ok(());
@@ -239,7 +239,7 @@ impl Task {
                     // Buffered messages are always ready, and would monopolize the thread.
                     tokio::task::yield_now().await;
                 }
-                () = sleep_until(last_received + patience) => return Err(silent(patience)),
+                () = sleep_until(last_received + timeout) => return Err(silent(timeout)),
                 Some(query) = self.queries.recv(), if exchange.can_ask() => exchange.ask(query),
             }
         }

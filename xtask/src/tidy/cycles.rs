@@ -24,7 +24,7 @@ pub(super) struct Exception {
 pub(super) const EXCEPTIONS: &[Exception] = &[
     Exception {
         directory: "crates/consensus",
-        modules: &["history", "log", "machine", "tail", "types", "wire"],
+        modules: &["durability", "history", "machine", "stored", "types", "wire"],
         justification: "openraft's type configuration names the state machine's snapshot type, \
             which every other module is generic over; `history` also reads the state machine's \
             applied position",

@@ -72,7 +72,7 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         metrics: Arc::new(Metrics::new()),
         confirm: Arc::new(|_| Box::pin(async { Vec::new() })),
         me: ME,
-        started: core::time::Duration::ZERO,
+        started: Duration::ZERO,
         home_region: "r".to_owned(),
         pending: PendingMerges::default(),
         freshness_persisted_at: None,

@@ -194,7 +194,7 @@ fn from_caller_token(
     Ok((resolved, veto))
 }
 
-/// Looks up a principal that [`find_user`] did not find. Returns `None` if it is unknown to this node.
+/// Looks up a principal that [`find_user`] did not find. Returns `None` if it is unknown here.
 fn resolve_principal(
     state: &AccountState,
     principal: &str,
