@@ -98,11 +98,15 @@ fn principal(state: &AccountState, arn: &Arn) -> Option<Arc<ResolvedCaller>> {
 /// Conditions are ignored because only the writer saw the request context.
 fn authorized_issuer_account(view: &View, issuer: &str, action: &str) -> Option<AccountId> {
     let arn = Arn::parse(issuer).ok()?;
-    let state = view.account(arn.account_id()?).ok()?;
+    let account = arn.account_id()?;
+    // A claim must stay in force while its issuer's account is fenced. This gives the writer no
+    // more power than naming that account's root user as the issuer.
+    let Ok(state) = view.find_account(account) else { return Some(account) };
+    let state = state?;
     let resolved = principal(state, &arn)?;
     let (action, context) = (Action::parse(action).ok()?, Context::default());
     let request = Request::new(&resolved.principal, &action, "*", &context);
     let is_allowed = resolved.principal.kind == PrincipalKind::Root
         || resolved.policies.identity.iter().any(|policy| policy.may_allow(&request));
-    is_allowed.then(|| state.id())
+    is_allowed.then_some(account)
 }

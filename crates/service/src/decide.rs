@@ -133,11 +133,15 @@ impl Veto {
         credentials: &CallerRef,
         resolved: &ResolvedCaller,
         now: UnixMillis,
-    ) -> Option<Self> {
-        let error = check_caller_status(view, state, credentials, resolved, now).err()?;
+    ) -> Result<Option<Self>, ServiceError> {
+        let error = match check_caller_status(view, state, credentials, resolved, now) {
+            Ok(()) => return Ok(None),
+            Err(error) if error.reason == Reason::AccountFenced => return Err(error),
+            Err(error) => error,
+        };
         let subject = QuarantineSubject::from_caller(credentials, resolved);
         let quarantine = find_quarantine(view, state, &subject, now).cloned();
-        Some(quarantine.map_or(Self::Credentials(error.message), Self::Quarantine))
+        Ok(Some(quarantine.map_or(Self::Credentials(error.message), Self::Quarantine)))
     }
 }
 

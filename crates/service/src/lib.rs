@@ -59,8 +59,8 @@ pub use quarantine::{
     lift, list_quarantines, quarantine, revoke_sessions_before,
 };
 pub use quarantine_status::{
-    check_caller_status, creators_in_account, is_creator_quarantined, quarantine_deny_policy,
-    quarantine_error,
+    check_caller_status, check_lineage_accounts, creators_in_account, is_creator_quarantined,
+    quarantine_deny_policy, quarantine_error,
 };
 pub use residual_access::{RESIDUAL_ACCESS_MAX, ResidualAccess, residual_access};
 pub use session_rules::check_session;

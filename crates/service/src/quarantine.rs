@@ -318,7 +318,9 @@ pub fn check_list(
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
-    check(caller, "tidegate:ListQuarantines", &resource)
+    check(caller, "tidegate:ListQuarantines", &resource)?;
+    // A fenced account would appear to have no quarantines.
+    account.map_or(Ok(()), |account| view.find_account(account).map(drop))
 }
 
 /// Returns the resource ARN of an account, which is its root user's ARN.

@@ -36,7 +36,7 @@ pub(crate) fn quarantine_message(quarantine: &Quarantine) -> String {
 }
 
 /// Returns the longest-lasting quarantine that covers `subject`. For a session created from other
-/// accounts, their quarantines apply too.
+/// accounts, their quarantines apply too, provided that [`check_lineage_accounts`] succeeds.
 pub(crate) fn find_quarantine<'a>(
     view: &'a View,
     account: &'a AccountState,
@@ -70,6 +70,18 @@ pub(crate) fn find_quarantine<'a>(
         )
     });
     own.into_iter().chain(inherited).max()
+}
+
+/// Checks that this node can read the quarantines of the other accounts in a lineage.
+///
+/// # Errors
+///
+/// [`Reason::AccountFenced`].
+pub fn check_lineage_accounts(view: &View, lineage: &[String]) -> Result<(), ServiceError> {
+    for account in foreign_lineage(lineage).into_keys().flat_map(AccountId::from_u64) {
+        view.find_account(account)?;
+    }
+    Ok(())
 }
 
 /// Returns true if a quarantine that has not expired at `time` covers one of the `creators` of an
@@ -196,6 +208,7 @@ pub fn check_caller_status(
     account
         .check_caller_user(reference, &resolved.principal.entity_id, now.0)
         .map_err(status_error)?;
+    check_lineage_accounts(view, &reference.lineage)?;
     for (account_number, lineage) in foreign_lineage(&reference.lineage) {
         let home =
             AccountId::from_u64(account_number).ok().and_then(|account| view.account(account).ok());

@@ -162,6 +162,21 @@ impl View {
         state.ok_or_else(|| account_not_found(account))
     }
 
+    /// Like [`Self::account`], but returns `None` if the account is unknown to this node.
+    ///
+    /// # Errors
+    ///
+    /// [`Reason::AccountFenced`], which must not be mistaken for an account without restrictions.
+    pub fn find_account(
+        &self,
+        account: AccountId,
+    ) -> Result<Option<&Arc<AccountState>>, ServiceError> {
+        match self.account(account) {
+            Err(error) if error.reason == Reason::AccountFenced => Err(error),
+            result => Ok(result.ok()),
+        }
+    }
+
     /// Returns the cluster as an organization: the operator's account is the management account,
     /// and all others are members directly under the root. Returns `None` before bootstrap.
     pub fn organization(&self) -> Option<Arc<Organization>> {

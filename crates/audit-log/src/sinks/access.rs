@@ -6,7 +6,7 @@ use tidegate_audit::{
 };
 use tidegate_model::{AccountState, resource::SinkDeletion};
 use tidegate_policy::{AccountId, UnixMillis};
-use tidegate_service::is_creator_quarantined;
+use tidegate_service::{check_lineage_accounts, is_creator_quarantined};
 
 use super::Sink;
 use crate::log::AuditLog;
@@ -24,7 +24,8 @@ pub(super) struct Access {
 }
 
 impl Access {
-    /// Returns the sink's access in the current view, or `None` if the sink no longer exists.
+    /// Returns the sink's access in the current view, or `None` if the sink no longer exists or an
+    /// account that it depends on is fenced.
     pub(super) fn current(log: &AuditLog, sink: &Sink) -> Option<Self> {
         if sink.account == 0 {
             return Some(Self::default());
@@ -33,6 +34,7 @@ impl Access {
         let account: &AccountState = view.account(AccountId::from_u64(sink.account).ok()?).ok()?;
         let (stored, body) =
             account.all_sinks().find(|(stored, _)| stored.id == sink.resource_id)?;
+        check_lineage_accounts(&view, &stored.creators).ok()?;
         // A quarantine that expires after the deletion must not release what it withheld.
         let time = UnixMillis(body.deletion.as_ref().map_or(now, |deletion| deletion.time));
         let is_restricted = !body.suspended_by.is_empty()

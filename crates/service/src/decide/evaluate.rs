@@ -211,26 +211,26 @@ impl Evaluation<'_> {
 
     /// Looks up the resource. Only the operator's actions reach into another account, so other
     /// callers cannot probe that account's tags.
-    fn owned_resource(&self) -> TargetResource {
+    fn owned_resource(&self) -> Result<TargetResource, ServiceError> {
         let (action, own_state) = (self.action.as_str(), &self.caller.state);
         if let Some(other) = other_account(self.view, self.caller, action, self.resource)
-            && let Ok(state) = self.view.account(other)
+            && let Some(state) = self.view.find_account(other)?
         {
-            return TargetResource::entity_by_arn(state, self.resource);
+            return Ok(TargetResource::entity_by_arn(state, self.resource));
         }
         let manages_root = self.action.service() == "iam"
             && self.resource.ends_with(":root")
             && self.resource == own_state.root_arn()
             && !ACTIONS_ON_ROOT.iter().any(|listed| listed.eq_ignore_ascii_case(action));
-        if manages_root {
+        Ok(if manages_root {
             TargetResource::root(own_state)
         } else {
             TargetResource::by_arn(own_state, self.resource)
-        }
+        })
     }
 
     fn on_owned_resource(&self) -> Result<Verdict, ServiceError> {
-        let permission = RequiredPermission::new(self.action.as_str(), self.owned_resource());
+        let permission = RequiredPermission::new(self.action.as_str(), self.owned_resource()?);
         let mut context = self.context.clone();
         context.retain(|key| !permission.derives(key));
         let (principal, organization) = (self.principal(&context), &self.caller.organization);

@@ -190,7 +190,7 @@ fn from_caller_token(
     };
     resolved.charge_compilation(budget);
     check_query(caller, permission, &resolved, budget)?;
-    let veto = Veto::find(view, state, token_caller, &resolved, now).or(invalid_credentials);
+    let veto = Veto::find(view, state, token_caller, &resolved, now)?.or(invalid_credentials);
     Ok((resolved, veto))
 }
 

@@ -143,7 +143,7 @@ fn session(
         issued,
         ..CallerRef::default()
     };
-    let veto = match (Veto::find(view, state, &credentials, &session, now), &web.requester) {
+    let veto = match (Veto::find(view, state, &credentials, &session, now)?, &web.requester) {
         (None, Some(requester)) => requester_veto(view, caller, requester, now)?,
         (veto, _) => veto,
     };
@@ -185,7 +185,7 @@ fn requester_veto(
     let account = AccountId::from_u64(requester.account).map_err(|e| invalid(e.to_string()))?;
     let home = view.account(account)?;
     let veto = match home.resolve(requester, now.0) {
-        Ok(resolved) => Veto::find(view, home, requester, &resolved, now),
+        Ok(resolved) => Veto::find(view, home, requester, &resolved, now)?,
         Err(rejection) => Some(Veto::Credentials(rejection.message)),
     };
     if account == caller.account {

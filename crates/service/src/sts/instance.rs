@@ -75,7 +75,7 @@ pub fn instance_credentials(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<InstanceCredentials, ServiceError> {
-    let state = view.account(proof.account).map_err(|_| invalid_proof())?;
+    let state = view.find_account(proof.account)?.ok_or_else(invalid_proof)?;
     let found =
         state.resource(ResourceKind::Instance, &proof.instance).ok_or_else(invalid_proof)?;
     let registered = instance(&found.value).ok_or_else(invalid_proof)?;

@@ -12,7 +12,7 @@ use tidegate_policy::{
 };
 
 use crate::{
-    ServiceError, View,
+    Reason, ServiceError, View,
     quarantine_status::{find_quarantine, quarantine_error},
     trusted::is_foreign_id,
 };
@@ -60,7 +60,7 @@ impl<'a> TargetRole<'a> {
     ///
     /// # Errors
     ///
-    /// The principal's own account is unavailable at this node.
+    /// The principal's own account is unavailable at this node, or the role's is fenced.
     pub(crate) fn find(
         view: &'a View,
         account: AccountId,
@@ -72,7 +72,9 @@ impl<'a> TargetRole<'a> {
         };
         let state: &AccountState = match view.account(owner) {
             Ok(state) => state,
-            Err(error) if owner == account => return Err(error),
+            Err(error) if owner == account || error.reason == Reason::AccountFenced => {
+                return Err(error);
+            }
             Err(_) => return Ok(None),
         };
         let find = || {

@@ -82,6 +82,25 @@ fn read_replica_quarantine_needs_authorized_issuer() {
 }
 
 #[test]
+fn read_replica_quarantine_holds_while_the_issuer_is_fenced() {
+    let mut fixture = Fixture::new();
+    let ada = fixture.caller(ACCOUNT, "ada");
+    fixture.quarantine(arn(ADA));
+    fixture.view.fenced.insert((GroupId(1), OPERATOR));
+    let status = check_caller_status(&fixture.view, &ada.state, &ada.reference, &ada.resolved, NOW);
+    assert_eq!(error_reason(status), Reason::Quarantined);
+}
+
+#[test]
+fn fenced_account_is_not_reported_as_free_of_quarantines() {
+    let mut fixture = Fixture::new();
+    let operator = fixture.caller(OPERATOR, "");
+    fixture.view.fenced.insert((GroupId(1), ACCOUNT));
+    let listed = check_list(&fixture.view, &operator, AccountId::from_u64(ACCOUNT).ok());
+    assert_eq!(error_reason(listed), Reason::AccountFenced);
+}
+
+#[test]
 fn rejects_lift_of_decoy_with_same_id() {
     let mut fixture = Fixture::new();
     let operator = fixture.caller(OPERATOR, "");

@@ -87,6 +87,24 @@ fn cross_account_role_needs_both_accounts_and_records_lineage() {
 }
 
 #[test]
+fn fenced_account_fails_the_sessions_and_roles_that_depend_on_it() {
+    let mut fixture = Fixture::new();
+    fixture.create_account(OTHER);
+    let mut session = fixture.assume(&fixture.ada(), &worker()).unwrap();
+    session.reference.lineage = vec![format!("{OTHER}/AROAFEDERATED")];
+    let check_status = |view: &View| {
+        check_caller_status(view, &session.state, &session.reference, &session.resolved, NOW)
+    };
+    let guest = AssumeRole { role_arn: format!("arn:aws:iam::{OTHER}:role/guest"), ..worker() };
+    assert!(check_status(&fixture.view).is_ok());
+    assert_eq!(error_reason(fixture.assume(&fixture.ada(), &guest)), Reason::AccessDenied);
+
+    fixture.view.fenced.insert((GroupId(1), OTHER));
+    assert_eq!(error_reason(check_status(&fixture.view)), Reason::AccountFenced);
+    assert_eq!(error_reason(fixture.assume(&fixture.ada(), &guest)), Reason::AccountFenced);
+}
+
+#[test]
 fn lineage_prefixes_foreign_accounts() {
     let ids = |all: &[&str]| all.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>();
     let across = rebase_lineage;
