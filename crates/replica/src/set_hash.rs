@@ -4,8 +4,9 @@
 //! another set with the same sum in about 2^32 hashes (generalized birthday attack, Wagner 2002).
 //! This module sums vectors of 1,024 16-bit elements instead. That is `LtHash` (Bellare and
 //! Micciancio, 1997) with the parameters from Lewi et al., "Securing Update Propagation with
-//! Homomorphic Hashing" (2019). It provides over 200 bits of security and still supports
-//! incremental updates.
+//! Homomorphic Hashing" (2019). The sum provides over 200 bits of security and still supports
+//! incremental updates. Each vector is expanded from a record's SHA-256, so a forger cannot choose
+//! it, and the collision resistance of the whole is that of SHA-256: 128 bits.
 
 use chacha20::ChaCha20Rng;
 use rand::{Rng, SeedableRng};
