@@ -47,9 +47,15 @@ impl AccessBuffer {
             super::set_region(last_region, region);
             return;
         }
-        // Callers choose the name of the service. Invented names must not fill the table.
+        // Callers choose the name of the service. Invented names and other spellings must not fill
+        // the table.
         let service = name.split(':').next().unwrap_or_default();
-        if self.count >= ENTRIES_MAX || catalog::service(service).is_none() {
+        let Some(cataloged) = catalog::service(service) else { return };
+        if cataloged.prefix != service {
+            let name = name.replacen(service, cataloged.prefix, 1);
+            return self.record(principal, &name, region, minute);
+        }
+        if self.count >= ENTRIES_MAX {
             return;
         }
         let new = EntityAccesses { account: account.as_u64(), is_root, minutes: BTreeMap::new() };
@@ -161,6 +167,7 @@ mod tests {
         let operation = Operation::new(Service::Iam, "CreateUser", Kind::Write, &[]);
         accesses.record_operation(&ada, &operation, now);
         accesses.record_in(&ada, "s3", None, now);
+        accesses.record_in(&ada, "S3", None, now);
         accesses.record_in(&ada, "no-such-service", None, now);
         accesses.record_in(&Principal::anonymous(), "s3", None, now);
         accesses.record_in(&Principal::root(account), "sts", None, now);

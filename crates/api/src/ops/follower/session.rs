@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use tidegate_cluster::{Cluster, config::audit::Effect};
-use tidegate_policy::Principal;
+use tidegate_policy::{Principal, catalog};
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
     Caller, Reason, ServiceError, check,
@@ -35,8 +35,6 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const PACE: Duration = Duration::from_millis(10);
 /// How often the caller of an idle stream is revalidated.
 const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer service prefixes are not in the catalog.
-const SERVICE_BYTES_MAX: usize = 64;
 
 /// A checkpoint that the follower has not acknowledged yet.
 pub(super) struct Unacknowledged {
@@ -253,7 +251,8 @@ impl Session {
         } else {
             return;
         };
-        let service = if service.len() <= SERVICE_BYTES_MAX { service.as_str() } else { "" };
+        // Otherwise `s3:Anything` would be recorded as an action.
+        let service = catalog::service(service).map_or("", |service| service.prefix);
         self.api.usage.record_decision(&principal, service, self.api.cluster.platform.wall());
     }
 }
