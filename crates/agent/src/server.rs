@@ -1,6 +1,7 @@
 //! Accepts connections, reports readiness, and shuts down.
 
 use std::{
+    collections::VecDeque,
     convert::Infallible,
     net::SocketAddr,
     pin::pin,
@@ -21,7 +22,7 @@ use tidegate_client::AgentAddress;
 use tidegate_follower::Follower;
 use tokio::{
     sync::watch,
-    task::JoinSet,
+    task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
@@ -154,6 +155,8 @@ async fn accept(
 ) {
     let limit = if role == Role::Main { CONNECTIONS_MAX } else { ADMIN_CONNECTIONS_MAX };
     let mut connections = JoinSet::new();
+    // The connections that may not have authenticated yet, oldest first.
+    let mut untrusted: VecDeque<(AbortHandle, Arc<AtomicBool>)> = VecDeque::new();
     loop {
         if role == Role::Main {
             router.metrics.connections.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
@@ -165,11 +168,19 @@ async fn accept(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok(_) if connections.len() >= limit => {
-                router.metrics.overloaded.inc();
-            }
             Ok(connection) => {
-                connections.spawn(serve(connection, role, Arc::clone(&router), stop.clone()));
+                untrusted.retain(|(task, is_trusted)| {
+                    !task.is_finished() && !is_trusted.load(Ordering::Relaxed)
+                });
+                if connections.len() >= limit {
+                    router.metrics.overloaded.inc();
+                    // Idle connections without the token must not keep out callers or probes.
+                    let Some((oldest, _)) = untrusted.pop_front() else { continue };
+                    oldest.abort();
+                }
+                let (router, is_trusted) = (Arc::clone(&router), Arc::new(AtomicBool::new(false)));
+                let task = serve(connection, role, router, Arc::clone(&is_trusted), stop.clone());
+                untrusted.push_back((connections.spawn(task), is_trusted));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
@@ -186,9 +197,9 @@ async fn serve(
     io: Box<dyn Connection>,
     role: Role,
     router: Arc<Router>,
+    is_trusted: Arc<AtomicBool>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let is_trusted = Arc::new(AtomicBool::new(false));
     let trust = Arc::clone(&is_trusted);
     let service = service_fn(move |request: Request<Incoming>| {
         let (router, trust) = (Arc::clone(&router), Arc::clone(&trust));

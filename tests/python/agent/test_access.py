@@ -1,10 +1,12 @@
 """Who can call an agent, and which calls it accepts."""
 
+import contextlib
 import json
 import re
 import socket
 import stat
 import subprocess
+from http.client import HTTPConnection
 
 import grpc
 import pytest
@@ -125,6 +127,21 @@ def test_the_admin_listener_serves_no_decisions(cluster):
         assert "tidegate_agent_ready 1" in http.get(url + "/metrics").text
         assert http.post(url + EVALUATION, json=BODY).status_code == 404
         cluster.tidegate("health", url.removeprefix("http://"))
+
+
+def test_idle_connections_do_not_keep_out_probes(cluster):
+    args = ["--admin-listen", "127.0.0.1:0"]
+    with (
+        running_agent(cluster, cluster.service_keys, args=args) as agent,
+        contextlib.ExitStack() as idle,
+    ):
+        address = re.search(r"are at http://(\S+)", agent.log.read_text())[1]
+        host, port = address.split(":")
+        for _ in range(64):
+            idle.enter_context(socket.create_connection((host, int(port))))
+        probe = idle.enter_context(contextlib.closing(HTTPConnection(address)))
+        probe.request("GET", "/readyz")
+        assert probe.getresponse().status == 200
 
 
 def test_unsafe_settings_are_rejected(agent, tcp_agent):
