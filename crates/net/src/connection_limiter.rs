@@ -35,6 +35,13 @@ struct EvictionSignal {
     waker: AtomicWaker,
 }
 
+impl EvictionSignal {
+    fn raise(&self) {
+        self.is_evicted.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+}
+
 #[derive(Debug, Default)]
 struct LimiterState {
     count: usize,
@@ -62,8 +69,7 @@ impl LimiterState {
         let (source_key, oldest) = (*source_key, *slots.first_key_value()?.0);
         let eviction = self.remove(source_key, oldest)?;
         self.count -= 1;
-        eviction.is_evicted.store(true, Ordering::Release);
-        eviction.waker.wake();
+        eviction.raise();
         Some(())
     }
 }
@@ -149,6 +155,11 @@ impl Slot {
             state.unauthenticated.entry(source_key).or_default().insert(id, eviction);
             *holder = Holder::Unauthenticated(source_key, id);
         }
+    }
+
+    /// Evicts the holder, even if it has authenticated. The slot is free once it is dropped.
+    pub fn evict(&self) {
+        self.eviction.raise();
     }
 
     /// Polls for eviction. Only the task that polled last is woken.

@@ -1,6 +1,7 @@
 """Waiting for followers and listing them, with followers that acknowledge only when told to."""
 
 import contextlib
+import hashlib
 import itertools
 import json
 import queue
@@ -25,13 +26,14 @@ def stubs(protos):
 class Follower:
     """One stream. It acknowledges every checkpoint while `running` is set."""
 
-    def __init__(self, profile: dict, node: str, follower_id: str):
+    def __init__(self, profile: dict, node: str, secret: str):
         from tidegate.follower.v1 import follower_pb2
 
-        self.id, self.request = follower_id, follower_pb2.FollowRequest
+        self.secret, self.request = secret, follower_pb2.FollowRequest
+        self.id = hashlib.sha256(secret.encode()).hexdigest()[:32]
         self.outgoing, self.running = queue.Queue(), threading.Event()
         self.running.set()
-        self.outgoing.put(self.request(start={"name": "shop", "id": follower_id}))
+        self.outgoing.put(self.request(start={"name": "shop", "id": secret}))
         client = GrpcClient(profile, node)
         method = client.channel.stream_stream(
             FOLLOW, self.request.SerializeToString, follower_pb2.FollowResponse.FromString
@@ -71,8 +73,8 @@ class Follower:
 def follow(cluster):
     with contextlib.ExitStack() as stack:
 
-        def start(node: str, follower_id: str | None = None, profile=cluster.profile) -> Follower:
-            follower = Follower(profile, node, follower_id or uuid.uuid4().hex)
+        def start(node: str, secret: str | None = None, profile=cluster.profile) -> Follower:
+            follower = Follower(profile, node, secret or uuid.uuid4().hex)
             return stack.enter_context(contextlib.closing(follower))
 
         yield start
@@ -132,12 +134,24 @@ def test_follower_that_moves_during_the_wait_is_not_missed(cluster, follow):
     assert not next(e.follower for e in events if e.follower.follower_id == first.id).reached
     first.close()
     wait_until(lambda: first.id not in listed(cluster.profile), "the stream is closed")
-    follow("n3", first.id)
+    follow("n3", first.secret)
     *_, last = events
     assert last.finished.covered
     assert [(f.node, f.reached) for f in last.finished.followers if f.follower_id == first.id] == [
         ("n3", True)
     ]
+
+
+def test_a_follower_cannot_confirm_for_another(cluster, follow):
+    victim = follow("n4")
+    victim.close()
+    wait_until(lambda: victim.id not in listed(cluster.profile), "the stream is closed")
+    token, impostor = write(cluster), follow("n1", victim.id)
+    cluster.tidegate("wait", token, "--scope", "followers")
+    *_, last = wait(cluster.profile, token, 1, follower_ids=[victim.id])
+    reached = {follower.follower_id: follower.reached for follower in last.finished.followers}
+    assert (reached[victim.id], reached[impostor.id]) == (False, True)
+    assert not last.finished.covered
 
 
 def test_quarantine_waits_for_followers(cluster, follow):

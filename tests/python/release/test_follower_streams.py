@@ -1,6 +1,10 @@
 """The stream to followers under load: timeouts, large snapshots and migrations."""
 
 import concurrent.futures
+import contextlib
+import socket
+import ssl
+import threading
 import time
 
 import grpc
@@ -8,9 +12,16 @@ import pytest
 
 from support.aws import READ_POLICY_JSON
 from support.bulk import call_all
-from support.callers import Connection, grpc_error, policy_document
+from support.callers import (
+    Caller,
+    Connection,
+    encode_request,
+    grpc_error,
+    policy_document,
+    rpc_path,
+)
 from support.escalation import Environment
-from support.follower import USER, RawFollower
+from support.follower import FOLLOW, USER, RawFollower
 from support.wait import wait_until
 
 
@@ -38,6 +49,82 @@ def test_a_stalled_follower_is_disconnected_and_its_uses_count(cluster):
         time.sleep(2)
         job = root.call_ok("iam GenerateServiceLastAccessedDetails", Arn=ada["Arn"])["JobId"]
         report = root.call_ok("iam GetServiceLastAccessedDetails", JobId=job)
+        return any("LastAuthenticated" in service for service in report["ServicesLastAccessed"])
+
+    wait_until(is_used, "the use is in last-used data")
+
+
+def open_unread_streams(caller: Caller, count: int) -> socket.socket:
+    """Opens streams on an HTTP/2 connection whose streams have a flow control window of zero."""
+
+    def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
+        return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+    def literal(text: str) -> bytes:
+        assert len(text) < 255 + 127 * 128
+        high, low = divmod(len(text) - 127, 128)
+        length = [len(text)] if high < 0 else [127, low | 128, high] if high else [127, low]
+        return bytes(length) + text.encode()
+
+    host, port = caller.connection.host.split(":")
+    context = ssl.create_default_context(cafile=caller.connection.cluster.profile["ca"])
+    context.set_alpn_protocols(["h2"])
+    tls = context.wrap_socket(socket.create_connection((host, int(port))), server_hostname=host)
+    tls.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, bytes([0, 4, 0, 0, 0, 0])))
+    headers = [(":method", "POST"), (":scheme", "https"), (":path", rpc_path(FOLLOW))]
+    headers += [(":authority", caller.connection.host), ("content-type", "application/grpc")]
+    start = encode_request(FOLLOW, {"start": {}})
+    for stream in range(1, 2 * count, 2):
+        fields = headers + caller.metadata(FOLLOW, None)
+        block = b"".join(b"\0" + literal(name) + literal(value) for name, value in fields)
+        tls.sendall(
+            frame(1, 4, stream, block) + frame(0, 0, stream, len(start).to_bytes(5) + start)
+        )
+
+    def answer_pings() -> None:
+        with contextlib.suppress(OSError), tls.makefile("rb") as frames:
+            while head := frames.read(9):
+                payload = frames.read(int.from_bytes(head[:3]))
+                if head[3:5] == bytes([6, 0]):
+                    tls.sendall(frame(6, 1, 0, payload))
+
+    threading.Thread(target=answer_pings, daemon=True).start()
+    return tls
+
+
+def test_a_revoked_follower_that_reads_nothing_loses_its_slots(cluster):
+    env = Environment(Connection(cluster), "grpc")
+    root, _ = env.member_account()
+    eve = env.member_user(root, {"Action": "tidegate:Follow"})
+
+    def count() -> int:
+        listed = root.call_ok("PropagationService/ListFollowers", page_size=1000)
+        return len(listed.get("followers", []))
+
+    with open_unread_streams(eve, 256):
+        wait_until(lambda: count() == 256, "the streams are open")
+        assert root.call(FOLLOW, {"start": {}}).code == "OVERLOADED"
+        root.call_ok("iam DeleteAccessKey", UserName=eve.name, AccessKeyId=eve.key.id)
+        wait_until(lambda: root.call(FOLLOW, {"start": {}}).ok, "a slot is free")
+
+
+def test_reported_uses_cannot_fill_the_table_of_other_accounts(cluster):
+    env = Environment(Connection(cluster), "grpc")
+    attacker, victim = env.member_account()[0], env.member_account()[0]
+    ada = env.member_user(victim, {"Action": "s3:*"})
+    ada_id = victim.call_ok("iam GetUser", UserName=ada.name)["User"]["UserId"]
+    with RawFollower(attacker) as flood, RawFollower(victim) as honest:
+        for ping in range(1, 68):
+            flood.send(ping=ping, uses=[{"service": f"s3:{ping}.{n}"} for n in range(1000)])
+        while flood.update().ping < ping:
+            pass
+        honest.send(ping=1, uses=[{"entity_id": ada_id, "service": "s3"}])
+        while honest.update().ping < 1:
+            pass
+
+    def is_used() -> bool:
+        job = victim.call_ok("iam GenerateServiceLastAccessedDetails", Arn=ada.arn)["JobId"]
+        report = victim.call_ok("iam GetServiceLastAccessedDetails", JobId=job)
         return any("LastAuthenticated" in service for service in report["ServicesLastAccessed"])
 
     wait_until(is_used, "the use is in last-used data")

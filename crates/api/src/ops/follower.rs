@@ -8,10 +8,11 @@ mod update;
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
+use tidegate_authn::payload_hash;
 use tidegate_net::platform::random_id;
 use tidegate_proto::follower::v1 as pb;
 use tidegate_service::follower::{Cursor, NAME_BYTES_MAX};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use self::session::Session;
@@ -26,6 +27,18 @@ use crate::{
 const ACTION: &str = "tidegate:Follow";
 /// How long a node waits for the first message, and then to catch up with its cursor.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a follower has to read the end of its stream before its connection is closed.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The length of a follower's public ID, in hexadecimal digits.
+const ID_DIGITS: usize = 32;
+
+/// Returns the ID under which a follower is listed and waited for. It does not reveal `secret`, so
+/// no other follower can confirm a change in its place.
+fn public_id(secret: &str) -> String {
+    let mut digest = payload_hash(secret.as_bytes());
+    digest.truncate(ID_DIGITS);
+    digest
+}
 
 pub(crate) async fn follow(
     cx: &Context,
@@ -57,7 +70,7 @@ pub(crate) async fn follow(
     // Waits rely on the stream being registered before it reads the view of its first update.
     let stream_id = hex::encode(random_id(cluster.platform.as_ref()));
     let registered = api.followers.register(FollowerStatus {
-        follower_id: if id.is_empty() { stream_id.clone() } else { id },
+        follower_id: if id.is_empty() { stream_id.clone() } else { public_id(&id) },
         id: stream_id,
         name,
         account: caller.account,
@@ -67,11 +80,22 @@ pub(crate) async fn follow(
     // The response is not polled while the follower reads nothing, so only a task can time out.
     let (output, messages) = mpsc::channel(1);
     let session = Session::new(Arc::clone(api), caller, cursor, registered, input, output);
-    let task = tokio::spawn(session.run(first));
+    let ((finish, finished), (reading, read)) = (oneshot::channel(), oneshot::channel::<()>());
+    let connection = cx.head().source.connection.clone();
+    tokio::spawn(async move {
+        let _ = finish.send(session.run(first).await);
+        // Only closing the connection drops a response that is not polled. A caller could otherwise
+        // keep its slots after it has lost access.
+        if tokio::time::timeout(UNREAD_TIMEOUT, read).await.is_err()
+            && let Some(connection) = connection
+        {
+            connection.evict();
+        }
+    });
     let last_messages = stream::once(async move {
         // Unread messages take memory until the response is dropped, even after the task has ended.
-        let _slot = slot;
-        stream::iter(task.await.unwrap_or_else(|error| vec![Err(ApiError::internal(error))]))
+        let _held = (slot, reading);
+        stream::iter(finished.await.unwrap_or_else(|error| vec![Err(ApiError::internal(error))]))
     });
     Ok(ReceiverStream::new(messages).map(Ok).chain(last_messages.flatten()).boxed())
 }

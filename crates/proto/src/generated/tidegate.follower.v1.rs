@@ -32,6 +32,7 @@ pub struct Start {
     pub cursor: ::prost::bytes::Bytes,
     /// A random ID that the follower sends on all its streams, so that a wait can follow it from node
     /// to node: up to 128 printable ASCII characters. If it is empty, each stream gets a new one.
+    /// Keep it secret. Lists and waits show the first 32 hexadecimal digits of its SHA-256 digest.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
 }
