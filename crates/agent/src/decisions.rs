@@ -41,7 +41,7 @@ pub(crate) fn header_tokens(headers: &HeaderMap) -> Result<Vec<String>, ServiceE
 /// agent: an application that lost its user's name would get the agent's permissions.
 pub(crate) fn check_principal(request: &AuthorizationRequest) -> Result<(), ServiceError> {
     if request.principal.is_empty() {
-        let message = "a request to an agent must name its principal";
+        let message = "a request to an agent must name its principal: pass a user's or role's ARN";
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     Ok(())

@@ -199,6 +199,31 @@ def test_the_cli_needs_no_profile(cluster, agent, tcp_agent, tmp_path):
     assert run(agent, "plan", "docs:Read", DOCUMENT) == 0
 
 
+def test_the_cli_explains_mistakes_with_an_agent(cluster, agent, tcp_agent):
+    def error(address, *args):
+        command = [cluster.program, "authorize", "docs:Read", DOCUMENT + "1", "--agent", address]
+        command += ["--principal", READ["principal"], *args]
+        result = subprocess.run(command, capture_output=True, text=True)
+        assert result.returncode in (1, 64), result
+        return result.stderr
+
+    text = error(tcp_agent.address)
+    assert "--agent-token-file" in text and "profile" not in text
+    assert f"agent: {tcp_agent.address} (from --agent or TIDEGATE_AGENT)" in text
+    assert "check that `tidegate agent` listens there" in error(agent.address + ".missing")
+    assert "--at selects a node" in error(agent.address, "--at", "n1")
+
+
+def test_an_agent_that_may_no_longer_follow_forwards_decisions(cluster):
+    name, _, _ = cluster.create_user(PERMISSIONS)
+    keys = cluster.create_key(name)
+    with running_agent(cluster, keys) as agent, Client(agent=agent.address) as client:
+        cluster.put_policy(name, "Allow", "tidegate:Authorize")
+        wait_until(lambda: not agent.is_ready(), "the agent stops deciding locally")
+        assert client.check(**READ, timeout=60)
+        assert agent.metric("local_decisions_total") == 0
+
+
 @pytest.mark.parametrize("cause", ["deleted key", "quarantine"])
 def test_revoking_the_agent_stops_its_decisions(cluster, cause):
     name, arn, _ = cluster.create_user(PERMISSIONS)

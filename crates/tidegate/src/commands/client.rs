@@ -28,7 +28,7 @@ use super::{
         proto_to_json, to_dynamic,
     },
     plan, quarantine,
-    report::{UsageError, exit_code},
+    report::{UsageError, at_agent, exit_code},
 };
 
 /// Top-level client commands.
@@ -175,6 +175,18 @@ pub(crate) async fn run(
     command: ClientCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    use ClientCommand::{Authorize, Explain, Plan};
+    let agent = match &command {
+        Authorize(args) | Explain(args) | Plan(args) => args.agent.clone(),
+        _ => None,
+    };
+    execute(command, globals).await.map_err(|error| match agent {
+        Some(address) => at_agent(error, address),
+        None => error,
+    })
+}
+
+async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let command = match command {
         ClientCommand::Quarantine(command) => return quarantine::run(command, globals).await,
         command => command,
@@ -236,6 +248,11 @@ async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Cli
     if let Authorize(args) | Explain(args) | Plan(args) = command
         && let Some(agent) = &args.agent
     {
+        if !globals.at.is_empty() {
+            let message = "--at selects a node, but --agent or TIDEGATE_AGENT selects an agent; \
+                           remove one of them";
+            return Err(UsageError(message.to_owned()).into());
+        }
         let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
         let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };
         return Ok(client.with_retries(retries));

@@ -3,7 +3,7 @@
 
 use std::{error::Error, io, process::ExitCode};
 
-use tidegate_client::CallError;
+use tidegate_client::{AgentAddress, CallError, ClientError};
 use tidegate_proto::common::v1::ErrorReason;
 
 use super::BoxError;
@@ -38,6 +38,42 @@ pub(crate) struct WriteError {
     pub(crate) source: CallError,
     /// The idempotency key to retry with.
     pub(crate) request_id: String,
+}
+
+/// A request to an agent that failed, or could not be sent.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+struct AgentError {
+    cause: BoxError,
+    address: AgentAddress,
+}
+
+/// Attributes a failed connection or request to the agent at `address`.
+pub(crate) fn at_agent(cause: BoxError, address: AgentAddress) -> BoxError {
+    if cause.is::<CallError>() || cause.is::<ClientError>() {
+        Box::new(AgentError { cause, address })
+    } else {
+        cause
+    }
+}
+
+/// Like [`hint`], for an agent: its callers use no profile and cannot choose a node.
+fn agent_hint(reason: ErrorReason) -> Option<&'static str> {
+    Some(match reason {
+        ErrorReason::MissingAuthenticationToken => "pass the agent's token with --agent-token-file",
+        ErrorReason::AccessDenied => "the agent's own user needs this permission",
+        ErrorReason::IncompleteSignature
+        | ErrorReason::SignatureDoesNotMatch
+        | ErrorReason::InvalidClientTokenId
+        | ErrorReason::RequestTimeTooSkewed
+        | ErrorReason::ExpiredToken
+        | ErrorReason::SessionRevoked => "check the agent's own credentials, and its log",
+        ErrorReason::TooStale | ErrorReason::NotReady | ErrorReason::AccountFenced => {
+            "check the agent's log, and that it can reach a healthy node"
+        }
+        ErrorReason::NotYetPropagated => "try again in a moment",
+        reason => return hint(reason),
+    })
 }
 
 /// Returns a suggested next step for an error.
@@ -110,7 +146,7 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
 }
 
 /// Returns the detail lines printed below a failed request's message.
-fn call_details(error: &CallError, request_id: Option<&str>) -> String {
+fn call_details(error: &CallError, request_id: Option<&str>, hint: Option<&str>) -> String {
     let mut text = String::new();
     let mut line = |message: &str| text.extend(["  ", message, "\n"]);
     if let CallError::Rpc { attempts, .. } = error
@@ -127,7 +163,7 @@ fn call_details(error: &CallError, request_id: Option<&str>) -> String {
         (_, Some(_)) if matches!(error, CallError::Rpc { .. }) => line("nothing was changed"),
         _ => {}
     }
-    if let Some(hint) = hint(error.kind()) {
+    if let Some(hint) = hint {
         line(hint);
     } else if error.retryable() {
         line("try again later");
@@ -140,6 +176,20 @@ fn call_details(error: &CallError, request_id: Option<&str>) -> String {
 
 /// Returns the full text and the exit code for an error.
 pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
+    let Some(AgentError { cause, address }) = error.downcast_ref::<AgentError>() else {
+        return describe_with(error, hint);
+    };
+    let (mut text, exit_code) = describe_with(&**cause, agent_hint);
+    if matches!(cause.downcast_ref::<ClientError>(), Some(ClientError::Connect { .. })) {
+        text += "  check that `tidegate agent` listens there, and that this user can connect\n";
+    }
+    (format!("{text}  agent: {address} (from --agent or TIDEGATE_AGENT)\n"), exit_code)
+}
+
+fn describe_with(
+    error: &(dyn Error + Send + Sync + 'static),
+    hint: fn(ErrorReason) -> Option<&'static str>,
+) -> (String, u8) {
     if error.is::<clap::Error>() {
         return (error.to_string(), exit_code::USAGE);
     }
@@ -162,7 +212,7 @@ pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, 
         }
         return (text, exit_code::ERROR);
     };
-    text += &call_details(call, write.map(|c| c.request_id.as_str()));
+    text += &call_details(call, write.map(|c| c.request_id.as_str()), hint(call.kind()));
     let exit_code = match call.kind() {
         ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,
         ErrorReason::TooStale => exit_code::TOO_STALE,
