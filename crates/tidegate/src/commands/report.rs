@@ -61,7 +61,7 @@ pub(crate) fn at_agent(cause: BoxError, address: AgentAddress) -> BoxError {
 fn agent_hint(reason: ErrorReason) -> Option<&'static str> {
     Some(match reason {
         ErrorReason::MissingAuthenticationToken => "pass the agent's token with --agent-token-file",
-        ErrorReason::AccessDenied => "the agent's own user needs this permission",
+        ErrorReason::AccessDenied => "an agent uses the permissions of its own user",
         ErrorReason::IncompleteSignature
         | ErrorReason::SignatureDoesNotMatch
         | ErrorReason::InvalidClientTokenId
