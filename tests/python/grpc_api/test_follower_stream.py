@@ -5,7 +5,7 @@ import pytest
 
 from support.callers import Connection, grpc_error, trust_policy
 from support.cluster import dev_cluster
-from support.escalation import Environment
+from support.escalation import Environment, protobuf_field
 from support.follower import FOLLOW, HEAD_BYTES, QUARANTINE, RESOURCE, USER, RawFollower
 from support.identity_providers import SamlProvider
 from support.permission_matrix.entities import PASSWORD
@@ -129,6 +129,16 @@ def test_resumes_at_another_node_with_a_delta(env, cluster):
             assert (final_error(rejected), rejected.entries) == ("NOT_YET_PROPAGATED", [])
     finally:
         behind.connection.operator.call_ok("ClusterService/ThawPropagation")
+
+
+def test_a_forged_cursor_reveals_no_position_of_another_raft_group(env):
+    root, account = env.member_account()
+    with RawFollower(root) as first:
+        cursor = first.update().cursor
+    origin = bytes(5) + env.other_raft_group(account).to_bytes(4) + bytes(4)
+    unreached = protobuf_field(3, protobuf_field(1, origin) + protobuf_field(2, 1 << 20))
+    with RawFollower(root, cursor + unreached) as forged:
+        assert forged.update().sequence == 1
 
 
 def test_a_slow_follower_gets_only_the_latest_state(env):

@@ -54,8 +54,8 @@ def test_a_stalled_follower_is_disconnected_and_its_uses_count(cluster):
     wait_until(is_used, "the use is in last-used data")
 
 
-def open_unread_streams(caller: Caller, count: int) -> socket.socket:
-    """Opens streams on an HTTP/2 connection whose streams have a flow control window of zero."""
+def open_unread_streams(caller: Caller, count: int) -> threading.Thread:
+    """Opens streams with a flow control window of zero. The thread ends with their connection."""
 
     def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
         return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
@@ -82,14 +82,15 @@ def open_unread_streams(caller: Caller, count: int) -> socket.socket:
         )
 
     def answer_pings() -> None:
-        with contextlib.suppress(OSError), tls.makefile("rb") as frames:
+        with contextlib.suppress(OSError), tls, tls.makefile("rb") as frames:
             while head := frames.read(9):
                 payload = frames.read(int.from_bytes(head[:3]))
                 if head[3:5] == bytes([6, 0]):
                     tls.sendall(frame(6, 1, 0, payload))
 
-    threading.Thread(target=answer_pings, daemon=True).start()
-    return tls
+    thread = threading.Thread(target=answer_pings, daemon=True)
+    thread.start()
+    return thread
 
 
 def test_a_revoked_follower_that_reads_nothing_loses_its_slots(cluster):
@@ -101,11 +102,12 @@ def test_a_revoked_follower_that_reads_nothing_loses_its_slots(cluster):
         listed = root.call_ok("PropagationService/ListFollowers", page_size=1000)
         return len(listed.get("followers", []))
 
-    with open_unread_streams(eve, 256):
-        wait_until(lambda: count() == 256, "the streams are open")
-        assert root.call(FOLLOW, {"start": {}}).code == "OVERLOADED"
-        root.call_ok("iam DeleteAccessKey", UserName=eve.name, AccessKeyId=eve.key.id)
-        wait_until(lambda: root.call(FOLLOW, {"start": {}}).ok, "a slot is free")
+    connection = open_unread_streams(eve, 256)
+    wait_until(lambda: count() == 256, "the streams are open")
+    assert root.call(FOLLOW, {"start": {}}).code == "OVERLOADED"
+    root.call_ok("iam DeleteAccessKey", UserName=eve.name, AccessKeyId=eve.key.id)
+    wait_until(lambda: not connection.is_alive(), "the node closes the connection")
+    wait_until(lambda: root.call(FOLLOW, {"start": {}}).ok, "a slot is free")
 
 
 def test_reported_uses_cannot_fill_the_table_of_other_accounts(cluster):

@@ -91,8 +91,18 @@ impl Cursor {
     }
 
     /// Returns the positions that `view` must cover so that the follower does not move backward.
-    /// It omits those that no view will ever cover.
+    ///
+    /// Raft groups that do not store the account are left out, or a forged cursor would reveal
+    /// their positions. A view that has missed a migration fails to cover the directory's position.
     pub fn required(&self, view: &View) -> Clock {
+        let groups = AccountId::from_u64(self.account).map(|account| view.groups_of(account));
+        let groups = groups.unwrap_or_default();
+        let is_own = |origin: Origin| origin.group().is_none_or(|group| groups.contains(&group));
+        self.reachable(view).iter().filter(|(origin, _)| is_own(*origin)).collect()
+    }
+
+    /// Returns the floor without the positions that no view will ever cover.
+    fn reachable(&self, view: &View) -> Clock {
         let is_reachable = |&(origin, sequence): &(Origin, u64)| match origin {
             Origin::Group { .. } => {
                 view.check_positions(&Clock::from_iter([(origin, sequence)])).is_ok()
@@ -129,7 +139,7 @@ impl Cursor {
             Reason::AccountNotFound if view.group_of(account).is_err() => false,
             _ => return None,
         };
-        let mut floor = self.required(view);
+        let mut floor = self.reachable(view);
         floor.join(&view.positions_of(&view.groups_of(account)));
         if is_node_local {
             floor.join(&view.positions.iter().filter(|(o, _)| o.node().is_some()).collect());
