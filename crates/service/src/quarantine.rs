@@ -280,6 +280,12 @@ fn may_quarantine_root(view: &View, caller: &Caller, account: AccountId, target:
         && check_entity(view, caller, "tidegate:Quarantine", &state.root_arn()).is_ok()
 }
 
+/// Returns `account`, or all accounts if it is `None`.
+fn listed_accounts(view: &View, account: Option<AccountId>) -> Vec<AccountId> {
+    let all = view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok());
+    account.map_or_else(|| all.collect(), |account| vec![account])
+}
+
 /// Returns the active quarantines of one account, or of all accounts if `account` is `None`. The
 /// flag is true if the account's Raft group has imported the quarantine.
 pub fn list_quarantines(
@@ -287,13 +293,7 @@ pub fn list_quarantines(
     account: Option<AccountId>,
     now: UnixMillis,
 ) -> Vec<(Arc<Quarantine>, bool)> {
-    let accounts: Vec<AccountId> = match account {
-        Some(account) => vec![account],
-        None => {
-            view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok()).collect()
-        }
-    };
-    let states = accounts.into_iter().filter_map(|a| view.account(a).ok());
+    let states = listed_accounts(view, account).into_iter().filter_map(|a| view.account(a).ok());
     let mut all: Vec<_> = states
         .flat_map(|state| {
             let active =
@@ -320,7 +320,7 @@ pub fn check_list(
     let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
     check(caller, "tidegate:ListQuarantines", &resource)?;
     // A fenced account would appear to have no quarantines.
-    account.map_or(Ok(()), |account| view.find_account(account).map(drop))
+    listed_accounts(view, account).into_iter().try_for_each(|id| view.find_account(id).map(drop))
 }
 
 /// Returns the resource ARN of an account, which is its root user's ARN.

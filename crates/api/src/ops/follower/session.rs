@@ -33,6 +33,8 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum time between two examinations of the view. It bounds the cost of a stream, however
 /// often the view changes or the follower pings.
 const PACE: Duration = Duration::from_millis(10);
+/// The messages, tokens and uses that are read per [`PACE`]. Flow control holds back the rest.
+const INPUT_ITEMS_MAX: usize = 256;
 /// How often the caller of an idle stream is revalidated.
 const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -60,6 +62,8 @@ pub(super) struct Session {
     registered: Registered,
     input: MessageStream<pb::FollowRequest>,
     has_input_ended: bool,
+    /// Counts toward [`INPUT_ITEMS_MAX`].
+    input_items: usize,
     last_heard: Instant,
     /// The minute in which the caller's credentials were last recorded as used.
     used_minute: u64,
@@ -103,6 +107,7 @@ impl Session {
             registered,
             input,
             has_input_ended: false,
+            input_items: 0,
             last_heard: Instant::now(),
             used_minute: 0,
             revocation: None,
@@ -148,6 +153,7 @@ impl Session {
                 return Err(self.stalled().into());
             }
             let next_pass = Instant::now() + PACE;
+            self.input_items = 0;
             tokio::select! {
                 biased;
                 message = self.input.next() => self.receive_next(message)?,
@@ -155,12 +161,11 @@ impl Session {
                 () = sleep(REVALIDATE_INTERVAL) => {}
             }
             while Instant::now() < next_pass {
-                // Buffered messages are always ready, and would otherwise monopolize the thread.
-                tokio::task::coop::consume_budget().await;
+                let can_read = !self.has_input_ended && self.input_items < INPUT_ITEMS_MAX;
                 tokio::select! {
                     biased;
                     () = sleep_until(next_pass) => break,
-                    message = self.input.next(), if !self.has_input_ended => {
+                    message = self.input.next(), if can_read => {
                         self.receive_next(message)?;
                     }
                 }
@@ -226,6 +231,7 @@ impl Session {
         }
         let cluster = &self.api.cluster;
         self.last_heard = Instant::now();
+        self.input_items += 1 + tokens.len() + uses.len();
         self.ping = self.ping.max(ping);
         if let Some(checkpoint) = self.unacknowledged.take_if(|_| acknowledged == self.sequence) {
             self.registered.acknowledge(checkpoint.view);

@@ -96,8 +96,10 @@ fn fenced_account_is_not_reported_as_free_of_quarantines() {
     let mut fixture = Fixture::new();
     let operator = fixture.caller(OPERATOR, "");
     fixture.view.fenced.insert((GroupId(1), ACCOUNT));
-    let listed = check_list(&fixture.view, &operator, AccountId::from_u64(ACCOUNT).ok());
-    assert_eq!(error_reason(listed), Reason::AccountFenced);
+    for account in [AccountId::from_u64(ACCOUNT).ok(), None] {
+        let listed = check_list(&fixture.view, &operator, account);
+        assert_eq!(error_reason(listed), Reason::AccountFenced);
+    }
 }
 
 #[test]
