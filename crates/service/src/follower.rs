@@ -12,9 +12,9 @@
 //!   result on the replica as on the view that it was projected from. The exception is a quarantine
 //!   that an earlier node reported and this one has not received: it stays in effect.
 
-mod cursor;
+pub(crate) mod cursor;
 mod fold;
-mod profile;
+pub(crate) mod profile;
 mod projection;
 mod projector;
 mod replica;

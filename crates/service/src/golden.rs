@@ -1,15 +1,28 @@
-//! Golden tests for the encoding of consistency tokens.
+//! Golden tests for the encoding of consistency tokens and of the messages for followers.
 
 use std::path::Path;
 
 use tidegate_golden::{Format, check, unlisted_messages};
 
-use crate::token::{PositionV1, TokenV1};
+use crate::{
+    follower::{AuditSelector, Cursor, NodeSettings, cursor::Position, profile::Profile},
+    token::{PositionV1, TokenV1},
+};
 
 #[test]
-fn golden_tokens_round_trip() {
-    let forms = [Format::message::<TokenV1>(), Format::message::<PositionV1>()];
+fn golden_messages_round_trip() {
+    let forms = [
+        Format::message::<TokenV1>(),
+        Format::message::<PositionV1>(),
+        Format::message::<Cursor>(),
+        Format::message::<Position>(),
+        Format::message::<Profile>(),
+        Format::message::<NodeSettings>(),
+        Format::message::<AuditSelector>(),
+    ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);
-    assert_eq!(check(&dir.join("testdata/golden/tokens.txt"), &forms), [""; 0]);
+    let (tokens, followers) = forms.split_at(2);
+    assert_eq!(check(&dir.join("testdata/golden/tokens.txt"), tokens), [""; 0]);
+    assert_eq!(check(&dir.join("testdata/golden/followers.txt"), followers), [""; 0]);
 }

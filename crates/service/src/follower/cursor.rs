@@ -11,7 +11,7 @@ use crate::{Reason, ServiceError, View};
 const BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, PartialEq, Message)]
-struct Position {
+pub(crate) struct Position {
     #[prost(bytes = "vec", tag = "1")]
     origin: Vec<u8>,
     #[prost(uint64, tag = "2")]

@@ -47,7 +47,7 @@ pub struct NodeSettings {
 
 /// The cluster, the node and the follower's own identity.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Profile {
+pub(crate) struct Profile {
     #[prost(message, required, tag = "1")]
     pub(super) cluster: Cluster,
     #[prost(message, required, tag = "2")]
