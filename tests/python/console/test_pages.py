@@ -356,10 +356,11 @@ def test_quarantine_during_a_partition(cluster, console, ada, heal):
     console.follow("Back to ada")
     console.expect_text("Not confirmed", ".node-status li:has-text('n5')")
     console.check_page("quarantined")
+    # Leave the user's page first, because it polls and would not find the renamed user.
+    console.follow("Users")
     # The quarantine follows a rename, and does not apply to a new user with the old name.
     cluster.iam.update_user(UserName="ada", NewUserName="ada-old")
     cluster.iam.create_user(UserName="ada")
-    console.follow("Users")
     console.reload_until("ada-old")
     expect(console.page.locator("tr:has-text('quarantined') a")).to_have_text(["ada-old"])
     cluster.iam.delete_user(UserName="ada")
