@@ -146,7 +146,9 @@ class Core:
 
         def attempt(token: str, node: Node, *_: object) -> Operation[Message]:
             remaining = max(deadline - time.monotonic(), 0.001)
-            scope = {"followers": {}} if followers else {"region": region} if region else None
+            scope: dict[str, object] | None = {"region": region} if region else None
+            if followers:
+                scope = {"followers": {}}
             request = _proto.WAIT.request(token=token, scope=scope)
             # Leaves the node time to report which nodes are missing.
             request.timeout.FromTimedelta(timedelta(seconds=remaining * 0.9))
