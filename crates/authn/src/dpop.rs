@@ -28,8 +28,18 @@ pub fn verify_dpop(proof: &str, url: &str, now: u64) -> Option<merkle::Hash> {
     if !matches_request || claims.get("iat")?.as_u64()?.abs_diff(now) > CLOCK_SKEW_SECONDS {
         return None;
     }
+    let (x, y) = (coordinate(key.get("x")?)?, coordinate(key.get("y")?)?);
+    let key = json!({ "kty": key.get("kty")?, "crv": key.get("crv")?, "x": x, "y": y });
     JwkSet::parse(json!({ "keys": [key] }).to_string().as_bytes())?.verify(&jws).ok()?;
-    Some(merkle::leaf([key.get("x")?.as_str()?.as_bytes(), key.get("y")?.as_str()?.as_bytes()]))
+    Some(merkle::leaf([x.as_bytes(), y.as_bytes()]))
+}
+
+/// Pads a base64url P-256 coordinate to 32 bytes. The AWS CLI omits leading zeros when it signs in,
+/// and includes them when it refreshes with the same key.
+fn coordinate(value: &Value) -> Option<String> {
+    let bytes = URL_SAFE_NO_PAD.decode(value.as_str()?).ok()?;
+    let padding = vec![0; 32_usize.checked_sub(bytes.len())?];
+    Some(URL_SAFE_NO_PAD.encode([padding, bytes].concat()))
 }
 
 /// Signs a `DPoP` proof whose `jti` is `id` with a PKCS #8 P-256 key. Returns `None` for any other
@@ -37,6 +47,15 @@ pub fn verify_dpop(proof: &str, url: &str, now: u64) -> Option<merkle::Hash> {
 pub fn sign_dpop(pkcs8: &[u8], url: &str, id: &str, now: u64) -> Option<String> {
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8).ok()?;
     let (x, y) = pair.public_key().as_ref().get(1..)?.split_at_checked(32)?;
+    sign_proof(&pair, x, y, (url, id, now))
+}
+
+fn sign_proof(
+    pair: &EcdsaKeyPair,
+    x: &[u8],
+    y: &[u8],
+    (url, id, now): (&str, &str, u64),
+) -> Option<String> {
     let key = json!({
         "kty": "EC",
         "crv": "P-256",
@@ -53,6 +72,20 @@ pub fn sign_dpop(pkcs8: &[u8], url: &str, id: &str, now: u64) -> Option<String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn leading_zeros_of_a_coordinate_are_optional() {
+        let pair = core::iter::repeat_with(|| {
+            EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap()
+        })
+        .find(|pair| pair.public_key().as_ref()[1] == 0)
+        .unwrap();
+        let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
+        let [padded, short, long] = [x, &x[1..], &[&[0], x].concat()]
+            .map(|x| verify_dpop(&sign_proof(&pair, x, y, ("u", "1", 1_000)).unwrap(), "u", 1_000));
+        assert!(padded.is_some());
+        assert_eq!((short, long), (padded, None));
+    }
 
     #[test]
     fn proof_is_bound_to_key_url_and_time() {

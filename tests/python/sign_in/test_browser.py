@@ -3,8 +3,10 @@
 The tests share one window, and each leaves ada signed in, except for the last.
 """
 
+import base64
 import json
 import os
+import pathlib
 import re
 import subprocess
 
@@ -66,6 +68,19 @@ def seed(cluster, window) -> str:
     return seed
 
 
+def pad_cached_keys(home: pathlib.Path) -> None:
+    """The AWS CLI saves a private key without its leading zeros, and then cannot load it."""
+    for path in home.glob(".aws/login/cache/*"):
+        cache = json.loads(path.read_text())
+        first, *lines, last = cache["dpopKey"].splitlines()
+        der = base64.b64decode("".join(lines))
+        # RFC 5915: the sequence's header, the version, and the private key's header.
+        if padding := 32 - der[6]:
+            der = bytes([der[0], der[1] + padding, *der[2:6], 32, *bytes(padding), *der[7:]])
+            cache["dpopKey"] = f"{first}\n{base64.encodebytes(der).decode()}{last}\n"
+            path.write_text(json.dumps(cache))
+
+
 def login(window, spawn, args: list, env: dict, name: str = "") -> None:
     """Runs a login command and approves it in the browser."""
     process = spawn(*args, env=env)
@@ -78,6 +93,7 @@ def login(window, spawn, args: list, env: dict, name: str = "") -> None:
         code = window.page.inner_text("code")
     output = process.communicate(code + "\n", 90)[0]
     assert process.returncode == 0 and "user/ada" in output, output
+    pad_cached_keys(pathlib.Path(env["HOME"]))
 
 
 @pytest.fixture
