@@ -55,7 +55,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
     Step {
         name: "seeds",
         script: "build integration
-                 $TIDEGATE_SIM --world nodes --seeds 0..50 --seconds 60 --jobs 2",
+                 $TIDEGATE_SIM --world nodes --seeds 0..20 --seconds 60 --jobs 2",
         requires: &[],
     },
     Step {

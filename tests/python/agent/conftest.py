@@ -8,7 +8,7 @@ from support.cluster import RUNNING
 from support.grpc import generate_stubs
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def cluster(tidegate, tmp_path_factory):
     started = AgentCluster(tidegate, tmp_path_factory.mktemp("cluster"))
     RUNNING.append(started)
@@ -42,7 +42,7 @@ def client(agent):
         yield opened
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def pb(protos):
     """The messages of the decision API."""
     generate_stubs(protos)

@@ -6,7 +6,7 @@ from support.clients import ClientCluster
 from support.cluster import NODES, dev_cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def cluster(tidegate):
     with dev_cluster(tidegate, start=False, cls=ClientCluster) as started:
         started.spawn_nodes()

@@ -11,7 +11,7 @@ from support.sign_in import ConsoleCluster
 NUMBERS = itertools.count()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def shared_cluster(tidegate):
     with dev_cluster(tidegate, cls=ConsoleCluster) as started:
         yield started

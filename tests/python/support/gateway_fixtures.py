@@ -1,4 +1,4 @@
-"""Fixtures for tests of the gateway. Servers start on first use and last for the whole session.
+"""Fixtures for tests of the gateway. Servers start on first use and last until the folder is done.
 
 Tests share these servers, so they use unique names, and never stop a server or move the clock. A
 test that must do either starts its own with `dev_cluster`, `running_store` or `running_gateway`.
@@ -13,21 +13,21 @@ from support.cluster import dev_cluster
 from support.gateway import Tenant, running_gateway, running_store
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def gateway_cluster(tidegate):
     """The cluster of all shared gateways."""
     with dev_cluster(tidegate, args=["--in-memory"]) as cluster:
         yield cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def stores():
     """`stores(kind)` returns the shared store of that kind."""
     with contextlib.ExitStack() as stack:
         yield functools.cache(lambda kind: stack.enter_context(running_store(kind)))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def gateways(gateway_cluster, stores):
     """`gateways(kind, *args, tls=False)` returns the shared gateway with these settings."""
     with contextlib.ExitStack() as stack:

@@ -466,7 +466,8 @@ def only_grpc(e: Entities) -> dict:
         "MembershipService/RecoverCluster": lambda: {"voters": [NO_NODE]},
         "ClusterService/DescribeCluster": dict,
         "ClusterService/DescribeNode": dict,
-        "ClusterService/CreateBackup": dict,
+        # Without `unconfirmed`, the outcome would depend on how soon each Raft group has a leader.
+        "ClusterService/CreateBackup": lambda: {"unconfirmed": True},
         "ClusterService/RecordBackup": dict,
         "ClusterService/RegisterNode": lambda: {"node": new_node | location},
         "ClusterService/ChangeVoters": lambda: {"voters": [NO_NODE]},
