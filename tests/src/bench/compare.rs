@@ -42,7 +42,7 @@ pub(crate) struct Args {
     #[arg(long, default_value = "1000000", default_value_if("quick", "true", "500"))]
     users: std::num::NonZeroUsize,
     /// Stop creating those users after this many seconds, and measure with the ones that exist
-    #[arg(long, default_value_t = 480)]
+    #[arg(long, default_value_t = 3_600)]
     fill_seconds: u64,
     /// Directory for the servers' data, which must be on a real disk
     #[arg(long, default_value_os_t = std::env::temp_dir())]
