@@ -11,7 +11,6 @@ import pytest
 from playwright.sync_api import expect
 
 from support.aws import aws_cli
-from support.chromium import launch_chromium
 from support.cluster import ACCOUNT, dev_cluster
 from support.console import Console
 from support.sign_in import PASSWORD, Browser, ConsoleCluster, policy
@@ -27,12 +26,6 @@ PHOTOS = {
 }
 NO_PHOTOS = {"Sid": "NoPhotos", "Effect": "Deny", "Action": "s3:*", "Resource": PHOTOS["Resource"]}
 XSS = "\"'></textarea></title><img src=x id=injected onerror=alert(1)><script>alert(1)</script>"
-
-
-@pytest.fixture(scope="module")
-def chromium():
-    with launch_chromium() as chromium:
-        yield chromium
 
 
 @pytest.fixture(scope="module")
