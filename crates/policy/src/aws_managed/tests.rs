@@ -46,7 +46,7 @@ fn effects(document: &PolicyDocument, context: &Context) -> Vec<Effect> {
 
 #[test]
 fn round_trip_preserves_decisions() {
-    assert_eq!(all().len(), 1582 + 3, "AWS managed policies plus Tidegate's");
+    assert_eq!(all().len(), 1582 + 4, "AWS managed policies plus Tidegate's");
     let context = Context::default()
         .with("aws:RequestedRegion", "us-east-1")
         .with("aws:ResourceTag/Owner", "x");
