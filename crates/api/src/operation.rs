@@ -105,7 +105,7 @@ pub enum Flag {
     AuditedAsRead,
     /// A write whose response is left out of the audit record.
     OmitResponse,
-    /// Issues credentials for a role or root user, whose account also gets the audit record.
+    /// Starts or ends a session of a role or root user, whose account also gets the audit record.
     CrossAccount,
     /// Changes which policies apply to an identity. Feeds the administrator alarm.
     ChangesIdentityPolicies,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Buf as _;
 use futures::channel::oneshot;
 use prost::Message;
-use tidegate_policy::UnixMillis;
+use tidegate_policy::{PrincipalKind, UnixMillis};
 
 use crate::{
     Request, humanize,
@@ -59,6 +59,11 @@ impl<'a> PageContext<'a> {
     pub(crate) fn name(&self) -> &str {
         let arn = &*self.viewer.principal.arn;
         arn.split_once(":assumed-role/").map_or(humanize::short_name(arn), |(_, session)| session)
+    }
+
+    /// Returns false for the principals that can never assume a role.
+    pub(crate) fn can_switch_role(&self) -> bool {
+        !matches!(self.viewer.principal.kind, PrincipalKind::Root | PrincipalKind::FederatedUser)
     }
 
     /// Returns the ARN of an IAM resource, such as `user/ada`, in the user's account.

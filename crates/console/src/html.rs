@@ -22,6 +22,30 @@ pub fn render(template: &impl Template) -> askama::Result<String> {
     Ok(if html.contains(is_forbidden) { html.replace(is_forbidden, "\u{fffd}") } else { html })
 }
 
+/// The form field that contains the ARN of the principal that the form was rendered for.
+pub const IDENTITY_FIELD: &str = "acting_as";
+
+#[derive(Template)]
+#[template(source = r#"<input type="hidden" name="{{ name }}" value="{{ arn }}">"#, ext = "html")]
+struct IdentityInput<'a> {
+    name: &'a str,
+    arn: &'a str,
+}
+
+/// Adds [`IDENTITY_FIELD`] to every form of a page that is posted, so that no template can forget
+/// it. Templates escape `<` and `>` in all text, so only their own tags match.
+pub(crate) fn bind_forms(html: &str, arn: &str) -> String {
+    let input = Html::render(&IdentityInput { name: IDENTITY_FIELD, arn }).0;
+    let mut bound = String::with_capacity(html.len());
+    for piece in html.split_inclusive('>') {
+        bound.push_str(piece);
+        if piece.split_once("<form").is_some_and(|(_, tag)| tag.contains(r#"method="post""#)) {
+            bound.push_str(&input);
+        }
+    }
+    bound
+}
+
 /// The output of a template.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Html(String);

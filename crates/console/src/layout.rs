@@ -5,7 +5,7 @@ use askama::Template;
 use crate::{
     Reply, asset_path,
     context::PageContext,
-    html::Html,
+    html::{Html, IDENTITY_FIELD, bind_forms},
     humanize::join_names,
     node::{ConsoleError, ReplicationState},
     request::link,
@@ -90,6 +90,13 @@ struct Layout<'a> {
     toast: Option<Toast>,
 }
 
+impl Layout<'_> {
+    fn role_bar(&self) -> Html {
+        let (role, url) = (&self.ctx.viewer.switched_role, self.ctx.request.url_with("saved", ""));
+        role.as_ref().map(|role| role.bar(&url, false)).unwrap_or_default()
+    }
+}
+
 #[derive(Template)]
 #[template(path = "live.html")]
 struct LiveStatus<'a> {
@@ -125,11 +132,29 @@ fn toast(ctx: &PageContext<'_>) -> Option<Toast> {
     })
 }
 
+/// Rejects a form that was rendered for another identity than the current one. A form that names
+/// none is accepted only from a browser that has not switched roles.
+pub(crate) fn check_form_identity(ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
+    let (current, rendered_for) = (&*ctx.viewer.principal.arn, ctx.posted(IDENTITY_FIELD));
+    let is_current =
+        rendered_for == current || (rendered_for.is_empty() && ctx.viewer.switched_role.is_none());
+    if is_current || ctx.request.form.iter().next().is_none() {
+        return Ok(());
+    }
+    let previous = if rendered_for.is_empty() { "another identity" } else { rendered_for };
+    let message = format!(
+        "The form was opened as {previous}, but you are now {current}. Nothing was changed. To \
+         submit it, switch to that identity again and return to the form."
+    );
+    Err(ConsoleError::new("IdentityChanged", message))
+}
+
 fn error_page(error: ConsoleError) -> Page {
     let heading = match error.status() {
         400 => "Invalid request",
         403 => "Access denied",
         404 => "Not found",
+        409 => "Your identity has changed",
         _ => "This page is temporarily unavailable",
     };
     DetailPage { heading: heading.to_owned(), lead: error.message, ..DetailPage::default() }.into()
@@ -159,5 +184,6 @@ pub(crate) fn render_page(
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),
         toast: toast(ctx),
     };
-    Reply::Page { status, html: Html::render(&frame).to_string() }
+    let html = bind_forms(&Html::render(&frame).to_string(), &ctx.viewer.principal.arn);
+    Reply::Page { status, html }
 }

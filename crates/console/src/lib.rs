@@ -10,6 +10,7 @@
 //!
 //! - `GET` requests have no side effects.
 //! - Only templates produce markup, and they escape all text.
+//! - A form is executed only as the identity that it was rendered for.
 //! - Redirect targets never come from the request.
 
 // Request handling and access to the node.
@@ -17,6 +18,7 @@ mod assets;
 mod context;
 pub mod node;
 mod request;
+mod role_link;
 mod routes;
 mod xml;
 
@@ -38,7 +40,9 @@ mod section;
 mod pages;
 pub mod sign_in;
 mod submit;
+pub mod switch_role;
 
 pub use assets::{Asset, CONTENT_SECURITY_POLICY, asset, asset_path};
+pub use html::IDENTITY_FIELD;
 pub use request::{Reply, Request};
 pub use routes::handle;

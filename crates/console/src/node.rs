@@ -8,6 +8,8 @@ use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
+use crate::role_link::SwitchedRole;
+
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
 /// permissions.
 pub trait Node: Sync {
@@ -79,6 +81,10 @@ pub struct Viewer {
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
+    /// The role that the user has switched to. While it is active, the other fields describe it.
+    pub switched_role: Option<SwitchedRole>,
+    /// The console's origin, for links that users share.
+    pub console_url: String,
 }
 
 /// The node to send a request to.
@@ -143,6 +149,7 @@ impl ConsoleError {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {
             "accessdenied" | "quarantined" => 403,
             "nosuchentity" => 404,
+            "identitychanged" => 409,
             "validationerror" | "invalidinput" | "invalidtoken" => 400,
             _ => 503,
         }

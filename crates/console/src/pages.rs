@@ -9,6 +9,7 @@ pub(crate) mod entity;
 pub(crate) mod list;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
+pub(crate) mod switch_link;
 pub(crate) mod user_security;
 pub(crate) mod user_status;
 

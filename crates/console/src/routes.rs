@@ -67,6 +67,9 @@ pub fn handle<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Rep
                 Err(ConsoleError::new("NoSuchEntity", "There is no page at this URL.")),
             );
         };
+        if let Err(error) = layout::check_form_identity(&ctx) {
+            return layout::render_page(&ctx, menu, Err(error));
+        }
         if request.form.has("Action") {
             match submit::handle_form(&ctx).await {
                 Ok(Outcome::Redirect(url)) => return Reply::SeeOther(url),

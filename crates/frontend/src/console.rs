@@ -31,6 +31,7 @@ use self::{agent::ConsoleAgent, history::History};
 use crate::{
     http_server,
     sign_in::{self, BrowserRequest, ConsoleUser},
+    signing::host,
     state::Frontend,
 };
 
@@ -143,9 +144,9 @@ impl Server {
         match Box::pin(sign_in::authenticate_user(&self.frontend, &browser_request, is_active))
             .await
         {
-            Ok((user, cookie)) => {
+            Ok((user, cookies)) => {
                 let mut response = self.page(&browser_request, &user).await;
-                response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
+                response.headers_mut().extend(cookies);
                 response
             }
             Err(response) => response,
@@ -199,12 +200,6 @@ impl Server {
             Reply::SeeOther(path) => see_other(path),
         }
     }
-}
-
-/// Returns the host that the browser requested.
-fn host(parts: &Parts) -> &str {
-    let from_header = || parts.headers.get(header::HOST)?.to_str().ok();
-    parts.uri.authority().map(http::uri::Authority::as_str).or_else(from_header).unwrap_or_default()
 }
 
 /// Redirects or rejects a request that uses another host name, or that another site sent.

@@ -11,6 +11,7 @@ mod http_server;
 pub mod peer;
 pub mod sign_in;
 mod sign_in_queue;
+mod signing;
 mod state;
 
 pub use state::Frontend;

@@ -19,13 +19,15 @@ mod request;
 mod routes;
 mod session;
 mod step;
+mod switch_role;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderValue, header::SET_COOKIE, request::Parts};
+use http::{HeaderMap, request::Parts};
 use tidegate_api::request::Source;
 use tidegate_authn::Secret;
+use tidegate_console::switch_role::SwitchedRole;
 use tidegate_net::connection::PeerIdentity;
 use tidegate_service::{Caller, ServiceError};
 
@@ -37,7 +39,7 @@ use self::{
 use crate::state::Frontend;
 
 /// The first segments of the paths that this module serves.
-const PATH_ROOTS: [&str; 5] = ["signin", "signout", "me", "saml", "v1"];
+const PATH_ROOTS: [&str; 6] = ["signin", "signout", "switchrole", "me", "saml", "v1"];
 
 /// A browser's request with its buffered body.
 pub(crate) struct BrowserRequest {
@@ -46,12 +48,14 @@ pub(crate) struct BrowserRequest {
     pub(crate) peer: PeerIdentity,
 }
 
-/// A signed-in user, with temporary credentials that the browser never receives.
+/// A signed-in user or the role that they have switched to, with temporary credentials that the
+/// browser never receives.
 pub(crate) struct ConsoleUser {
     pub(crate) caller: Caller,
     pub(crate) access_key_id: String,
     pub(crate) secret: Secret,
     pub(crate) token: String,
+    pub(crate) switched_role: Option<SwitchedRole>,
 }
 
 /// Serves a request for a sign-in path. Returns `None` for any other path.
@@ -91,7 +95,7 @@ pub(crate) async fn handle_forwarded(
 }
 
 /// Authenticates a request for a console page by its session cookie. If the request results from
-/// the user's own action (`is_active`), also returns the renewed cookie.
+/// the user's own action (`is_active`), also returns the renewed cookies.
 ///
 /// # Errors
 /// A redirect to the sign-in page, or an error page.
@@ -99,7 +103,7 @@ pub(crate) async fn authenticate_user(
     frontend: &Frontend,
     browser_request: &BrowserRequest,
     is_active: bool,
-) -> Result<(ConsoleUser, Option<HeaderValue>), Reply> {
+) -> Result<(ConsoleUser, HeaderMap), Reply> {
     let region = frontend.api.cluster.region.as_str();
     let req =
         Request::new(frontend, &browser_request.parts, &[], browser_request.peer.address, region);
@@ -108,12 +112,12 @@ pub(crate) async fn authenticate_user(
         HandlerError::SignIn(_) if !is_active => reply::redirect("/signin"),
         failure => failure.into_reply(&req),
     })?;
-    let user = ConsoleUser {
-        caller: signed_in.caller,
-        access_key_id: signed_in.credentials.access_key_id,
-        secret: signed_in.credentials.secret,
-        token: signed_in.token,
+    let (switched_role, role_session) = switch_role::current(&req, &signed_in).await.unzip();
+    let (caller, credentials, token) = match role_session.flatten() {
+        Some(role) => (role.caller, role.credentials, role.token),
+        None => (signed_in.caller, signed_in.credentials, signed_in.token),
     };
-    let cookie = req.take_cookies().remove(SET_COOKIE);
-    Ok((user, cookie.filter(|_| is_active)))
+    let (access_key_id, secret) = (credentials.access_key_id, credentials.secret);
+    let user = ConsoleUser { caller, access_key_id, secret, token, switched_role };
+    Ok((user, if is_active { req.take_cookies() } else { HeaderMap::new() }))
 }

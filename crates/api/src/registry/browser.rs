@@ -38,6 +38,10 @@ pub const CREDENTIAL_VERIFICATION: Operation =
     operation!(SignIn, CredentialVerification, Write, Unsigned);
 /// Ends a browser's session.
 pub const CONSOLE_LOGOUT: Operation = operation!(SignIn, ConsoleLogout, Write, Unsigned);
+/// Switches a browser's session to a role. The handler calls `AssumeRole`.
+pub const SWITCH_ROLE: Operation = operation!(SignIn, SwitchRole, Session, Unsigned, CrossAccount);
+/// Switches a browser's session back to the principal that signed in.
+pub const EXIT_ROLE: Operation = operation!(SignIn, ExitRole, Write, Unsigned, CrossAccount);
 /// Adds a passkey or an authenticator app for the signed-in user.
 pub const ENABLE_MFA_DEVICE: Operation = operation!(Iam, EnableMFADevice, Write, Unsigned);
 /// Removes a passkey or an authenticator app of the signed-in user.
@@ -74,6 +78,8 @@ pub static OPERATIONS: &[Operation] = &[
     CHECK_MFA,
     CREDENTIAL_VERIFICATION,
     CONSOLE_LOGOUT,
+    SWITCH_ROLE,
+    EXIT_ROLE,
     ENABLE_MFA_DEVICE,
     DEACTIVATE_MFA_DEVICE,
     RECOVERY_CODES_UPDATED,

@@ -51,6 +51,6 @@ fn flags_are_consistent() {
         assert!(row.queue().is_none() || !row.has(Flag::Unsigned), "{row:?}");
         assert!(changes_nothing || !row.has(Flag::StreamingInput), "{row:?}");
         assert!(row.kind == Kind::Decision || !row.has(Flag::Bearer), "{row:?}");
-        assert!(row.kind == Kind::Session || !row.has(Flag::CrossAccount), "{row:?}");
+        assert!(!changes_nothing || !row.has(Flag::CrossAccount), "{row:?}");
     }
 }

@@ -3,7 +3,7 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, quarantine, user_security, user_status};
+use super::{credentials, quarantine, switch_link, user_security, user_status};
 use crate::{
     audit_log, code,
     context::PageContext,
@@ -51,6 +51,7 @@ pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let role = Entity::get(ctx, Kind::Role).await?;
     let sections = vec![
         role.trust(),
+        switch_link::section(ctx, role.arn()),
         role.policies().await,
         user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
         role.last_use().await,

@@ -192,6 +192,10 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
 /// that change MFA devices.
 pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
+    if ctx.viewer.switched_role.as_ref().is_some_and(|role| role.is_active) {
+        let note = "Switch back to manage your own password, MFA devices and sessions.";
+        return vec![Section::new("Sign-in credentials").into_html_or(note)];
+    }
     let (mut section, arn) = (Section::new("Sign-in credentials"), &*ctx.viewer.principal.arn);
     let profile = section.or_note(profile(ctx, "").await);
     let mut all: Vec<Html> =

@@ -60,6 +60,8 @@ impl Node for ConsoleAgent<'_> {
             services: caller.state.service_definitions().clone(),
             key_age_days_max: caller.state.controls().key_age_days_max,
             now: self.cluster.platform.wall(),
+            switched_role: self.user.switched_role.clone(),
+            console_url: self.cluster.config.console.url.clone(),
         }
     }
 

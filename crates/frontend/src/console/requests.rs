@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response, header, request::Parts};
+use http::{HeaderMap, Request, Response, request::Parts};
 use http_body_util::{BodyExt as _, Full};
 use tidegate_api::{
     Operation, Service,
     forward::{self, ForwardedResponse},
-    request::{Protocol, RequestHead, TOKEN_HEADER},
+    request::{Protocol, RequestHead},
 };
-use tidegate_authn::{amz_date, payload_hash, sign_request};
-use tidegate_aws_protocol::{GLOBAL_REGION, HINT_HEADER};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
@@ -21,8 +19,8 @@ use tidegate_replica::NodeId;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 
-use super::{agent::ConsoleAgent, host};
-use crate::{aws, grpc, sign_in::ConsoleUser};
+use super::agent::ConsoleAgent;
+use crate::{grpc, sign_in::ConsoleUser, signing::Signer};
 
 /// How long a page waits for a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,59 +40,14 @@ fn check_status(headers: &HeaderMap) -> Result<(), ConsoleError> {
 }
 
 impl ConsoleAgent<'_> {
-    /// Builds the head of a signed request.
-    fn signed_head(
-        &self,
-        scope: (&str, &str),
-        path: &str,
-        content_type: &str,
-        payload: &[u8],
-    ) -> Result<Parts, ConsoleError> {
+    fn signer(&self) -> Signer<'_> {
         let ConsoleUser { access_key_id, secret, token, .. } = self.user;
-        let (hash, date) = (payload_hash(payload), amz_date(self.cluster.platform.real_wall()));
-        // Without it, a voter would treat two identical requests within a second as a retry.
-        let invocation_id = hex::encode(random_id(self.cluster.platform.as_ref()));
-        let mut headers = vec![
-            ("amz-sdk-invocation-id", invocation_id.as_str()),
-            ("host", host(&self.request.parts)),
-            ("x-amz-content-sha256", &hash),
-            ("x-amz-date", &date),
-        ];
-        if !token.is_empty() {
-            headers.push(("x-amz-security-token", token));
-        }
-        let signature = sign_request(access_key_id, secret, scope, ("POST", path), &headers);
-        let mut request = Request::post(path)
-            .header(header::AUTHORIZATION, signature)
-            .header(header::CONTENT_TYPE, content_type)
-            .header("grpc-timeout", format!("{}S", TIMEOUT.as_secs()));
-        for (name, value) in headers {
-            request = request.header(name, value);
-        }
-        if let Some(agent) = self.request.parts.headers.get(header::USER_AGENT) {
-            request = request.header(header::USER_AGENT, agent);
-        }
-        Ok(request.body(()).map_err(unavailable)?.into_parts().0)
+        let browser = &self.request.parts;
+        Signer { api: self.api, browser, access_key_id, secret, token, timeout: TIMEOUT }
     }
 
     pub(super) async fn call_iam(&self, form: String) -> Result<IamResponse, ConsoleError> {
-        let body = Bytes::from(form);
-        let parts = self.signed_head(
-            (GLOBAL_REGION, "iam"),
-            "/",
-            "application/x-www-form-urlencoded",
-            &body,
-        )?;
-        let response = aws::handle(self.api, parts, body, self.source(), Some(TIMEOUT));
-        let (parts, body) = Box::pin(response).await.into_parts();
-        let Ok(body) = body.collect().await;
-        let token = parts.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
-        let hint = parts.headers.get(HINT_HEADER).and_then(|hint| hint.to_str().ok());
-        Ok(IamResponse {
-            hint: hint.and_then(tidegate_policy::percent_decode).unwrap_or_default(),
-            xml: String::from_utf8_lossy(&body.to_bytes()).into_owned(),
-            token: token.unwrap_or_default().to_owned(),
-        })
+        self.signer().query("iam", form, self.source()).await.map_err(unavailable)
     }
 
     pub(super) async fn call_grpc(
@@ -104,7 +57,8 @@ impl ConsoleAgent<'_> {
         message: Vec<u8>,
     ) -> Result<Bytes, ConsoleError> {
         let scope = (self.cluster.region.as_str(), "tidegate");
-        let parts = self.signed_head(scope, path, "application/grpc", &message)?;
+        let parts = self.signer().signed_head(scope, path, "application/grpc", &message);
+        let parts = parts.map_err(unavailable)?;
         let length = u32::try_from(message.len()).map_err(unavailable)?;
         let body = Bytes::from([&[0][..], &length.to_be_bytes(), &message].concat());
         let response = match target {

@@ -41,6 +41,7 @@ impl CurrentUser {
     async fn authenticate(req: &StepContext<'_>) -> Result<Self, HandlerError> {
         let SignedIn { mut caller, session, .. } = session::identify(req).await?;
         if req.is_post() {
+            session::check_form_identity(req, &caller)?;
             req.read_at_voter(caller.account.as_u64()).await?;
             caller.revalidate(&req.cluster.views.load(), req.cx.now())?;
         }

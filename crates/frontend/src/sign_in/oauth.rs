@@ -90,6 +90,7 @@ async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, Ser
     let mut session = SignInSession {
         id: id.clone(),
         sealed: Vec::new(),
+        role: Vec::new(),
         parent: browser.id.clone(),
         ..browser.clone()
     };

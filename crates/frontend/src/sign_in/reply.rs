@@ -145,6 +145,7 @@ impl HandlerError {
                 // These forms post to the page that shows them.
                 let can_return = !req.is_post()
                     || current_url.starts_with("/me/")
+                    || req.parts.uri.path() == "/switchrole"
                     || current_url.starts_with("/v1/");
                 let next = if can_return { current_url } else { "/" };
                 let url = with_query("/signin", &[("why", reason.parameter()), ("next", next)]);
@@ -190,6 +191,12 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
         let explanation = "Your account's home region is unreachable. The session will expire \
              after 15 minutes of inactivity.";
         explanation.clone_into(&mut text);
+    } else if path == "/switchrole/exit" {
+        heading = "You have switched back in this browser only";
+        text = format!("The role session ends when you sign out, or when it expires. ({text})");
+    } else if path == "/switchrole" && error.reason == Reason::NoQuorum {
+        heading = "You cannot switch roles in this region";
+        text = format!("{region} cannot reach your account's home region. Try again later.");
     } else if error.reason == Reason::NoQuorum {
         heading = "Sign-in is unavailable in this region";
         text = format!(

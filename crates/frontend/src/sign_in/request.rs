@@ -26,6 +26,11 @@ pub(super) struct Cookie(&'static str, &'static str);
 
 impl Cookie {
     pub(super) const SESSION: Self = Self("__Host-tidegate-session", "SameSite=Lax");
+    /// Unlocks the role that the session has switched to.
+    pub(super) const ROLE: Self = Self("__Host-tidegate-role", "SameSite=Lax");
+    /// The roles that the user has switched to recently.
+    pub(super) const RECENT_ROLES: Self =
+        Self("__Host-tidegate-recent-roles", "SameSite=Lax; Max-Age=31536000");
     /// Marks a browser that a user has signed in from.
     pub(super) const DEVICE: Self =
         Self("__Host-tidegate-device", "SameSite=Strict; Max-Age=31536000");

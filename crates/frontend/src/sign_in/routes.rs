@@ -20,6 +20,7 @@ use super::{
     request::check_host,
     session,
     step::StepContext,
+    switch_role,
 };
 use crate::state::Frontend;
 
@@ -53,6 +54,9 @@ routes! {
     GET "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signout" => CONSOLE_LOGOUT, session::sign_out;
+    GET "/switchrole" => GET_SIGN_IN_PAGE, switch_role::switch;
+    POST "/switchrole" => SWITCH_ROLE, switch_role::switch;
+    POST "/switchrole/exit" => EXIT_ROLE, switch_role::exit;
     GET "/me/passkey" => GET_SIGN_IN_PAGE, credentials::add_passkey;
     POST "/me/passkey" => ENABLE_MFA_DEVICE, credentials::add_passkey;
     GET "/me/app" => GET_SIGN_IN_PAGE, credentials::add_authenticator_app;
@@ -116,18 +120,26 @@ impl Codec for FormCodec {
     ) -> BoxFuture<'a, Result<Reply, ApiError>> {
         Box::pin(async move {
             let step = StepContext::new(&self.frontend, cx, &body);
-            let outcome = (self.handler)(&step).await;
+            let (error, page) = match (self.handler)(&step).await {
+                Ok(reply) => (None, Some(reply)),
+                // A form that cannot be shown is not a failed authentication.
+                Err(failure) if cx.operation().kind == Kind::Read => {
+                    (None, Some(failure.into_reply(&step)))
+                }
+                Err(failure) => {
+                    let (error, page) = failure.split(&step);
+                    (Some(error), page)
+                }
+            };
+            let page = match page {
+                Some(page) => Some(Box::pin(switch_role::complete_page(&step, page)).await),
+                None => None,
+            };
             let rendered = &mut *self.rendered.lock();
             rendered.cookies = step.take_cookies();
-            outcome.or_else(|failure| {
-                // A form that cannot be shown is not a failed authentication.
-                if cx.operation().kind == Kind::Read {
-                    return Ok(failure.into_reply(&step));
-                }
-                let (error, page) = failure.split(&step);
-                rendered.error_page = page;
-                Err(error.into())
-            })
+            let Some(error) = error else { return Ok(page.unwrap_or_default()) };
+            rendered.error_page = page;
+            Err(error.into())
         })
     }
 }

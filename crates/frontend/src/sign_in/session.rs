@@ -6,13 +6,14 @@
 use serde::{Deserialize, Serialize};
 use tidegate_authn::Session as Credentials;
 use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_console::IDENTITY_FIELD;
 use tidegate_model::sign_in::{SignInSession, SignInStep};
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{
     audit,
-    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, redirect},
+    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, invalid, redirect},
     request::{Cookie, Request, decrypt},
     step::StepContext,
 };
@@ -58,6 +59,13 @@ pub(super) struct SignedIn {
     pub(super) token: String,
 }
 
+impl SignedIn {
+    /// Returns the ARN of the principal that signed in.
+    pub(super) fn arn(&self) -> &str {
+        &self.caller.resolved.principal.arn
+    }
+}
+
 /// Returns the caller that `credentials` represent in IAM requests.
 pub(super) fn caller(req: &Request<'_>, credentials: &Credentials) -> Result<Caller, ServiceError> {
     let keys = req.condition_keys(GLOBAL_REGION);
@@ -98,6 +106,21 @@ pub(super) async fn authenticate(req: &Request<'_>) -> Result<SignedIn, HandlerE
         &req.seal(SESSION_COOKIE, &Handle { time: req.now(), ..handle })?,
     );
     Ok(signed_in)
+}
+
+/// Like [`authenticate`], without renewing the cookie.
+pub(super) async fn peek(req: &Request<'_>) -> Option<SignedIn> {
+    let is_recent = |handle: &Handle| req.now().abs_diff(handle.time) <= IDLE_TIMEOUT_MS;
+    open(req, &Handle::from_cookie(req).filter(is_recent)?).await.ok()
+}
+
+/// Rejects a form that was rendered for another user, who has been replaced in another tab.
+pub(super) fn check_form_identity(req: &Request<'_>, caller: &Caller) -> Result<(), ServiceError> {
+    let rendered_for = req.field(IDENTITY_FIELD);
+    if rendered_for.is_empty() || *rendered_for == *caller.resolved.principal.arn {
+        return Ok(());
+    }
+    Err(invalid("Another user has signed in since this form was opened. Nothing was changed."))
 }
 
 /// Like [`authenticate`], and attributes a POST's audit record to the user.
@@ -188,6 +211,9 @@ impl NewSession {
 
 pub(super) async fn sign_out(req: &StepContext<'_>) -> HandlerResult {
     req.set_cookie(Cookie::SESSION, "");
+    if req.cookie(Cookie::ROLE).is_some() {
+        req.set_cookie(Cookie::ROLE, "");
+    }
     let signed_out = || Ok(redirect("/signin?why=out"));
     let Some(handle) = Handle::from_cookie(req) else {
         return fail_with(SignInReason::NoSession.error(), signed_out());

@@ -107,6 +107,12 @@ impl ApplyContext<'_> {
                     ResourceBody::SignInSession(Box::new(SignInSession { grant, ..old.clone() })),
                 );
             }
+            SignInStep::SetSessionRole(c) => {
+                let old = self.account.sign_in_session(&c.session, self.time);
+                let old = old.ok_or_else(sign_in_failed)?;
+                let new = SignInSession { role: c.role.clone(), ..old.clone() };
+                self.put_body(&c.session, ResourceBody::SignInSession(Box::new(new)));
+            }
             SignInStep::End(name) => require(self.end_sessions(|s| s.name() == *name) > 0)?,
             SignInStep::StartRecovery(plan) => {
                 let mut root = self.account.sign_in_state("").cloned().unwrap_or_default();

@@ -8,7 +8,7 @@ use crate::mfa::UseMfaCode;
 crate::resource::messages! {
     /// A sign-in step by an unauthenticated client. Only a voter's sign-in endpoint can propose it.
     SignIn {
-        step: Option<SignInStep> = (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22");
+        step: Option<SignInStep> = (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22, 23");
     }
     /// One sign-in attempt. The voter has already checked the secrets, and applying the command
     /// decides whether the attempt is accepted.
@@ -63,6 +63,13 @@ crate::resource::messages! {
         from: Vec<u8> = (bytes = "vec", tag = "2");
         /// The new grant.
         grant: CliGrant = (message, required, tag = "3");
+    }
+    /// Stores or deletes the role that a browser session has switched to.
+    SetSessionRole {
+        /// Resource name of the session.
+        session: String = (string, tag = "1");
+        /// The new [`SignInSession::role`].
+        role: Vec<u8> = (bytes = "vec", tag = "2");
     }
     /// Completes the recovery of the root user.
     RecoverRoot {
@@ -132,6 +139,8 @@ pub enum SignInStep {
     StartRecovery(RootRecovery),
     #[prost(message, tag = "22")]
     RecoverRoot(RecoverRoot),
+    #[prost(message, tag = "23")]
+    SetSessionRole(SetSessionRole),
 }
 
 /// A second authentication factor that the voter has verified.

@@ -106,6 +106,9 @@ crate::resource::messages! {
         device: Vec<u8> = (bytes = "vec", tag = "13");
         /// The root user's reason for signing in, or empty if none was required.
         reason: String = (string, tag = "14");
+        /// The session token of the role that the browser has switched to, encrypted with the
+        /// secret in its role cookie. Empty if there is none.
+        role: Vec<u8> = (bytes = "vec", tag = "15");
     }
     /// The OAuth authorization code or refresh token of a CLI session.
     CliGrant {

@@ -1,0 +1,92 @@
+//! Signs requests on behalf of a console user, and passes them to the AWS front end.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{Request, header, request::Parts};
+use http_body_util::BodyExt as _;
+use tidegate_api::{
+    Api,
+    request::{Source, TOKEN_HEADER},
+};
+use tidegate_authn::{Secret, amz_date, payload_hash, sign_request};
+use tidegate_aws_protocol::{GLOBAL_REGION, HINT_HEADER};
+use tidegate_console::node::IamResponse;
+use tidegate_net::platform::random_id;
+
+use crate::aws;
+
+/// Temporary credentials, and the browser's request that they are used for.
+pub(crate) struct Signer<'a> {
+    pub(crate) api: &'a Arc<Api>,
+    pub(crate) browser: &'a Parts,
+    pub(crate) access_key_id: &'a str,
+    pub(crate) secret: &'a Secret,
+    pub(crate) token: &'a str,
+    pub(crate) timeout: Duration,
+}
+
+/// Returns the host that the browser requested.
+pub(crate) fn host(parts: &Parts) -> &str {
+    let from_header = || parts.headers.get(header::HOST)?.to_str().ok();
+    parts.uri.authority().map(http::uri::Authority::as_str).or_else(from_header).unwrap_or_default()
+}
+
+impl Signer<'_> {
+    /// Builds the head of a signed request.
+    pub(crate) fn signed_head(
+        &self,
+        scope: (&str, &str),
+        path: &str,
+        content_type: &str,
+        payload: &[u8],
+    ) -> Result<Parts, http::Error> {
+        let platform = self.api.cluster.platform.as_ref();
+        let (hash, date) = (payload_hash(payload), amz_date(platform.real_wall()));
+        // Without it, a voter would treat two identical requests within a second as a retry.
+        let invocation_id = hex::encode(random_id(platform));
+        let mut headers = vec![
+            ("amz-sdk-invocation-id", invocation_id.as_str()),
+            ("host", host(self.browser)),
+            ("x-amz-content-sha256", &hash),
+            ("x-amz-date", &date),
+        ];
+        if !self.token.is_empty() {
+            headers.push(("x-amz-security-token", self.token));
+        }
+        let signature =
+            sign_request(self.access_key_id, self.secret, scope, ("POST", path), &headers);
+        let mut request = Request::post(path)
+            .header(header::AUTHORIZATION, signature)
+            .header(header::CONTENT_TYPE, content_type)
+            .header("grpc-timeout", format!("{}S", self.timeout.as_secs()));
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        if let Some(agent) = self.browser.headers.get(header::USER_AGENT) {
+            request = request.header(header::USER_AGENT, agent);
+        }
+        Ok(request.body(())?.into_parts().0)
+    }
+
+    /// Sends a Query protocol request to `service`, which is `iam` or `sts`.
+    pub(crate) async fn query(
+        &self,
+        service: &str,
+        form: String,
+        source: Source,
+    ) -> Result<IamResponse, http::Error> {
+        let (body, content_type) = (Bytes::from(form), "application/x-www-form-urlencoded");
+        let parts = self.signed_head((GLOBAL_REGION, service), "/", content_type, &body)?;
+        let response = aws::handle(self.api, parts, body, source, Some(self.timeout));
+        let (parts, body) = Box::pin(response).await.into_parts();
+        let Ok(body) = body.collect().await;
+        let token = parts.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
+        let hint = parts.headers.get(HINT_HEADER).and_then(|hint| hint.to_str().ok());
+        Ok(IamResponse {
+            hint: hint.and_then(tidegate_policy::percent_decode).unwrap_or_default(),
+            xml: String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+            token: token.unwrap_or_default().to_owned(),
+        })
+    }
+}
