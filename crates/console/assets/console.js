@@ -5,9 +5,11 @@
 //   data-follows  after a node receives a change
 //   data-result   while the user types
 
-const TYPING_PAUSE_MS = 150;
-const EDITING_PAUSE_MS = 700;
-const REQUEST_TIMEOUT_MS = 30000;
+import { all, fieldsOf, one, sleep, swap } from './dom.js';
+import { startDrafts } from './drafts.js';
+import { startEditor } from './editor.js';
+import { SessionChanged, TYPING_PAUSE_MS, load, warn, whileTyping } from './requests.js';
+
 const ANIMATION_MS = 2500;
 const TOAST_MS = 7000;
 // The audit log lags behind the view, so refresh several times after a change.
@@ -15,73 +17,6 @@ const REFRESHES_AFTER_CHANGE = 3;
 // Each refresh queries the audit log, so a busy cluster is refreshed at most this often.
 const BUSY_PAUSE_MS = 5000;
 const MAX_QUICK_REFRESHES = 6;
-
-const one = (selector, root = document) => root.querySelector(selector);
-const all = (selector, root = document) => [...root.querySelectorAll(selector)];
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-
-class SignedOut extends Error {}
-
-// XMLHttpRequest parses the document, so no markup is built from strings and Trusted Types can
-// forbid that entirely. A passive request does not keep the session alive.
-function load(address, { form, passive, signal } = {}) {
-  return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest();
-    request.open(form ? 'POST' : 'GET', address);
-    request.responseType = 'document';
-    request.timeout = passive ? BUSY_PAUSE_MS : REQUEST_TIMEOUT_MS;
-    if (passive) request.setRequestHeader('x-tidegate-passive', '1');
-    request.onloadend = () => {
-      if (request.status !== 200) reject(new Error(`status ${request.status}`));
-      else if (!one('#staleness', request.response)) reject(new SignedOut());
-      else resolve(request.response);
-    };
-    signal?.addEventListener('abort', () => request.abort());
-    request.send(form);
-  });
-}
-
-// Replaces only the elements that changed, to preserve focus and screen reader position.
-function swap(page, selector) {
-  for (const part of all(selector)) {
-    const fresh = page.getElementById(part.id);
-    if (!fresh || fresh.innerHTML === part.innerHTML) continue;
-    const focused = all('a, button', part).indexOf(document.activeElement);
-    part.replaceChildren(...fresh.childNodes);
-    all('a, button', part)[focused]?.focus();
-  }
-}
-
-function warn(error) {
-  const warning = document.createElement('p');
-  warning.className = 'banner-warning';
-  warning.textContent = error instanceof SignedOut
-    ? 'You have been signed out. Copy any unsaved text, then reload the page.'
-    : 'The node is not responding. This page may be stale.';
-  if (one('#warning').textContent === warning.textContent) return;
-  one('#warning').replaceChildren(warning);
-  one('#staleness').textContent = `Staleness unknown since ${new Date().toLocaleTimeString()}`;
-  for (const age of all('[data-age]')) age.textContent = 'staleness unknown';
-}
-
-// Sends a request after each pause in typing. Further input cancels it.
-function whileTyping(element, pause, request, show) {
-  let latest;
-  element.addEventListener('input', async () => {
-    latest?.abort();
-    latest = new AbortController();
-    const { signal } = latest;
-    element.ariaBusy = 'true';
-    await sleep(pause);
-    if (signal.aborted) return;
-    const page = await request(signal).catch((error) => signal.aborted || warn(error));
-    if (!page || signal.aborted) return;
-    show(page);
-    element.ariaBusy = null;
-  });
-}
-
-const fieldsOf = (form, button) => new URLSearchParams(new FormData(form, button));
 
 // Commands
 
@@ -139,63 +74,13 @@ function startForms() {
     });
   }
   for (const form of all('[data-search]')) {
-    whileTyping(form, TYPING_PAUSE_MS, () => load(`?${fieldsOf(form)}`), (page) => {
-      swap(page, '[data-result]');
+    const search = () => {
+      // The URL keeps the filters even if the request fails.
       history.replaceState(null, '', `?${fieldsOf(form)}`);
-    });
+      return load(location.href);
+    };
+    whileTyping(form, TYPING_PAUSE_MS, search, (page) => swap(page, '[data-result]'));
   }
-}
-
-// Policy editor
-
-// Numbers the lines, and aligns each finding with its line where there is room.
-function layOutEditor() {
-  const [draft, gutter] = [one('#draft'), one('#gutter')];
-  const lines = draft.value.split('\n');
-  draft.rows = lines.length + 1;
-  gutter.replaceChildren(...lines.map(() => document.createElement('li')));
-  for (const finding of all('#findings [data-line]')) {
-    const line = gutter.children[finding.dataset.line - 1];
-    line?.classList.add(finding.className);
-    finding.style.marginTop = '0';
-    if (line) finding.style.marginTop = `${Math.max(0, line.offsetTop - finding.offsetTop)}px`;
-  }
-}
-
-function startEditor(form) {
-  const check = (signal, button) => load(location.href, { form: fieldsOf(form, button), signal });
-  const show = (page) => {
-    swap(page, '[data-result]');
-    layOutEditor();
-  };
-  // Linting is fast and must not wait for the impact analysis.
-  const lint = (signal) => load(location.href, { form: `${fieldsOf(form)}&findings_only=1`, signal });
-  whileTyping(one('#draft'), TYPING_PAUSE_MS, lint, (page) => {
-    swap(page, '#findings');
-    layOutEditor();
-  });
-  whileTyping(form, EDITING_PAUSE_MS, check, show);
-  form.addEventListener('input', layOutEditor);
-  // Never show results for an earlier draft next to the Save button.
-  form.addEventListener('input', () => {
-    one('#notes').replaceChildren();
-    for (const list of all('#gains ul, #losses ul')) {
-      list.replaceChildren(Object.assign(document.createElement('li'), { textContent: 'Not compared yet' }));
-    }
-  });
-  form.addEventListener('submit', async (event) => {
-    if (event.submitter.name === 'Action') return;
-    event.preventDefault();
-    const draft = one('#draft');
-    const sent = draft.value;
-    const page = await check(null, event.submitter).catch(warn);
-    if (!page || draft.value !== sent) return;
-    draft.value = one('#draft', page).value;
-    draft.focus();
-    show(page);
-  });
-  addEventListener('resize', layOutEditor);
-  layOutEditor();
 }
 
 // Propagation diagram
@@ -246,11 +131,26 @@ async function follow(stamp) {
   following.lastRefresh = performance.now();
   const shown = () => one('[data-change]')?.dataset.change;
   const before = shown();
-  swap(await load(location.href, { passive: true }), '[data-follows]');
+  swap(await load(location.href, { passive: true, isPoll: true }), '[data-follows]');
   if (shown() !== before) animate();
 }
 
+// Resolves when the user comes back to this tab, possibly after signing in again in another one.
+function userReturns() {
+  const listeners = new AbortController();
+  return new Promise((resolve) => {
+    for (const type of ['focus', 'visibilitychange', 'input']) {
+      addEventListener(type, resolve, { signal: listeners.signal });
+    }
+  }).then(() => listeners.abort());
+}
+
 async function pollForUpdates() {
+  // Typing counts as activity: the next poll renews the session. It must not do so after a
+  // submission, whose response may replace the cookie.
+  let hasTyped = false;
+  addEventListener('input', (event) => { hasTyped ||= event.isTrusted; });
+  addEventListener('submit', (event) => { hasTyped &&= event.defaultPrevented; });
   const address = new URL(location.href);
   let saved = address.searchParams.get('saved') ?? '';
   // A reload must not show "Saved" again or resubmit a form.
@@ -264,7 +164,9 @@ async function pollForUpdates() {
     const isToastDone = one('#toast .done') && !one('#toast').matches(':hover, :focus-within');
     if (isToastDone && performance.now() > TOAST_MS) saved = '';
     try {
-      const page = await load(`/live?${new URLSearchParams({ saved })}`, { passive: true });
+      const passive = !hasTyped;
+      hasTyped = false;
+      const page = await load(`/live?${new URLSearchParams({ saved })}`, { passive, isPoll: true });
       swap(page, '[data-live]');
       for (const age of all('[data-age]')) {
         age.textContent = one(`[data-age="${age.dataset.age}"]`, page)?.textContent;
@@ -272,13 +174,14 @@ async function pollForUpdates() {
       if (one('[data-follows]')) await follow(followsAlways ? page.body.dataset.stamp : following.stamp);
     } catch (error) {
       warn(error);
-      if (error instanceof SignedOut) return;
+      if (error instanceof SessionChanged) await userReturns();
     }
   }
 }
 
 startForms();
 if (one('#editor')) startEditor(one('#editor'));
+startDrafts();
 if (one('#map')) {
   one('#replay').addEventListener('click', animate);
   animate();

@@ -1,5 +1,11 @@
 // Runs a WebAuthn ceremony and submits the resulting credential with the form.
-"use strict";
+
+import { clearOnSignOut, removeExpired, takeSubmission } from "./draft-store.js";
+
+// A form that led to a sign-in page was not saved, so its draft stays.
+takeSubmission();
+removeExpired();
+clearOnSignOut();
 
 function requestPasskey(kind, options) {
   return kind === "create"

@@ -15,6 +15,13 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const FILES: &[(&str, &str, &str)] = &[
     ("style.css", STYLE, include_str!("../assets/style.css")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
+    ("completion.js", SCRIPT, include_str!("../assets/completion.js")),
+    ("dom.js", SCRIPT, include_str!("../assets/dom.js")),
+    ("draft-store.js", SCRIPT, include_str!("../assets/draft-store.js")),
+    ("drafts.js", SCRIPT, include_str!("../assets/drafts.js")),
+    ("editor.js", SCRIPT, include_str!("../assets/editor.js")),
+    ("json.js", SCRIPT, include_str!("../assets/json.js")),
+    ("requests.js", SCRIPT, include_str!("../assets/requests.js")),
     ("sign-in.js", SCRIPT, include_str!("../assets/sign-in.js")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
@@ -31,11 +38,13 @@ pub struct Asset {
 }
 
 static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
+    // Scripts import each other by relative paths, so all assets share one directory.
+    let version = hash(FILES.iter().flat_map(|(.., text)| text.bytes()));
     FILES
         .iter()
         .map(|&(name, content_type, text)| Asset {
             name,
-            path: format!("/assets/{:016x}/{name}", hash(text)),
+            path: format!("/assets/{version:016x}/{name}"),
             content_type,
             text,
         })
@@ -43,9 +52,9 @@ static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
 });
 
 /// Computes the FNV-1a hash, which is stable across builds.
-fn hash(text: &str) -> u64 {
+fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
     let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    bytes.fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 /// Returns the asset served at `path`.

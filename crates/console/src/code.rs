@@ -29,6 +29,12 @@ pub(crate) fn indent_json(json: &str) -> String {
     let new_line = |depth| format!("\n{}", "  ".repeat(depth));
     let mut chars = json.chars();
     while let Some(c) = chars.next() {
+        // An empty object or array stays on one line.
+        if matches!(c, '{' | '[') && chars.as_str().trim_ascii_start().starts_with(['}', ']']) {
+            text.push(c);
+            text.extend(chars.find(|c| !c.is_ascii_whitespace()));
+            continue;
+        }
         if matches!(c, '}' | ']') {
             depth = depth.saturating_sub(1);
             text += &new_line(depth);
@@ -103,8 +109,8 @@ mod tests {
     #[test]
     fn indent_preserves_order_and_strings() {
         assert_eq!(
-            indent_json(r#"{"b":"\", {","a": [1]}"#),
-            "{\n  \"b\": \"\\\", {\",\n  \"a\": [\n    1\n  ]\n}"
+            indent_json(r#"{"b":"\", {","a": [1.0,{ }]}"#),
+            "{\n  \"b\": \"\\\", {\",\n  \"a\": [\n    1.0,\n    {}\n  ]\n}"
         );
     }
 

@@ -88,6 +88,8 @@ struct Layout<'a> {
     submenu: Vec<(&'a str, &'a str, bool)>,
     indicators: Html,
     toast: Option<Toast>,
+    /// Tells the script whether to keep the draft of the submitted form.
+    submission: &'static str,
 }
 
 #[derive(Template)]
@@ -158,6 +160,11 @@ pub(crate) fn render_page(
             .replication
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),
         toast: toast(ctx),
+        submission: match ctx.request.form.iter().next() {
+            None => "none",
+            _ if ctx.request.form.has("Action") && ctx.failure.is_none() && status == 200 => "done",
+            _ => "unsaved",
+        },
     };
     Reply::Page { status, html: Html::render(&frame).to_string() }
 }

@@ -39,6 +39,15 @@ pub struct PasswordStep<'a> {
     pub error: &'a str,
     /// The passkey authentication ceremony.
     pub ceremony: Ceremony,
+    /// The page to show after the sign-in, or empty. The form carries it because the cookie that
+    /// holds it expires and is shared by all tabs.
+    pub next: &'a str,
+}
+
+impl PasswordStep<'_> {
+    fn keeping_next(&self, url: &str) -> String {
+        crate::request::link(url, &[("next", self.next)])
+    }
 }
 
 /// The MFA step. Also shown after a wrong password, so that it reveals nothing.

@@ -103,9 +103,10 @@ pub(crate) async fn authenticate_user(
     let region = frontend.api.cluster.region.as_str();
     let req =
         Request::new(frontend, &browser_request.parts, &[], browser_request.peer.address, region);
+    let is_script = !is_active || req.header("sec-fetch-dest") == Some("empty");
     let signed_in = session::authenticate(&req).await.map_err(|failure| match failure {
         // Signing in must not lead to a page that a script requested.
-        HandlerError::SignIn(_) if !is_active => reply::redirect("/signin"),
+        HandlerError::SignIn(_) if is_script => reply::redirect("/signin"),
         failure => failure.into_reply(&req),
     })?;
     let user = ConsoleUser {

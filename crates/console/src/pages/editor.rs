@@ -37,6 +37,8 @@ struct Editor<'a> {
     draft: String,
     /// Fingerprint of the text that the draft is based on.
     base: String,
+    /// The reason that "Format" left the draft unchanged.
+    format_error: Option<String>,
     findings: Vec<Finding>,
     impact: Impact,
     can_save: bool,
@@ -71,6 +73,18 @@ fn fix_label(finding: &Finding) -> Option<String> {
 fn is_too_long(draft: &str) -> bool {
     draft.len() > DOCUMENT_BYTES_MAX
         || draft.chars().filter(|c| !c.is_whitespace()).count() > ROLE_INLINE_MAX
+}
+
+/// Indents a draft. The parsed value is discarded, because it would lose duplicate keys, the order
+/// of keys and the spelling of numbers.
+fn format_draft(draft: &str) -> Result<String, String> {
+    let too_long = || "The policy exceeds the maximum size.".to_owned();
+    if is_too_long(draft) {
+        return Err(too_long());
+    }
+    serde_json::from_str::<serde_json::Value>(draft)
+        .map_err(|error| format!("The text is not valid JSON: {error}."))?;
+    Some(code::indent_json(draft)).filter(|text| !is_too_long(text)).ok_or_else(too_long)
 }
 
 /// Applies the fix identified by `fix`, if any, and returns the text with its findings.
@@ -146,6 +160,11 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let can_save =
         ctx.node.permission_hint(&format!("iam:{}", target.operation), target.arn.as_deref())
             != PermissionHint::Denied;
+    let (draft, format_error) = match ctx.request.form.has("format").then(|| format_draft(&draft)) {
+        Some(Ok(formatted)) => (formatted, None),
+        Some(Err(error)) => (draft, Some(error)),
+        None => (draft, None),
+    };
     let (kind, fix) = (target.kind(), ctx.posted("fix").to_owned());
     let (draft, findings, impact) = if is_too_long(&draft) {
         (draft, Vec::new(), Impact::unknown("The policy exceeds the maximum size."))
@@ -169,6 +188,6 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let saw_conflict = ctx.failure.as_ref().is_some_and(|failure| failure.code == CONFLICT_CODE);
     let base = Some(ctx.posted("base")).filter(|base| !base.is_empty() && !saw_conflict);
     let base = base.map_or_else(|| fingerprint(&target), str::to_owned);
-    let editor = Editor { ctx, target, draft, base, findings, impact, can_save };
+    let editor = Editor { ctx, target, draft, base, format_error, findings, impact, can_save };
     Ok(Page::new(&editor.target.heading, &editor))
 }

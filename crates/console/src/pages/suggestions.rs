@@ -27,7 +27,8 @@ async fn entities(ctx: &PageContext<'_>, kind: Kind) -> Result<Vec<String>, Cons
     Ok(found.iter().take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
 }
 
-/// Suggests service prefixes before the colon, and that service's actions after it.
+/// Suggests service prefixes before the colon, and that service's actions after it. Actions that
+/// start with the input come before those that only contain it.
 fn actions(catalog: &Catalog<'_>, input: &str) -> Vec<String> {
     let input = input.to_ascii_lowercase();
     let Some((prefix, part)) = input.split_once(':') else {
@@ -37,8 +38,11 @@ fn actions(catalog: &Catalog<'_>, input: &str) -> Vec<String> {
         return services.iter().take(SUGGESTIONS_MAX).map(|s| format!("{}:", s.prefix)).collect();
     };
     let all = catalog.service(prefix).into_iter().flat_map(Service::actions);
-    let found = all.filter(|action| action.name.to_ascii_lowercase().starts_with(part));
-    found.take(SUGGESTIONS_MAX).map(|action| format!("{prefix}:{}", action.name)).collect()
+    let mut found: Vec<_> = all
+        .filter_map(|action| Some((action.name.to_ascii_lowercase().find(part)? > 0, action.name)))
+        .collect();
+    found.sort_unstable();
+    found.iter().take(SUGGESTIONS_MAX).map(|(_, name)| format!("{prefix}:{name}")).collect()
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {

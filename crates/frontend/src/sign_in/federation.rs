@@ -366,6 +366,9 @@ fn pkce_verifier(req: &StepContext<'_>, request_id: &str) -> String {
 
 /// Lists an account's providers, or sends the browser to one.
 pub(super) fn start(req: &StepContext<'_>) -> impl Future<Output = HandlerResult> {
+    if let Err(error) = super::session::remember_next(req) {
+        return ready(Err(error.into()));
+    }
     let account = req.field("account");
     let state = req.resolve_account(account).and_then(|number| req.account(number));
     let is_requested =

@@ -67,6 +67,7 @@ fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
         lead,
         error: error_message,
         ceremony: passkeys::request_options(req),
+        next: req.next_page().unwrap_or_default(),
     })
 }
 
@@ -136,6 +137,7 @@ pub(super) async fn password(req: &StepContext<'_>) -> HandlerResult {
         req.note_account(named_account(req).1.unwrap_or_default());
         return start_over(req, invalid(NO_COOKIES));
     }
+    session::remember_next(req)?;
     let (account, found) = look_up(req).await?;
     let source =
         found.as_ref().map_or(Source::from_address(req.address), |candidate| candidate.source(req));

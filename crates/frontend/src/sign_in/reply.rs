@@ -142,10 +142,11 @@ impl HandlerError {
             Self::SignIn(reason) => {
                 let current_url =
                     req.parts.uri.path_and_query().map_or("/", |current_url| current_url.as_str());
-                // These forms post to the page that shows them.
+                // All other forms post to the page that shows them.
                 let can_return = !req.is_post()
-                    || current_url.starts_with("/me/")
-                    || current_url.starts_with("/v1/");
+                    || !["/signin", "/signout", "/saml", "/federation"]
+                        .iter()
+                        .any(|path| current_url.starts_with(path));
                 let next = if can_return { current_url } else { "/" };
                 let url = with_query("/signin", &[("why", reason.parameter()), ("next", next)]);
                 (reason.error(), Some(redirect(&url)))

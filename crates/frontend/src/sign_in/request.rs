@@ -135,6 +135,11 @@ impl<'a> Request<'a> {
         self.fields.get(name).map_or("", String::as_str)
     }
 
+    /// Returns the `next` field if it is a path of this console.
+    pub(super) fn next_page(&self) -> Option<&str> {
+        Some(self.field("next")).filter(|next| input::is_local_path(next))
+    }
+
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.parts.headers.get(name)?.to_str().ok()
     }

@@ -115,8 +115,7 @@ pub(super) async fn identify(req: &StepContext<'_>) -> Result<SignedIn, HandlerE
 
 /// Stores the page to show after the sign-in, if it is a path of this console.
 pub(super) fn remember_next(req: &Request<'_>) -> Result<(), ServiceError> {
-    let next = req.field("next");
-    if super::input::is_local_path(next) {
+    if let Some(next) = req.next_page() {
         req.set_cookie(Cookie::NEXT, &req.seal(NEXT_COOKIE, &next)?);
     }
     Ok(())
@@ -155,6 +154,7 @@ impl NewSession {
         let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
         session.sealed = req.encrypt(&handle.secret, &token)?;
         let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
+        let next = req.next_page().map(str::to_owned).or(next);
         let next: String = next.unwrap_or_else(|| "/".to_owned());
         let path = next.split('?').next().unwrap_or_default();
         audit::record_success(req, &mut caller, path, &session.factor)?;
@@ -181,7 +181,7 @@ impl NewSession {
         let mut reply = redirect(&self.next);
         let cookie = req.seal(SESSION_COOKIE, &Handle { token, ..self.handle })?;
         Cookie::SESSION.set(reply.headers_mut(), &cookie);
-        Cookie::NEXT.set(reply.headers_mut(), "");
+        req.set_cookie(Cookie::NEXT, "");
         Ok(reply)
     }
 }
