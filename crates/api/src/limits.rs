@@ -56,6 +56,8 @@ pub struct Limits {
     pub parsers: ParserPool,
     /// Failed guesses of MFA codes and passwords.
     pub attempts: AttemptLimiter,
+    /// Sign-in tokens issued by the federation endpoint, by access key.
+    pub sign_in_tokens: AttemptLimiter,
 }
 
 impl Limits {
@@ -74,6 +76,7 @@ impl Limits {
             password_hashes: FairQueue::default(),
             parsers: ParserPool::default(),
             attempts: AttemptLimiter::default(),
+            sign_in_tokens: AttemptLimiter::default(),
         }
     }
 

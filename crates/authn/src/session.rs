@@ -60,6 +60,9 @@ pub struct SessionAttributes {
     /// How many times the account's time had been reset when the session was issued.
     #[prost(uint64, tag = "5")]
     pub time_resets: u64,
+    /// True if the caller of `AssumeRole` had used MFA. Unlike `mfa_at`, policies cannot test it.
+    #[prost(bool, tag = "6")]
+    pub is_assumed_with_mfa: bool,
 }
 
 /// Temporary credentials and the identity that they represent.
@@ -301,6 +304,7 @@ mod tests {
                 mfa_at: Some(7),
                 ahead: 0,
                 time_resets: 0,
+                is_assumed_with_mfa: true,
             },
         }
     }

@@ -69,6 +69,8 @@ pub struct Viewer {
     pub account: AccountId,
     /// The account's ARN partition.
     pub partition: String,
+    /// False if the principal acts with credentials that were not issued for its own sign-in.
+    pub has_own_sign_in: bool,
     /// True if this is the operator account.
     pub is_operator: bool,
     /// True if the cluster is in development mode.

@@ -138,6 +138,18 @@ pub struct Confirm<'a> {
     pub error: &'a str,
 }
 
+/// Confirms a sign-in or sign-out that a link to the federation endpoint requests.
+#[derive(Template)]
+#[template(path = "sign_in/broker.html")]
+pub struct ConfirmBrokered<'a> {
+    /// The ARN that the browser is signed in as, if it is known.
+    pub current: Option<&'a str>,
+    /// The ARN to sign in as, or `None` to sign out.
+    pub new: Option<&'a str>,
+    /// The link's parameters, which the form posts again.
+    pub fields: &'a [(&'a str, &'a str)],
+}
+
 /// An informational page.
 #[derive(Template)]
 #[template(path = "sign_in/notice.html")]

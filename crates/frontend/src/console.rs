@@ -43,8 +43,8 @@ const PAGES_PER_ACCOUNT_MAX: usize = 64;
 /// Maximum concurrent page requests per user or role, so that one principal cannot prevent others
 /// from setting a quarantine.
 const PAGES_PER_PRINCIPAL_MAX: usize = 24;
-/// Identity providers and the AWS CLI post to these paths, with credentials in the body.
-const CROSS_ORIGIN_POST_PATHS: [&str; 2] = ["/saml/", "/v1/token"];
+/// Identity providers, brokers and the AWS CLI post to these paths, with credentials in the body.
+const CROSS_ORIGIN_POST_PATHS: [&str; 3] = ["/saml/", "/federation", "/v1/token"];
 /// The script sends this header with requests that the user did not initiate.
 const PASSIVE_HEADER: &str = "x-tidegate-passive";
 /// Every response has these headers. With `no-referrer`, forms would send `Origin: null`.

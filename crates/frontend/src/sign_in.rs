@@ -6,8 +6,10 @@
 
 mod audit;
 mod authenticator_app;
+mod broker;
 mod candidate;
 mod credentials;
+mod destination;
 mod federation;
 pub mod input;
 mod login;
@@ -37,7 +39,7 @@ use self::{
 use crate::state::Frontend;
 
 /// The first segments of the paths that this module serves.
-const PATH_ROOTS: [&str; 5] = ["signin", "signout", "me", "saml", "v1"];
+const PATH_ROOTS: [&str; 7] = ["federation", "oauth", "signin", "signout", "me", "saml", "v1"];
 
 /// A browser's request with its buffered body.
 pub(crate) struct BrowserRequest {

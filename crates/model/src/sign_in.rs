@@ -40,10 +40,16 @@ impl SignInSession {
         format!("{LINEAGE_PREFIX}{}:{}", self.entity, self.id)
     }
 
+    /// Returns `true` if the session uses existing temporary credentials, which an identity broker
+    /// presented at the federation endpoint. They stay valid after the session has ended.
+    pub fn is_brokered(&self) -> bool {
+        !self.lineage.is_empty()
+    }
+
     /// Returns `true` if both sessions belong to the same user.
     pub fn has_same_owner(&self, other: &Self) -> bool {
-        (&self.entity, &self.provider, &self.subject)
-            == (&other.entity, &other.provider, &other.subject)
+        (&self.entity, &self.provider, &self.subject, self.is_brokered())
+            == (&other.entity, &other.provider, &other.subject, other.is_brokered())
     }
 
     /// Returns `true` unless the session, or its unredeemed authorization code, has expired.

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
 use tidegate_model::{
     AccountState,
+    compliance::lineage_user,
     node_local::{QuarantineSubject, ROOT_ENTITY},
     sign_in::SIGN_IN_SESSION_MILLIS_MAX,
 };
-use tidegate_policy::{AccountId, Context, UnixMillis};
+use tidegate_policy::{AccountId, Context, PrincipalKind, UnixMillis};
 
 use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{caller_ref_from_session, check_issuer},
     check_caller_status, quarantine_error,
-    quarantine_status::find_quarantine,
+    quarantine_status::{find_quarantine, foreign_lineage},
     sts::{SessionSpec, issue},
 };
 
@@ -39,6 +40,34 @@ pub fn check_eligible(
     };
     find_quarantine(view, state, &subject, now)
         .map_or(Ok(()), |quarantine| Err(quarantine_error(quarantine)))
+}
+
+/// Rejects temporary credentials that cannot be used in the console: those of neither a role nor a
+/// federated user, and those that would bypass a control on the sign-in of the user behind them.
+pub fn check_brokered(view: &View, caller: &Caller, now: UnixMillis) -> Result<(), ServiceError> {
+    let denied = |message: &str| Err(ServiceError::new(Reason::AccessDenied, message));
+    let (kind, lineage) = (caller.resolved.principal.kind, &caller.reference.lineage);
+    if !matches!(kind, PrincipalKind::AssumedRole | PrincipalKind::FederatedUser) {
+        return denied("Only credentials of a role or from GetFederationToken can sign in.");
+    }
+    if lineage.iter().any(|entry| entry == ROOT_ENTITY)
+        && caller.state.requires_sign_in_reason(ROOT_ENTITY, now.0)
+    {
+        return denied("This account requires the root user to sign in with a reason.");
+    }
+    let is_barred = |state: &AccountState, lineage: &[String]| {
+        lineage_user(lineage).is_some_and(|user| state.is_barred_from_sign_in(user, now.0))
+    };
+    let is_barred_elsewhere = foreign_lineage(lineage).iter().any(|(account, lineage)| {
+        let state = AccountId::from_u64(*account).ok().and_then(|id| view.account(id).ok());
+        state.is_some_and(|state| is_barred(state, lineage))
+    });
+    if is_barred(&caller.state, lineage) || is_barred_elsewhere {
+        return denied(
+            "These credentials derive from a service user, which needs an exception to sign in.",
+        );
+    }
+    Ok(())
 }
 
 /// Issues credentials for a user who signs in at `now`.

@@ -10,7 +10,7 @@ mod user;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_authn::{ClusterKey, Session, SessionKind};
+use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind};
 use tidegate_model::{
     AccountState,
     command::caller_kind,
@@ -277,6 +277,7 @@ pub fn assume_role(
     let duration_seconds = session_seconds(caller, request.duration_seconds, role)?;
     let lineage = checked_lineage(view, caller, &target, now)?;
     check_policies(&request.policies)?;
+    let is_assumed_with_mfa = request.mfa_at.or(caller.reference.mfa_at).is_some();
     let spec = SessionSpec {
         kind: SessionKind::Role,
         account: account.as_u64(),
@@ -287,7 +288,7 @@ pub fn assume_role(
         expires: now.0 + u64::from(duration_seconds) * 1000,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
-        attributes,
+        attributes: SessionAttributes { is_assumed_with_mfa, ..attributes },
         federation: None,
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;

@@ -36,6 +36,9 @@ pub const CHECK_MFA: Operation = operation!(SignIn, CheckMfa, Write, Unsigned);
 /// the choice of a role.
 pub const CREDENTIAL_VERIFICATION: Operation =
     operation!(SignIn, CredentialVerification, Write, Unsigned);
+/// Exchanges temporary credentials for a token that a [`CONSOLE_LOGIN`] accepts once.
+pub const GET_SIGNIN_TOKEN: Operation =
+    operation!(SignIn, GetSigninToken, Session, Unsigned, NoPermission);
 /// Ends a browser's session.
 pub const CONSOLE_LOGOUT: Operation = operation!(SignIn, ConsoleLogout, Write, Unsigned);
 /// Adds a passkey or an authenticator app for the signed-in user.
@@ -73,6 +76,7 @@ pub static OPERATIONS: &[Operation] = &[
     CONSOLE_LOGIN,
     CHECK_MFA,
     CREDENTIAL_VERIFICATION,
+    GET_SIGNIN_TOKEN,
     CONSOLE_LOGOUT,
     ENABLE_MFA_DEVICE,
     DEACTIVATE_MFA_DEVICE,

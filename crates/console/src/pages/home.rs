@@ -46,7 +46,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         SHORTCUTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
     let mut sections = vec![identity.into_html()];
     sections.extend(user_security::own_sections(ctx).await);
-    if principal.kind != PrincipalKind::AssumedRole {
+    if matches!(principal.kind, PrincipalKind::Root | PrincipalKind::User) {
         let user = principal.username.as_deref().unwrap_or_default();
         sections.push(credentials::keys(ctx, user, &principal.arn).await);
     }
@@ -57,6 +57,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
                 .to_owned()
         }
         PrincipalKind::AssumedRole => format!("Role session in account {account}."),
+        PrincipalKind::FederatedUser => format!(
+            "Federated user in account {account}. Credentials from GetFederationToken cannot call \
+             IAM. To manage users, roles or policies, sign in with a role."
+        ),
         _ => format!("IAM user in account {account}."),
     };
     let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);

@@ -192,6 +192,9 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
 /// that change MFA devices.
 pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
+    if !ctx.viewer.has_own_sign_in {
+        return Vec::new();
+    }
     let (mut section, arn) = (Section::new("Sign-in credentials"), &*ctx.viewer.principal.arn);
     let profile = section.or_note(profile(ctx, "").await);
     let mut all: Vec<Html> =

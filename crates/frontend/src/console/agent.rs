@@ -51,15 +51,17 @@ impl<'a> ConsoleAgent<'a> {
 impl Node for ConsoleAgent<'_> {
     fn viewer(&self) -> Viewer {
         let (view, caller) = (self.cluster.views.load(), &self.user.caller);
+        let now = self.cluster.platform.wall();
         Viewer {
             principal: caller.resolved.principal.clone(),
             account: caller.account,
             partition: caller.state.partition().to_owned(),
+            has_own_sign_in: caller.state.own_session(&caller.reference, now.0).is_some(),
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
             services: caller.state.service_definitions().clone(),
             key_age_days_max: caller.state.controls().key_age_days_max,
-            now: self.cluster.platform.wall(),
+            now,
         }
     }
 

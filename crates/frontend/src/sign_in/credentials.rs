@@ -44,7 +44,8 @@ impl CurrentUser {
             req.read_at_voter(caller.account.as_u64()).await?;
             caller.revalidate(&req.cluster.views.load(), req.cx.now())?;
         }
-        let user = caller.state.user_name(&session.entity).map(str::to_owned);
+        let user = caller.state.user_name(&session.entity).filter(|_| !session.is_brokered());
+        let user = user.map(str::to_owned);
         let user = user.ok_or_else(|| {
             denied("Your password and MFA devices are managed by your identity provider.")
         })?;

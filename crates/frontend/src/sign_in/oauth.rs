@@ -148,6 +148,12 @@ pub(super) async fn authorize(req: &StepContext<'_>) -> HandlerResult {
     let signed_in = session::identify(req).await;
     let port = callback_port(req)?;
     let mut signed_in = signed_in?;
+    if signed_in.session.is_brokered() {
+        // The grant would replace the lineage of the credentials.
+        let message = "A session from a sign-in link cannot authorize `aws login`. Use the \
+             credentials that created the link, or sign out and sign in with your password.";
+        return Err(denied(message).into());
+    }
     if !req.is_post() {
         return consent_page(req, &mut signed_in, port);
     }

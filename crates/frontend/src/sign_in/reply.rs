@@ -197,7 +197,9 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
              Existing sessions are not affected."
         );
     }
-    let mut reply = if matches!(path, "/v1/token" | "/v1/root-recovery") {
+    let is_json =
+        matches!(path, "/v1/token" | "/v1/root-recovery" | "/federation?Action=getSigninToken");
+    let mut reply = if is_json {
         if !error.hint.is_empty() {
             text.clone_from(&error.message);
         }

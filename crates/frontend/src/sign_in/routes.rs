@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderMap, Method, request::Parts};
+use http::{HeaderMap, HeaderValue, Method, header::REFERRER_POLICY, request::Parts};
 use parking_lot::Mutex;
 use tidegate_api::{
     ApiError, Context, Kind,
@@ -15,7 +15,7 @@ use tidegate_api::{
 };
 
 use super::{
-    credentials, federation, login, oauth, recovery,
+    broker, credentials, federation, login, oauth, recovery,
     reply::{self, HandlerResult, Reply},
     request::check_host,
     session,
@@ -52,6 +52,14 @@ routes! {
     POST "/signin/saml/" => CONSOLE_LOGIN, federation::saml;
     GET "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
     POST "/signin/oidc/" => CONSOLE_LOGIN, federation::oidc;
+    GET "/federation?Action=getSigninToken" => GET_SIGNIN_TOKEN, broker::issue_token;
+    POST "/federation?Action=getSigninToken" => GET_SIGNIN_TOKEN, broker::issue_token;
+    GET "/federation?Action=login" => CONSOLE_LOGIN, broker::login;
+    POST "/federation?Action=login" => CONSOLE_LOGIN, broker::login;
+    POST "/signin/federation" => CONSOLE_LOGIN, broker::login;
+    GET "/federation?Action=logout" => GET_SIGN_IN_PAGE, broker::logout;
+    GET "/federation" => GET_SIGN_IN_PAGE, broker::unknown_action;
+    POST "/federation" => CONSOLE_LOGIN, broker::unknown_action;
     POST "/signout" => CONSOLE_LOGOUT, session::sign_out;
     GET "/me/passkey" => GET_SIGN_IN_PAGE, credentials::add_passkey;
     POST "/me/passkey" => ENABLE_MFA_DEVICE, credentials::add_passkey;
@@ -140,7 +148,9 @@ pub(super) async fn handle(
     source: Source,
 ) -> Reply {
     let api = &frontend.api;
-    let (route, uri) = (find(&parts.method, parts.uri.path()), parts.uri.clone());
+    let broker_path = broker::route_path(&parts, &body);
+    let path = broker_path.unwrap_or(parts.uri.path()).to_owned();
+    let route = find(&parts.method, &path);
     let forwarded_from = source.forwarded.as_ref().map(|forwarded| forwarded.region.clone());
     let rendered = Arc::<Mutex<Rendered>>::default();
     let codec = FormCodec {
@@ -156,11 +166,15 @@ pub(super) async fn handle(
         pipeline::Outcome::Success(reply) => reply,
         pipeline::Outcome::Error(error) => error_page.unwrap_or_else(|| {
             let region = forwarded_from.as_deref().unwrap_or(api.cluster.region.as_str());
-            reply::error_page(uri.path(), region, error.service())
+            reply::error_page(&path, region, error.service())
         }),
     };
     for (name, value) in &cookies {
         reply.headers_mut().append(name, value.clone());
+    }
+    if broker_path.is_some() {
+        // The URL contains secrets. With `no-referrer`, forms would send `Origin: null`.
+        reply.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
     }
     // The pipeline's event ID header is omitted: it would reveal that a password was correct.
     if let Some(token) = response.headers.remove(TOKEN_HEADER) {

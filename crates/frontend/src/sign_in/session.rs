@@ -78,7 +78,13 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let (view, cache) = (cluster.views.load(), &req.frontend.api.signing_keys);
     let credentials =
         sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
-    match caller(req, &credentials) {
+    let checked = caller(req, &credentials).and_then(|caller| {
+        if session.is_brokered() {
+            sign_in::check_brokered(&view, &caller, UnixMillis(req.now()))?;
+        }
+        Ok(caller)
+    });
+    match checked {
         Ok(caller) => Ok(SignedIn { caller, session, credentials, token }),
         Err(error) if error.reason == Reason::Quarantined => Err(error.into()),
         Err(_) => Err(ended()),
@@ -161,6 +167,22 @@ impl NewSession {
         if !session.reason.is_empty() {
             req.cx.audit().note("signInReason", &session.reason);
         }
+        Ok(Self { session, account: caller.account, handle, next })
+    }
+
+    /// Like [`Self::prepare`], for a brokered session. It uses the session token `token` as it is.
+    pub(super) fn prepare_brokered(
+        req: &StepContext<'_>,
+        caller: &mut Caller,
+        token: &str,
+        mut session: SignInSession,
+        next: String,
+    ) -> Result<Self, ServiceError> {
+        let handle = Handle::new(req, caller.account.as_u64(), &session);
+        session.sealed = req.encrypt(&handle.secret, token)?;
+        let path = next.split(['?', '#']).next().unwrap_or_default();
+        audit::record_success(req, caller, path, &session.factor)?;
+        req.cx.audit().note("sessionId", &session.id);
         Ok(Self { session, account: caller.account, handle, next })
     }
 

@@ -16,6 +16,8 @@ use crate::{
 /// Maximum number of sessions per user. Also limits a user's pending sign-ins, known devices and
 /// recent assertions.
 const PER_USER_MAX: usize = 32;
+/// Maximum number of recently used sign-in tokens per principal. One broker serves many users.
+const PER_BROKER_MAX: usize = 256;
 /// Maximum number of expired records that one sign-in deletes.
 const SWEEP_MAX: usize = 64;
 
@@ -72,7 +74,8 @@ impl ApplyContext<'_> {
         let evicted = if own().count() >= PER_USER_MAX {
             own().min_by_key(|s| s.authenticated)
         } else if all().count() >= ResourceKind::SignInSession.quota().1 {
-            all().min_by_key(|s| s.authenticated)
+            // Brokered sessions need no permission, so they must not displace the others.
+            all().min_by_key(|s| (!s.is_brokered(), s.authenticated))
         } else {
             None
         };
@@ -256,7 +259,8 @@ impl ApplyContext<'_> {
 
     fn federated(&mut self, c: &FederatedSignIn) -> Result<(), Rejection> {
         let (account, now, kind) = (self.account, self.time, ResourceKind::UsedAssertion);
-        require(account.resource(ResourceKind::SignInProvider, &c.session.provider).is_some())?;
+        let provider = account.resource(ResourceKind::SignInProvider, &c.session.provider);
+        require(provider.is_some() || c.session.is_brokered() && c.session.provider.is_empty())?;
         require(account.resource(kind, &c.assertion).is_none())?;
         // Nodes check assertions by their own clocks, which the Raft group's time may be ahead of.
         let verified_at = now.min(c.session.authenticated);
@@ -267,13 +271,16 @@ impl ApplyContext<'_> {
             )
         };
         let (quota, max) = kind.quota();
+        // Sign-in tokens leave half of the quota to identity providers.
+        let (owner_max, max) =
+            if c.session.is_brokered() { (PER_BROKER_MAX, max / 2) } else { (PER_USER_MAX, max) };
         if account
             .owned_by(kind, split_owned_name(&c.assertion).0)
             .filter(|r| is_unexpired(&r.value))
             .count()
-            >= PER_USER_MAX
+            >= owner_max
         {
-            return Err(Rejection::limit("AssertionsPerPerson", PER_USER_MAX));
+            return Err(Rejection::limit("AssertionsPerPerson", owner_max));
         }
         if account.resources(kind).filter(|r| is_unexpired(&r.value)).count() >= max {
             return Err(Rejection::limit(quota, max));
@@ -281,7 +288,8 @@ impl ApplyContext<'_> {
         for old in account.resources(kind).filter(|r| !is_unexpired(&r.value)).take(SWEEP_MAX) {
             self.delete_named(kind, &old.value.name);
         }
-        // An assertion is valid for at most ten minutes. The rest is a margin for clock skew.
+        // An assertion is valid for at most ten minutes, and a sign-in token for fifteen. The rest
+        // is a margin for clock skew.
         self.put_body(
             &c.assertion,
             ResourceBody::UsedAssertion(UsedAssertion { expires: now + 4 * FRESH_MILLIS }),

@@ -474,10 +474,14 @@ impl ApplyContext<'_> {
         self.end_sessions(|s| {
             let subject = QuarantineSubject {
                 account,
-                is_root: s.entity == ROOT_ENTITY,
+                is_root: s.entity == ROOT_ENTITY && !s.is_brokered(),
                 entity: &s.entity,
                 access_key: &s.id,
-                lineage: core::slice::from_ref(&s.parent),
+                lineage: if s.is_brokered() {
+                    &s.lineage
+                } else {
+                    core::slice::from_ref(&s.parent)
+                },
             };
             quarantines.iter().any(|q| {
                 s.authenticated <= q.until && !state.has_lifted(&q.id) && q.covers(&subject)

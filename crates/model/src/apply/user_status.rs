@@ -147,7 +147,7 @@ impl ApplyContext<'_> {
         }
         self.check_administrator_remains(user, &old, &new)?;
         if new.epoch != old.epoch || self.is_barred(user, &new) {
-            self.end_sessions(|session| session.entity == user.id);
+            self.end_sessions(|s| s.entity == user.id || s.lineage.contains(&user.id));
             if let Some(state) = account.sign_in_state(&user.name).filter(|s| !s.pending.is_empty())
             {
                 let state = SignInState { pending: Vec::new(), ..state.clone() };

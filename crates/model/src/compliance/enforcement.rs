@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Control, Controls};
+use super::{Control, Controls, lineage_user};
 use crate::{
     AccountState, CallerRef, Rejection, RejectionKind,
     node_local::ROOT_ENTITY,
@@ -85,11 +85,12 @@ impl AccountState {
     }
 
     /// Returns `true` if a session used only a password, although its user must use MFA. Identity
-    /// providers are responsible for the factors of federated users.
+    /// providers are responsible for the factors of federated users. A brokered session has the
+    /// exception of the user who obtained its credentials.
     pub fn lacks_required_mfa(&self, session: &SignInSession, now: u64) -> bool {
         session.factor.is_empty()
             && session.provider.is_empty()
-            && self.requires_mfa(&session.entity, now)
+            && self.requires_mfa(lineage_user(&session.lineage).unwrap_or(&session.entity), now)
     }
 
     /// Returns `true` if the caller's access key has expired or its sign-in is no longer valid.

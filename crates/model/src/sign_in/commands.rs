@@ -43,7 +43,7 @@ crate::resource::messages! {
         /// `true` if the authenticator verified the user with biometrics or a PIN.
         is_user_verified: bool = (bool, tag = "4");
     }
-    /// Creates a session from an identity provider's assertion.
+    /// Creates a session from an identity provider's assertion or a broker's sign-in token.
     FederatedSignIn {
         /// Resource name of the [`super::UsedAssertion`].
         assertion: String = (string, tag = "1");

@@ -79,7 +79,8 @@ crate::resource::messages! {
     }
     /// A sign-in session. The resource name is `ENTITY/ID`.
     SignInSession {
-        /// The access key ID shared by all of the session's credentials.
+        /// The access key ID shared by all of the session's credentials. A brokered session's
+        /// credentials keep their own.
         id: String = (string, tag = "1");
         /// The unique ID of the user or role, or `root`.
         entity: String = (string, tag = "2");
@@ -106,6 +107,9 @@ crate::resource::messages! {
         device: Vec<u8> = (bytes = "vec", tag = "13");
         /// The root user's reason for signing in, or empty if none was required.
         reason: String = (string, tag = "14");
+        /// For a brokered session, the principals and access keys that its credentials derive from,
+        /// including their own. Empty for all other sessions.
+        lineage: Vec<String> = (string, repeated, tag = "20");
     }
     /// The OAuth authorization code or refresh token of a CLI session.
     CliGrant {

@@ -117,6 +117,7 @@ pub(crate) fn attributes(
         mfa_at: None,
         ahead: 0,
         time_resets: 0,
+        is_assumed_with_mfa: false,
     })
 }
 
