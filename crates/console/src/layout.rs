@@ -88,6 +88,8 @@ struct Layout<'a> {
     submenu: Vec<(&'a str, &'a str, bool)>,
     indicators: Html,
     toast: Option<Toast>,
+    /// Tells the script whether to keep the draft of the submitted form.
+    submission: &'static str,
 }
 
 impl Layout<'_> {
@@ -183,6 +185,11 @@ pub(crate) fn render_page(
             .replication
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),
         toast: toast(ctx),
+        submission: match ctx.request.form.iter().next() {
+            None => "none",
+            _ if ctx.request.form.has("Action") && ctx.failure.is_none() && status == 200 => "done",
+            _ => "unsaved",
+        },
     };
     let html = bind_forms(&Html::render(&frame).to_string(), &ctx.viewer.principal.arn);
     Reply::Page { status, html }

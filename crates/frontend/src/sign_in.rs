@@ -6,8 +6,10 @@
 
 mod audit;
 mod authenticator_app;
+mod broker;
 mod candidate;
 mod credentials;
+mod destination;
 mod federation;
 pub mod input;
 mod login;
@@ -39,7 +41,8 @@ use self::{
 use crate::state::Frontend;
 
 /// The first segments of the paths that this module serves.
-const PATH_ROOTS: [&str; 6] = ["signin", "signout", "switchrole", "me", "saml", "v1"];
+const PATH_ROOTS: [&str; 8] =
+    ["federation", "oauth", "signin", "signout", "switchrole", "me", "saml", "v1"];
 
 /// A browser's request with its buffered body.
 pub(crate) struct BrowserRequest {
@@ -107,9 +110,10 @@ pub(crate) async fn authenticate_user(
     let region = frontend.api.cluster.region.as_str();
     let req =
         Request::new(frontend, &browser_request.parts, &[], browser_request.peer.address, region);
+    let is_script = !is_active || req.header("sec-fetch-dest") == Some("empty");
     let signed_in = session::authenticate(&req).await.map_err(|failure| match failure {
         // Signing in must not lead to a page that a script requested.
-        HandlerError::SignIn(_) if !is_active => reply::redirect("/signin"),
+        HandlerError::SignIn(_) if is_script => reply::redirect("/signin"),
         failure => failure.into_reply(&req),
     })?;
     let (switched_role, role_session) = switch_role::current(&req, &signed_in).await.unzip();

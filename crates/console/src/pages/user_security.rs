@@ -196,6 +196,9 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
         let note = "Switch back to manage your own password, MFA devices and sessions.";
         return vec![Section::new("Sign-in credentials").into_html_or(note)];
     }
+    if !ctx.viewer.has_own_sign_in {
+        return Vec::new();
+    }
     let (mut section, arn) = (Section::new("Sign-in credentials"), &*ctx.viewer.principal.arn);
     let profile = section.or_note(profile(ctx, "").await);
     let mut all: Vec<Html> =

@@ -79,7 +79,8 @@ crate::resource::messages! {
     }
     /// A sign-in session. The resource name is `ENTITY/ID`.
     SignInSession {
-        /// The access key ID shared by all of the session's credentials.
+        /// The access key ID shared by all of the session's credentials. A brokered session's
+        /// credentials keep their own.
         id: String = (string, tag = "1");
         /// The unique ID of the user or role, or `root`.
         entity: String = (string, tag = "2");
@@ -109,6 +110,9 @@ crate::resource::messages! {
         /// The session token of the role that the browser has switched to, encrypted with the
         /// secret in its role cookie. Empty if there is none.
         role: Vec<u8> = (bytes = "vec", tag = "15");
+        /// For a brokered session, the principals and access keys that its credentials derive from,
+        /// including their own. Empty for all other sessions.
+        lineage: Vec<String> = (string, repeated, tag = "20");
     }
     /// The OAuth authorization code or refresh token of a CLI session.
     CliGrant {
