@@ -45,8 +45,9 @@ pub enum AuthnError {
     SignatureDoesNotMatch,
     /// The client's clock is too far from this node's.
     #[error(
-        "the request was signed at {signed}, {off_seconds} s from this node's clock; at most 300 \
-         s are accepted"
+        "the request was signed at {signed}, more than {} from this node's clock; at most 5 \
+         minutes are accepted",
+        tidegate_policy::units::duration(core::time::Duration::from_secs(*.off_seconds))
     )]
     RequestTimeTooSkewed {
         /// The request's `x-amz-date`.

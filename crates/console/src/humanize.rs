@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub(crate) use tidegate_policy::units::duration;
 use tidegate_policy::{UnixMillis, parse_date};
 
 pub(crate) const DAY_MILLIS: u64 = 86_400_000;
@@ -23,17 +24,6 @@ pub(crate) fn with_separators(number: u64) -> String {
         number.to_string()
     } else {
         format!("{},{:03}", with_separators(number / 1_000), number % 1_000)
-    }
-}
-
-/// Formats a duration, such as `124 ms`, `14 s` or `3 minutes`.
-pub(crate) fn duration(time: Duration) -> String {
-    match time.as_secs() {
-        0..2 => format!("{} ms", time.as_micros().div_ceil(1_000)),
-        seconds @ 2..60 => format!("{seconds} s"),
-        seconds @ 60..3_600 => count(seconds / 60, "minute"),
-        seconds @ 3_600..172_800 => count(seconds / 3_600, "hour"),
-        seconds => count(seconds / 86_400, "day"),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use askama::Template;
+use tidegate_policy::units::duration_rounded_up;
 
 use crate::{
     html::Html,
@@ -113,7 +114,7 @@ impl ReplicationState {
         match (member.unreachable_for, member.lag, self.staleness) {
             (Some(silent), ..) => format!("unreachable for {}", duration(silent)),
             (_, Some(behind), _) => format!("{} behind", duration(behind)),
-            (.., Some(age)) => format!("at most {} old", duration(age)),
+            (.., Some(age)) => format!("at most {} old", duration_rounded_up(age)),
             _ => "staleness unknown".to_owned(),
         }
     }

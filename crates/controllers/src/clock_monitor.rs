@@ -17,7 +17,7 @@ use tidegate_cluster::{
 };
 use tidegate_consensus::Group;
 use tidegate_net::telemetry::metrics::{GroupLabel, NodeLabel};
-use tidegate_policy::UnixMillis;
+use tidegate_policy::{UnixMillis, units};
 use tidegate_proto::peer::v1::ReadClockRequest;
 use tidegate_replica::{GroupId, NodeId};
 use tokio::task::JoinHandle;
@@ -207,8 +207,9 @@ impl ClockMonitor {
             metrics.group_time_ahead.get_or_create(&GroupLabel { group: group.0 }).set(seconds);
             if self.time_ahead.entry(*group).or_default().update(ahead.is_some(), now) {
                 let detail = format!(
-                    "the time of {group} is {seconds:.0} s ahead of its voters' clocks; check the \
+                    "the time of {group} is {} ahead of its voters' clocks; check the \
                      clocks, then run `tidegate cluster reset-time {}`",
+                    units::duration(ahead.unwrap_or_default()),
                     group.0
                 );
                 tracing::error!(detail, "Raft group's time is ahead of the clocks");

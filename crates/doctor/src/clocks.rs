@@ -1,9 +1,8 @@
 //! Reports clocks that disagree with the voters', and Raft groups whose time is ahead of them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_policy::units;
 
 use super::{Findings, Level, Sample, duration};
 
@@ -12,15 +11,6 @@ const SKEW_ADVICE: &str = "check time synchronization on these nodes; the node r
 const AHEAD_ADVICE: &str = "make sure that the voters' clocks are correct, then run `tidegate \
      cluster reset-time` with the Raft group's number, such as 1 for g1; see \
      docs/guides/operations.md";
-
-fn readable(duration: Duration) -> String {
-    match duration.as_secs() {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
-}
 
 /// Adds one finding for each node with a skewed clock and each Raft group whose time is ahead.
 pub(super) fn check_clocks(samples: &[Sample], findings: &mut Findings) {
@@ -59,7 +49,7 @@ pub(super) fn check_clocks(samples: &[Sample], findings: &mut Findings) {
         let message = format!(
             "the Raft group's time is {} ahead of its voters' clocks: writes with sessions and \
              MFA codes may be rejected",
-            readable(ahead)
+            units::duration(ahead)
         );
         findings.add(Level::Fail, "group-time", &format!("g{group}"), message, AHEAD_ADVICE);
     }

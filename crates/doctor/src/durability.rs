@@ -1,5 +1,6 @@
 //! Checks that the cluster's data and its audit log would survive a failure or a flood.
 
+use tidegate_policy::units;
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
 use super::{Findings, Level, Sample, level};
@@ -45,7 +46,7 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
         level(bytes >= limit, bytes >= limit / 100 * AUDIT_LOG_WARN_PERCENT),
         "audit log",
         &sample.name,
-        format!("{} of {} MiB used", bytes >> 20, limit >> 20),
+        format!("{} of {} used", units::size(bytes), units::size(limit)),
         advice,
     );
     let mut voters = cluster.groups.iter().flat_map(|group| &group.voters);

@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use tidegate_policy::{UnixMillis, units};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterResponse, DescribeNodeResponse},
     propagation::v1::GetReplicationStatusResponse,
@@ -16,6 +17,8 @@ use tidegate_proto::{
 const CERTIFICATE_WARN_MS: i64 = 30 * 24 * 3_600 * 1_000;
 /// Fail certificates that expire within this time.
 const CERTIFICATE_FAIL_MS: i64 = 7 * 24 * 3_600 * 1_000;
+/// A certificate that is valid for longer than this is described as not expiring.
+const CENTURY_MS: i64 = 100 * 365 * 24 * 3_600 * 1_000;
 /// Warn about clock skew above this.
 const CLOCK_WARN_MS: i64 = 1_000;
 /// Fail clock skew above one minute, well before signatures are rejected at five.
@@ -115,6 +118,20 @@ fn level(fail: bool, warn: bool) -> Level {
     }
 }
 
+/// Formats the absolute value of a number of milliseconds.
+fn magnitude(millis: i64) -> String {
+    units::duration(Duration::from_millis(millis.unsigned_abs()))
+}
+
+fn describe_expiry(expires_ms: i64, remaining_ms: i64) -> String {
+    if remaining_ms > CENTURY_MS {
+        return "valid for more than 100 years".to_owned();
+    }
+    let time = UnixMillis(expires_ms.unsigned_abs()).to_string();
+    let date = time.split('T').next().unwrap_or_default();
+    format!("expires in {}, on {date}", magnitude(remaining_ms))
+}
+
 /// Checks that a node's certificates are not about to expire, and that it can reload them.
 fn check_certificates(sample: &Sample, now_ms: i64, findings: &mut Findings) {
     let (name, info) = (&sample.name, &sample.info);
@@ -129,12 +146,11 @@ fn check_certificates(sample: &Sample, now_ms: i64, findings: &mut Findings) {
         ("client-certificate", client, "clients"),
     ] {
         let Some(expires) = expires else { continue };
-        let remaining = expires - now_ms;
-        let days = remaining.div_euclid(24 * 3_600 * 1_000);
+        let remaining = expires.saturating_sub(now_ms);
         let message = if remaining < 0 {
-            format!("expired: {verifier} reject this node")
+            format!("expired {} ago: {verifier} reject this node", magnitude(remaining))
         } else {
-            format!("expires in {days} days")
+            describe_expiry(expires, remaining)
         };
         findings.add(
             level(remaining < CERTIFICATE_FAIL_MS, remaining < CERTIFICATE_WARN_MS),
@@ -153,7 +169,12 @@ fn check_node(sample: &Sample, development: bool, now_ms: i64, findings: &mut Fi
     if let Some(offset) = info.offset_ms {
         let error = i64::try_from(info.offset_error.as_millis()).unwrap_or(i64::MAX);
         let min_skew = offset.abs().saturating_sub(error);
-        let message = format!("{offset} ms offset from this machine's clock (+/- {error} ms)");
+        let message = format!(
+            "{} {} this machine's clock (+/- {})",
+            magnitude(offset),
+            if offset < 0 { "behind" } else { "ahead of" },
+            units::duration_rounded_up(info.offset_error)
+        );
         findings.add(
             level(min_skew > CLOCK_FAIL_MS, min_skew > CLOCK_WARN_MS),
             "clock",
@@ -164,7 +185,7 @@ fn check_node(sample: &Sample, development: bool, now_ms: i64, findings: &mut Fi
     }
     if let Some(available) = info.node.disk_available {
         let reserve = info.node.disk_reserve;
-        let message = format!("{} MiB free, {} MiB reserved", available >> 20, reserve >> 20);
+        let message = format!("{} free, {} reserved", units::size(available), units::size(reserve));
         findings.add(
             level(available < reserve, available < reserve.saturating_mul(4)),
             "disk",

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use tidegate_policy::units;
 use tidegate_proto::propagation::v1::{GetReplicationStatusResponse, GroupStatus};
 
 use super::{Findings, Level, Sample, duration, level};
@@ -129,7 +130,7 @@ pub(super) fn check_connectivity(sample: &Sample, findings: &mut Findings) {
     let message = if unknown {
         "has not synced with every Raft group's home region since startup".to_owned()
     } else {
-        format!("view is at most {} ms old", worst.as_millis())
+        format!("view is at most {} old", units::duration_rounded_up(worst))
     };
     let level = level(worst > soft, unknown || worst > STALENESS_WARN);
     findings.add(
@@ -144,7 +145,7 @@ pub(super) fn check_connectivity(sample: &Sample, findings: &mut Findings) {
         let level = if other.alive { Level::Ok } else { Level::Fail };
         let message = match duration(other.round_trip.as_ref()) {
             _ if !other.alive => "unreachable".to_owned(),
-            Some(round_trip) => format!("round trip {} ms", round_trip.as_millis()),
+            Some(round_trip) => format!("round trip {}", units::duration(round_trip)),
             None => "reachable".to_owned(),
         };
         findings.add(

@@ -407,3 +407,25 @@ fn peers_report_a_node_whose_clock_makes_it_reject_the_signature() {
     let skewed = findings.iter().filter(|f| f.check == "clock-offset").map(|f| &*f.subject);
     assert_eq!(skewed.collect::<Vec<_>>(), ["n2"]);
 }
+
+#[test]
+fn durations_dates_and_sizes_are_readable() {
+    let mut node = sample(1);
+    node.info.offset_ms = Some(-7_300_000);
+    node.info.ca_expires_ms = Some(NOW + 755_692 * DAY);
+    node.info.node.client_certificate_expires =
+        Some(prost_types::Timestamp { seconds: (NOW - 3 * DAY) / 1_000, nanos: 0 });
+    node.status.groups[0].staleness_bound =
+        Some(prost_types::Duration { seconds: 372, nanos: 721_000_000 });
+    let findings = diagnose(Some(&cluster()), &[node], &[], &[], NOW);
+    for (check, expected) in [
+        ("clock", "2 hours behind this machine's clock (+/- 5 ms)"),
+        ("certificate", "expires in 300 days, on 2027-11-11"),
+        ("ca", "valid for more than 100 years"),
+        ("client-certificate", "expired 3 days ago: clients reject this node"),
+        ("disk", "1 TiB free, 1 GiB reserved"),
+        ("staleness", "view is at most 7 minutes old"),
+    ] {
+        assert_eq!(findings.iter().find(|f| f.check == check).unwrap().message, expected);
+    }
+}

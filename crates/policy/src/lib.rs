@@ -95,6 +95,7 @@ mod request;
 mod session;
 mod source;
 mod time;
+pub mod units;
 
 // Parsing and printing.
 pub mod aws;
