@@ -7,8 +7,9 @@
 mod commands;
 mod lockout;
 mod records;
+mod refresh;
 
-pub use self::{commands::*, lockout::*, records::*};
+pub use self::{commands::*, lockout::*, records::*, refresh::TokenUse};
 use crate::{
     AccountState, CallerRef, ResourceKind,
     node_local::ROOT_ENTITY,

@@ -90,6 +90,30 @@ pub(crate) struct LoginSession {
 }
 
 impl LoginSession {
+    fn read(path: &Path) -> Result<Self, BoxError> {
+        Ok(serde_json::from_slice(&fs::read(path)?)?)
+    }
+
+    fn expires_within(&self, seconds: u64) -> bool {
+        self.expires <= now().as_secs() + seconds
+    }
+
+    /// Refreshes the credentials, unless another process does. A failure leaves the old token in
+    /// the file, so the next command retries with it.
+    async fn refresh(&mut self, path: &Path) -> Result<(), BoxError> {
+        let Some(_lock) = lock(path, self.expires_within(0)).await? else { return Ok(()) };
+        *self = Self::read(path)?;
+        if !self.expires_within(REFRESH_MARGIN_SECONDS) {
+            return Ok(());
+        }
+        let grant = json!({
+            "clientId": self.client_id,
+            "grantType": "refresh_token",
+            "refreshToken": self.tokens.get("refreshToken"),
+        });
+        self.exchange(grant, path).await
+    }
+
     /// Exchanges a grant for tokens and atomically replaces the file.
     pub(crate) async fn exchange(&mut self, grant: Value, path: &Path) -> Result<(), BoxError> {
         // The request consumes the old token, so create the new file first.
@@ -108,24 +132,35 @@ impl LoginSession {
         self.expires = now().as_secs()
             + self.tokens.get("expiresIn").and_then(Value::as_u64).unwrap_or_default();
         file.write_all(&serde_json::to_vec(self)?)?;
+        file.as_file().sync_all()?;
         file.persist(path)?;
         Ok(())
     }
 }
 
+/// Takes the lock that serializes refreshes, so that a slow process cannot overwrite the file with
+/// a token that has been invalidated. Returns `None` if it is taken and `should_wait` is false.
+async fn lock(path: &Path, should_wait: bool) -> Result<Option<fs::File>, BoxError> {
+    // The token file itself is replaced by each refresh.
+    let file = fs::File::create(path.with_added_extension("lock"))?;
+    if should_wait {
+        return Ok(Some(tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await??));
+    }
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(fs::TryLockError::WouldBlock) => Ok(None),
+        Err(fs::TryLockError::Error(error)) => Err(error.into()),
+    }
+}
+
 /// Returns the credentials in a token cache file, refreshing them if they expire soon.
 pub(crate) async fn credentials(path: &Path) -> Result<Credentials, BoxError> {
-    let mut login: LoginSession = serde_json::from_slice(&fs::read(path)?)?;
-    if login.expires <= now().as_secs() + REFRESH_MARGIN_SECONDS {
-        let grant = json!({
-            "clientId": login.client_id,
-            "grantType": "refresh_token",
-            "refreshToken": login.tokens.get("refreshToken"),
-        });
-        let refreshed = login.exchange(grant, path).await;
+    let mut login = LoginSession::read(path)?;
+    if login.expires_within(REFRESH_MARGIN_SECONDS) {
+        let refreshed = login.refresh(path).await;
         // The home region may be unreachable, so ignore refresh errors until expiry. Nodes still
         // reject the old credentials if the session was revoked.
-        if login.expires <= now().as_secs() {
+        if login.expires_within(0) {
             refreshed?;
         }
     }

@@ -23,7 +23,7 @@ const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
 const ADVICE: [(&str, &str); 16] = [
-    ("TokenReused", "A token cache was copied. Inspect its owner’s device."),
+    ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
         "If the account owner did not request this, cancel it and rotate the recovery key.",

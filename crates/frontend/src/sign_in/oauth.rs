@@ -13,7 +13,7 @@ use tidegate_console::sign_in::{Consent, Notice};
 use tidegate_model::{
     AccountState, ids,
     resource::split_owned_name,
-    sign_in::{AuthorizeCli, CliGrant, RotateGrant, SignInSession, SignInStep},
+    sign_in::{AuthorizeCli, CliGrant, RotateGrant, SignInSession, SignInStep, TokenUse},
 };
 use tidegate_service::{Caller, ServiceError, check, sign_in};
 
@@ -36,9 +36,6 @@ const CODE: &str = "authorization_code";
 const REFRESH: &str = "refresh_token";
 /// The lifetime of credentials in milliseconds, as at AWS.
 const CREDENTIALS_LIFETIME_MS: u64 = 900_000;
-/// The previous refresh token gets the same response for this many milliseconds, because botocore
-/// refreshes without a lock.
-const REFRESH_GRACE_MS: u64 = 30_000;
 
 /// Authorizes `action` on the client's resource, as AWS does.
 fn check_access(
@@ -251,8 +248,8 @@ impl TokenExchange {
         };
         let mut caller = session::caller(req, &credentials).map_err(|_| self.rejection(&state))?;
         let presented = hash(&[&handle.secret]);
-        let is_retry = presented == grant.previous && now <= grant.rotated + REFRESH_GRACE_MS;
-        let is_reused = !is_retry && presented != grant.current;
+        let usage = grant.classify(&presented, now);
+        let is_reused = usage == TokenUse::Reused;
         if is_reused {
             req.cx.audit().exempt_from_limits();
         }
@@ -263,18 +260,22 @@ impl TokenExchange {
             return Err(self.revoke(req, &state, session, arn).await?);
         }
         allowed?;
-        if is_retry {
+        if usage == TokenUse::Duplicate {
             return Ok(
                 decrypt(&handle.secret, &grant.last_response).and_then(|text| text.parse().ok())
             );
+        }
+        if usage == TokenUse::Retry {
+            req.cx.audit().note("replacedUnusedToken", true);
         }
         let next = Handle::new(req, handle.account, session);
         let response = self.response(req, &credentials, &next, arn)?;
         let (previous, stored) = if self.is_code() {
             Default::default()
         } else {
-            (presented.clone(), req.encrypt(&handle.secret, &response.to_string())?)
+            (presented, req.encrypt(&handle.secret, &response.to_string())?)
         };
+        let from = grant.current.clone();
         let grant = CliGrant {
             key: key.clone(),
             current: hash(&[&next.secret]),
@@ -285,17 +286,13 @@ impl TokenExchange {
         let rotated = req
             .commit(
                 state.id(),
-                SignInStep::RotateGrant(RotateGrant {
-                    session: session.name(),
-                    from: presented,
-                    grant,
-                }),
+                SignInStep::RotateGrant(RotateGrant { session: session.name(), from, grant }),
             )
             .await?;
         Ok(rotated.map(|_| response))
     }
 
-    /// Ends a session whose code or refresh token was used twice, and returns the error to report.
+    /// Ends a session whose code or refresh token was reused, and returns the error to report.
     async fn revoke(
         &self,
         req: &StepContext<'_>,
@@ -367,7 +364,8 @@ pub(super) async fn token(req: &StepContext<'_>) -> HandlerResult {
         })?
         .to_vec();
     let exchange = TokenExchange { request, handle, key };
-    // If a concurrent request rotates the token first, the second run returns its response.
+    // If a concurrent request rotates the token first, the second run returns its response, or
+    // detects that this token has been invalidated.
     for _ in 0..2 {
         if let Some(response) = exchange.run(req).await? {
             return Ok(reply::json(&response));

@@ -119,7 +119,7 @@ crate::resource::messages! {
         key: Vec<u8> = (bytes = "vec", tag = "4");
         /// Hash of the authorization code and, after it is redeemed, of the latest refresh token.
         current: Vec<u8> = (bytes = "vec", tag = "5");
-        /// Hash of the previous refresh token.
+        /// Hash of the refresh token that `current` was issued for. Empty if that was the code.
         previous: Vec<u8> = (bytes = "vec", tag = "6");
         /// Time at which `current` was issued.
         rotated: u64 = (uint64, tag = "7");
