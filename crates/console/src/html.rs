@@ -70,7 +70,7 @@ mod tests {
         let name = SignInName { is_root: false, account: text, user: text, email: text };
         [
             render(&Notice { heading: text, text, secrets: &[text.to_owned()] }).unwrap(),
-            render(&NewPassword { name, ticket: text, error: text }).unwrap(),
+            render(&NewPassword { name, ticket: text, requirements: text, error: text }).unwrap(),
             code::listing(text, |_| true).to_string(),
         ]
     }

@@ -61,6 +61,8 @@ pub struct NewPassword<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -69,6 +71,8 @@ pub struct NewPassword<'a> {
 #[derive(Template)]
 #[template(path = "sign_in/own_password.html")]
 pub struct ChangePasswordPage<'a> {
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -106,6 +110,8 @@ pub struct Enrollment<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// The ceremony that registers a passkey instead of the app.
+    pub ceremony: &'a Ceremony,
 }
 
 /// Asks the authenticated root user for the reason for signing in.

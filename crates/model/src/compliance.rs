@@ -14,6 +14,7 @@ pub use control_commands::{
     SetControlMinimum,
 };
 pub use controls::{CONTROL_HISTORY_MAX, Control, ControlChange, ControlSettings};
+pub use enforcement::{REQUIRE_MFA_TAG, tag_requires_mfa};
 pub use exceptions::{
     EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX,
     Exception, ExceptionRevocation,

@@ -1,5 +1,6 @@
 //! The sections for a console user's sessions, MFA devices and lockout.
 
+use tidegate_model::compliance::{REQUIRE_MFA_TAG, tag_requires_mfa};
 use tidegate_policy::PrincipalKind;
 use tidegate_proto::iam::v1 as pb;
 
@@ -14,6 +15,7 @@ use crate::{
     outcome::Outcome,
     request::link,
     section::{Link, Row, Section},
+    xml::Xml,
 };
 
 const SERVICE: &str = "/tidegate.iam.v1.SignInService";
@@ -138,8 +140,39 @@ fn lockout_row(profile: &pb::GetSignInProfileResponse) -> Option<Row> {
     })
 }
 
-/// Shows a user's MFA devices and lockout status to an administrator.
-pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
+/// Adds the tag that requires MFA for a user, or the form that sets it.
+fn add_mfa_requirement(ctx: &PageContext<'_>, section: &mut Section, details: &Xml) {
+    let (user, arn) = (details.get("UserName"), details.get("Arn"));
+    let form =
+        |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
+    let mut tags = details.list("Tags").iter();
+    if tags.any(|tag| tag_requires_mfa(tag.get("Key"), tag.get("Value"))) {
+        let stop = form("UntagUser", "Stop requiring MFA")
+            .hidden("TagKeys.member.1", REQUIRE_MFA_TAG)
+            .dialog(
+                format!("Stop requiring MFA for {user}?"),
+                "Existing MFA devices stay in use, and the account’s controls still apply.",
+            );
+        let text = "Without a device, the user must add one at the next sign-in.";
+        let row = Row::new("Requirement", text).success_if(true, "MFA is required.");
+        section.rows.push(row.action(stop.into_html(ctx)));
+    } else {
+        let require = form("TagUser", "Require MFA")
+            .hidden("Tags.member.1.Key", REQUIRE_MFA_TAG)
+            .hidden("Tags.member.1.Value", "true")
+            .dialog(
+                format!("Require MFA for {user}?"),
+                "Sessions that used only a password stop working. A user without a device must \
+                 add one at the next sign-in. Access keys are not affected.",
+            );
+        section.actions.push(require.into_html(ctx));
+    }
+}
+
+/// Shows a user's MFA devices and lockout status to an administrator. `details` is the user in the
+/// response of `GetUser`.
+pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, details: &Xml) -> Html {
+    let (user, arn) = (details.get("UserName"), details.get("Arn"));
     let mut section = Section::new("MFA devices");
     let read = async {
         ctx.require("iam:ListMFADevices", arn)?;
@@ -166,7 +199,11 @@ pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, user: &str, arn: &str) ->
         )
         .command(Command::new("tidegate sign-in unlock").value("", user));
     section.rows.extend(lockout_row(&profile).map(|row| row.action(unlock.into_html(ctx))));
-    section.into_html_or("No MFA devices.")
+    if profile.mfa_devices.is_empty() && section.notes.is_empty() {
+        section.notes.push("No MFA devices.".to_owned());
+    }
+    add_mfa_requirement(ctx, &mut section, details);
+    section.into_html()
 }
 
 fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
@@ -187,6 +224,22 @@ fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {
             .push(cancel.command(Command::new("tidegate sign-in cancel-recovery")).into_html(ctx));
     }
     section.into_html()
+}
+
+/// Returns a row if the session did not use MFA. Adding a device does not change that.
+fn sign_in_again_row(ctx: &PageContext<'_>) -> Option<Row> {
+    let principal = &ctx.viewer.principal;
+    if principal.session.as_ref()?.get("aws:MultiFactorAuthAge").is_some() {
+        return None;
+    }
+    let url = match principal.username.as_deref() {
+        Some(user) => link("/signin", &[("account", ctx.viewer.account.as_str()), ("user", user)]),
+        None => link("/signin", &[("as", "root")]),
+    };
+    let row =
+        Row::new("This session", "Policies that require MFA deny it until you sign in again.");
+    let again = Link::new("Sign in with MFA", url).into_html();
+    Some(row.warning_if(true, "Started without MFA.").action(again))
 }
 
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
@@ -222,12 +275,19 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
         let codes = Row::new(
             "Recovery codes",
             format!("You have {}.", humanize::count(profile.recovery_codes, "unused code")),
+        )
+        .warning_if(
+            profile.recovery_codes == 0 && profile.mfa_devices.len() == 1,
+            "You cannot sign in if you lose your MFA device.",
         );
         section.rows.push(codes.action(action_link(
             "Generate recovery codes",
             "/me/recovery-codes",
             "iam:EnableMFADevice",
         )));
+    }
+    if !profile.mfa_devices.is_empty() {
+        section.rows.extend(sign_in_again_row(ctx));
     }
     section.rows.extend(lockout_row(&profile));
     section.actions = vec![

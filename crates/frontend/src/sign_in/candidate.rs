@@ -19,6 +19,7 @@ use super::{
     audit,
     authenticator_app::NewApp,
     credentials::recovery_hash,
+    passkeys,
     reply::{HandlerError, HandlerResult, Reply, internal, page},
     request::{Cookie, Request, hash},
     session::NewSession,
@@ -276,7 +277,8 @@ impl Candidate {
     }
 
     pub(super) fn new_password_form(&self, ticket: &str, error: &str) -> HandlerResult {
-        self.with_name(|name| page(&NewPassword { name, ticket, error }))
+        let requirements = &self.state.password_requirements(&self.user);
+        self.with_name(|name| page(&NewPassword { name, ticket, requirements, error }))
     }
 
     pub(super) fn reason_form(&self, ticket: &str, reason: &str, error: &str) -> HandlerResult {
@@ -300,7 +302,8 @@ impl Candidate {
         ticket: &str,
         error: &str,
     ) -> HandlerResult {
-        self.with_name(|name| app.form(req, Some(Enrollment { name, ticket }), error))
+        let ceremony = &passkeys::creation_options(req, &self.state, &self.user)?;
+        self.with_name(|name| app.form(req, Some(Enrollment { name, ticket, ceremony }), error))
     }
 
     /// Returns the factor that the form's code matches, and its name.

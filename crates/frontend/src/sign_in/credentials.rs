@@ -183,7 +183,7 @@ pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
     if is_last && !req.is_post() && state.requires_mfa(entity, req.now()) {
         return page(&Notice {
             heading: "You cannot remove your last MFA device",
-            text: "This account requires MFA. Add another device first.",
+            text: "Your sign-in requires MFA. Add another device first.",
             secrets: &[],
         });
     }
@@ -230,7 +230,8 @@ pub(super) async fn change_password(req: &StepContext<'_>) -> HandlerResult {
             }
         }
     };
-    let form = |error_message: &str| page(&ChangePasswordPage { error: error_message });
+    let requirements = &state.password_requirements(user);
+    let form = |error: &str| page(&ChangePasswordPage { requirements, error });
     let form = current.change(req, command(String::new()), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/signin?why=changed")))
 }

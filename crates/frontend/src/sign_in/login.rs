@@ -28,8 +28,12 @@ use crate::sign_in_queue::Source;
 /// A failure is reported this long after its check, which hides whether anything was committed.
 const RESPONSE_DELAY: Duration = Duration::from_millis(250);
 const INVALID_CREDENTIALS: &str = "Your account, user name, password or MFA code is incorrect. \
-     After five failed attempts, you may be locked out for 30 minutes.";
+     Each code works only once. After five failed attempts, you may be locked out for 30 minutes.";
 const PAGE_EXPIRED: &str = "The page has expired. Try again.";
+const ENROLLMENT_EXPIRED: &str = "The page has expired, and no MFA device was added. Delete the \
+     new entry or passkey from your device, and sign in again to get a new one.";
+const PASSWORD_CHANGE_EXPIRED: &str = "The page has expired, and your password was not changed. \
+     Sign in again with your old password.";
 const NO_COOKIES: &str = "Cookies are blocked for this site. Enable them and try again. Safari \
      does not store cookies for a development cluster; use Chrome or Firefox instead.";
 const NEEDS_PASSWORD: &str =
@@ -249,13 +253,13 @@ pub(super) async fn passkey(req: &StepContext<'_>) -> HandlerResult {
     start_over(req, denied(INVALID_CREDENTIALS))
 }
 
-/// Adds an authenticator app for a user who has entered the password and must use MFA, but has no
-/// device. The page shows the seed, so a wrong code does not count towards the lockout.
+/// Adds an authenticator app or a passkey for a user who has entered the password and must use MFA,
+/// but has no device. The page shows the seed, so a wrong code does not count towards the lockout.
 pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
     let (account, found) = look_up(req).await?;
     let expired = || {
         record_failure(req, account, found.as_ref(), false);
-        start_over(req, denied(PAGE_EXPIRED))
+        start_over(req, denied(ENROLLMENT_EXPIRED))
     };
     let eligible = found.as_ref().filter(|candidate| {
         candidate.pending(req).is_some() && candidate.may_attempt(req) && candidate.must_enroll(req)
@@ -264,17 +268,24 @@ pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
     audit::record_ticket_holder(req, &candidate.state, &candidate.user);
     let ticket = req.field("ticket");
     let app = candidate.new_app(req, ticket)?;
-    let device = match app.verify(req) {
+    let verified = if req.field("with") == "passkey" {
+        passkeys::register(req, &candidate.state, &candidate.user).map(|passkey| {
+            let serial = candidate.state.passkey_arn(&candidate.user, &passkey);
+            (Factor::PasskeyEnrollment(passkey), serial)
+        })
+    } else {
+        app.verify(req).map(|device| (Factor::Enrollment(device), app.arn.clone()))
+    };
+    let (factor, serial) = match verified {
         Err(error) if error.reason == Reason::ValidationError => {
             let form = candidate.enrollment_form(req, &app, ticket, &error.message);
             return fail_with(error, form);
         }
-        device => device?,
+        verified => verified?,
     };
-    audit::record_enrollment(req, &candidate.user, &app.arn);
-    let attempt =
-        SignInAttempt { factor: Some(Factor::Enrollment(device)), ..candidate.next_attempt(req) };
-    let progress = Progress::with_factor(app.arn);
+    audit::record_enrollment(req, &candidate.user, &serial);
+    let attempt = SignInAttempt { factor: Some(factor), ..candidate.next_attempt(req) };
+    let progress = Progress::with_factor(serial);
     candidate.complete(req, attempt, progress).await?.map_or_else(expired, Ok)
 }
 
@@ -315,7 +326,7 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
     let (account, found) = look_up(req).await?;
     let expired = || {
         record_failure(req, account, found.as_ref(), false);
-        start_over(req, denied(PAGE_EXPIRED))
+        start_over(req, denied(PASSWORD_CHANGE_EXPIRED))
     };
     let verified = found
         .as_ref()

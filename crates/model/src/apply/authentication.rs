@@ -8,8 +8,9 @@ use crate::{
     node_local::ROOT_ENTITY,
     resource::{Resource, ResourceBody, split_owned_name},
     sign_in::{
-        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, PendingSignIn, RecoverRoot,
-        RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep, UsedAssertion,
+        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, Passkey, PendingSignIn,
+        RecoverRoot, RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep,
+        UsedAssertion,
     },
 };
 
@@ -196,14 +197,14 @@ impl ApplyContext<'_> {
                 state.recovery_codes.extract_if(.., |code| code == hash).count() > 0
             }
             Some(Factor::Enrollment(device)) => {
-                let account = self.account;
-                let entity = account.user_id(user).ok_or_else(sign_in_failed)?;
-                // The password alone must never add a device next to an existing one.
-                require(account.factor_count(user) == 0)?;
-                require(account.requires_mfa(entity, self.time))?;
-                self.creators = vec![entity.to_owned()];
-                self.inherit_creators(user);
+                self.begin_enrollment(user)?;
                 self.add_device(user, device)?;
+                true
+            }
+            Some(Factor::PasskeyEnrollment(passkey)) => {
+                self.begin_enrollment(user)?;
+                let creators = self.creators.clone();
+                state.passkeys.push(Passkey { created: self.time, creators, ..passkey.clone() });
                 true
             }
             Some(Factor::Passkey(used)) => {
@@ -220,6 +221,18 @@ impl ApplyContext<'_> {
                 true
             }
         })
+    }
+
+    /// Checks that a user may add a device during sign-in, and makes the user its creator.
+    fn begin_enrollment(&mut self, user: &str) -> Result<(), Rejection> {
+        let account = self.account;
+        let entity = account.user_id(user).ok_or_else(sign_in_failed)?;
+        // The password alone must never add a device next to an existing one.
+        require(account.factor_count(user) == 0)?;
+        require(account.requires_mfa(entity, self.time))?;
+        self.creators = vec![entity.to_owned()];
+        self.inherit_creators(user);
+        Ok(())
     }
 
     fn set_new_password(

@@ -120,7 +120,7 @@ pub(super) fn check_keeps_required_mfa(
         && account.factor_count(user) == 1
     {
         return Err(Rejection::invalid(
-            "This account requires MFA. Add another MFA device before you remove your last one.",
+            "Your sign-in requires MFA. Add another MFA device before you remove your last one.",
         ));
     }
     Ok(())

@@ -14,6 +14,14 @@ use crate::{
     sign_in::{DAY_MILLIS, SignInSession},
 };
 
+/// The key of the user tag that requires MFA for one user, whatever the account's controls are.
+pub const REQUIRE_MFA_TAG: &str = "tidegate:require-mfa";
+
+/// Returns `true` if a user tag requires MFA. Any value but `false` does, so a typo fails closed.
+pub fn tag_requires_mfa(key: &str, value: &str) -> bool {
+    key.eq_ignore_ascii_case(REQUIRE_MFA_TAG) && !value.eq_ignore_ascii_case("false")
+}
+
 impl Controls {
     /// Returns the time at which `key` reaches the maximum age, in milliseconds since the Unix
     /// epoch, or `None` if there is no limit. Does not consider exceptions.
@@ -60,6 +68,9 @@ impl AccountState {
     /// ID or [`ROOT_ENTITY`].
     pub fn requires_mfa(&self, entity: &str, now: u64) -> bool {
         self.controls().require_mfa && !self.has_exception(Control::Mfa, entity, now)
+            || self.user_by_id(entity).is_some_and(|user| {
+                user.tags.iter().any(|tag| tag_requires_mfa(&tag.key, &tag.value))
+            })
     }
 
     /// Returns `true` if an entity must give a reason to sign in.

@@ -14,6 +14,8 @@ const PASSWORD_CHARS_MAX: usize = 128;
 const SYMBOLS: &str = "!@#$%^&*()_+-=[]{}|'";
 /// Minimum length if the account has no password policy.
 const LENGTH_DEFAULT: usize = 8;
+/// Minimum length under the `pci` rules.
+const LENGTH_PCI: usize = 12;
 /// Required number of the four character classes if the account has no password policy.
 const CLASSES_DEFAULT: usize = 3;
 
@@ -58,6 +60,30 @@ fn violation(policy: Option<&PasswordPolicy>, password: &str) -> Option<String> 
         .or_else(|| missing.map(|(_, name)| format!("Password should have at least one {name}")))
 }
 
+/// Describes a kind of password that satisfies `policy`, or the default rules if it is `None`.
+fn requirements(policy: Option<&PasswordPolicy>, is_pci: bool) -> String {
+    let floor = if is_pci { LENGTH_PCI } else { 0 };
+    let length = policy.map_or(PASSPHRASE_CHARS, |policy| floor.max(policy.length_min as usize));
+    let requires = |class: fn(&PasswordPolicy) -> bool| policy.is_some_and(class);
+    let (lowercase, uppercase) = (requires(|p| p.lowercase), requires(|p| p.uppercase));
+    let symbol = format!("one of the symbols {SYMBOLS}");
+    let classes = [
+        (is_pci && !lowercase && !uppercase, "a letter"),
+        (lowercase, "a lowercase letter"),
+        (uppercase, "an uppercase letter"),
+        (is_pci || requires(|p| p.numbers), "a number"),
+        (requires(|p| p.symbols), symbol.as_str()),
+    ];
+    let classes: Vec<&str> =
+        classes.into_iter().filter_map(|(is_required, name)| is_required.then_some(name)).collect();
+    let detail = match classes.as_slice() {
+        [] => "such as a passphrase".to_owned(),
+        [only] => format!("including {only}"),
+        [rest @ .., last] => format!("including {} and {last}", rest.join(", ")),
+    };
+    format!("Use at least {length} characters, {detail}.")
+}
+
 /// The result of signing in with a correct password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordState {
@@ -83,7 +109,7 @@ impl AccountState {
         violation(self.policy_for(user), password).or_else(|| {
             Some(if length > PASSWORD_CHARS_MAX {
                 format!("Password should have a maximum length of {PASSWORD_CHARS_MAX}")
-            } else if self.is_pci() && (length < 12 || !is_mixed) {
+            } else if self.is_pci() && (length < LENGTH_PCI || !is_mixed) {
                 // PCI DSS 8.3.6.
                 "Password should have at least 12 characters, with a letter and a number".to_owned()
             } else if COMMON_PASSWORDS.lines().any(|common| common == lower) {
@@ -92,6 +118,11 @@ impl AccountState {
                 return None;
             })
         })
+    }
+
+    /// Describes the rules of [`Self::password_violation`], for a user who is choosing a password.
+    pub fn password_requirements(&self, user: &str) -> String {
+        requirements(self.policy_for(user), self.is_pci())
     }
 
     /// Returns the number of recent passwords that the user cannot reuse (PCI DSS 8.3.7).
@@ -125,6 +156,19 @@ impl AccountState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn describes_the_requirements_in_effect() {
+        let policy = PasswordPolicy { length_min: 6, uppercase: true, ..PasswordPolicy::default() };
+        for (policy, is_pci, expected) in [
+            (None, false, "15 characters, such as a passphrase."),
+            (None, true, "15 characters, including a letter and a number."),
+            (Some(&policy), false, "6 characters, including an uppercase letter."),
+            (Some(&policy), true, "12 characters, including an uppercase letter and a number."),
+        ] {
+            assert_eq!(requirements(policy, is_pci), format!("Use at least {expected}"));
+        }
+    }
 
     #[test]
     fn uses_account_policy_or_aws_default() {

@@ -30,7 +30,7 @@ crate::resource::messages! {
         /// The session to create if the attempt succeeds.
         session: Option<SignInSession> = (message, optional, tag = "8");
         /// The second authentication factor, if any.
-        factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18, 19");
+        factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18, 19, 20");
     }
     /// A verified passkey assertion.
     PasskeyAssertion {
@@ -59,7 +59,7 @@ crate::resource::messages! {
     RotateGrant {
         /// Resource name of the session.
         session: String = (string, tag = "1");
-        /// Hash of the presented code or token.
+        /// Hash of the code or token to replace, which must still be [`CliGrant::current`].
         from: Vec<u8> = (bytes = "vec", tag = "2");
         /// The new grant.
         grant: CliGrant = (message, required, tag = "3");
@@ -149,6 +149,9 @@ pub enum Factor {
     /// The first code from a new device, for a user who must use MFA but has no device yet.
     #[prost(message, tag = "19")]
     Enrollment(NewDevice),
+    /// Like [`Self::Enrollment`], with a passkey that the browser has just created.
+    #[prost(message, tag = "20")]
+    PasskeyEnrollment(Passkey),
 }
 
 /// The payload of a [`ChangeSignIn`] command.
