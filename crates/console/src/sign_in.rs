@@ -70,6 +70,8 @@ pub struct NewPassword<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -78,6 +80,8 @@ pub struct NewPassword<'a> {
 #[derive(Template)]
 #[template(path = "sign_in/own_password.html")]
 pub struct ChangePasswordPage<'a> {
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -115,6 +119,8 @@ pub struct Enrollment<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// The ceremony that registers a passkey instead of the app.
+    pub ceremony: &'a Ceremony,
 }
 
 /// Asks the authenticated root user for the reason for signing in.
