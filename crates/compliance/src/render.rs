@@ -12,7 +12,11 @@ use tidegate_proto::compliance::v1::{
     ComplianceFinding, ComplianceReport, FindingException, FindingRecord, FindingStatus,
 };
 
-pub use self::{csv::csv, html::html, ocsf::ocsf};
+pub use self::{
+    csv::{cell as csv_cell, csv},
+    html::html,
+    ocsf::ocsf,
+};
 
 /// The statement that accompanies the report in every format.
 pub const DISCLAIMER: &str = "This report is evidence for an assessor, not a certification. It \

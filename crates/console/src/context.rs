@@ -1,9 +1,19 @@
 //! The per-request context, with typed API calls on behalf of the signed-in user.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Buf as _;
-use futures::channel::oneshot;
+use futures::{
+    channel::oneshot,
+    future::{Either, select},
+};
 use prost::Message;
 use tidegate_policy::UnixMillis;
 
@@ -149,6 +159,25 @@ impl<'a> PageContext<'a> {
             responses.push(A::decode((&mut body).take(length)).map_err(|_| decode_error())?);
         }
         Ok(responses)
+    }
+
+    /// Like [`Self::compute`]. The argument of `work` returns `false` after `limit`, or once the
+    /// client has disconnected.
+    pub(crate) async fn compute_within<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        work: impl FnOnce(&dyn Fn() -> bool) -> T + Send + 'static,
+    ) -> Result<T, ConsoleError> {
+        let alive = Arc::new(());
+        let weak = Arc::downgrade(&alive);
+        let result = pin!(self.compute(move || work(&|| weak.strong_count() > 0)));
+        match select(result, self.node.sleep(limit)).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), result)) => {
+                drop(alive);
+                result.await
+            }
+        }
     }
 
     /// Runs CPU-bound work off the request threads.

@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
+use tidegate_policy::{
+    AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
+};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
@@ -179,6 +181,11 @@ impl Snapshot {
     /// Creates a snapshot. `view` provides the last-used times.
     pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
         Self { account, view, now }
+    }
+
+    /// Returns the account's organization, which is the whole cluster.
+    pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
+        self.view.organization()
     }
 
     /// Returns when the access key or role with this ID was last used.

@@ -17,6 +17,7 @@ pub(crate) mod policy;
 pub(crate) mod resources;
 pub(crate) mod services;
 pub(crate) mod simulator;
+pub(crate) mod who_can;
 
 pub(crate) mod compliance;
 pub(crate) mod controls;

@@ -67,5 +67,5 @@ pub use prove::Outcome;
 pub use registered::{Registered, StatementAccess};
 pub use symbolic::{StatementMatch, SymbolicDecision, SymbolicRequest, Verdict, evaluate_symbolic};
 pub use what_can::{Grant, LevelAccess, ServiceAccess, WhatCan, what_can};
-pub use who_can::{PrincipalAccess, Target, who_can};
+pub use who_can::{PrincipalAccess, Target, who_can, who_can_while};
 pub use witness::Witness;

@@ -9,7 +9,7 @@ const HEADER: &str = "standard,account_id,generated,requirement,title,status,sum
 
 /// Quotes a cell. A spreadsheet would evaluate one that starts like a formula, even in quotes, so
 /// such a cell gets a leading apostrophe. So does each line, for importers that split on them.
-pub(super) fn cell(text: &str) -> String {
+pub fn cell(text: &str) -> String {
     let defuse = |line: &str| {
         let line = line.replace(char::is_control, " ").replace('"', "\"\"");
         let is_formula =

@@ -2,8 +2,8 @@
 
 use askama::Template;
 use serde_json::Value;
-use tidegate_proto::audit::v1::LookupEventsRequest;
 
+use self::filter::{FIELDS, Filter, KINDS};
 use crate::{
     audit_log::{self, Event, EventPage, text},
     code,
@@ -18,55 +18,43 @@ use crate::{
     section::{Link, Row, Section},
 };
 
-/// Search fields: name, label, placeholder and lookup attribute.
-const FIELDS: [(&str, &str, &str, &str); 4] = [
-    ("principal", "Principal", "Exact name", "Principal"),
-    ("action", "Action", "CreateAccessKey", "EventName"),
-    ("resource", "Resource", "Exact name or ARN", "ResourceName"),
-    ("source_ip", "Source IP", "IP address", "SourceIPAddress"),
-];
-/// Event filters: value, label and lookup attribute. The first is the default.
-const KINDS: [(&str, &str, (&str, &str)); 6] = [
-    ("", "Changes", ("ReadOnly", "false")),
-    ("denied", "Denied requests", ("ErrorCode", "AccessDenied")),
-    ("sign-ins", "Sign-in attempts", ("EventName", "ConsoleLogin")),
-    ("auth-failures", "Authentication failures", ("EventName", "AuthenticationFailed")),
-    ("all", "All requests", ("", "")),
-    ("decisions", "Authorization decisions", ("Category", "Data")),
-];
+pub(crate) mod export;
+mod filter;
+
+/// Events per page.
+const ROWS_MAX: u32 = 50;
 
 #[derive(Template)]
 #[template(path = "audit.html")]
 struct SearchPage<'a> {
     ctx: &'a PageContext<'a>,
-    results: EventPage,
-    command: Command,
+    /// The results and the equivalent command, or the reason that the filter is invalid.
+    found: Result<(EventPage, Command), String>,
+}
+
+impl SearchPage<'_> {
+    fn heading(&self) -> &'static str {
+        match &self.found {
+            Ok((page, _)) if page.events.is_empty() && page.is_complete() => "No matching events",
+            _ => "Audit log",
+        }
+    }
+
+    fn export_url(&self, format: &str) -> String {
+        link(&filter::url(self.ctx, "/audit/export"), &[("format", format)])
+    }
 }
 
 pub(crate) async fn search(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    let mut attributes = FIELDS.map(|(name, .., key)| (key, ctx.query(name))).to_vec();
-    attributes.extend(KINDS.iter().find(|kind| kind.0 == ctx.query("show")).map(|kind| kind.2));
-    attributes.retain(|(_, value)| !value.is_empty());
-    let mut command = Command::new("aws cloudtrail lookup-events");
-    for (index, (key, value)) in attributes.iter().enumerate() {
-        let option = if index == 0 { "--lookup-attributes " } else { "" };
-        command = command.value(option, &format!("AttributeKey={key},AttributeValue={value}"));
-    }
-    let day = humanize::parse_time(&format!("{}T23:59:59Z", ctx.query("until")));
-    let end_time = day.map(|end| prost_types::Timestamp {
-        seconds: (end.0 / 1_000).cast_signed(),
-        nanos: 999_000_000,
-    });
-    command = command.value("--end-time ", &day.map(|end| end.to_string()).unwrap_or_default());
-    let request = LookupEventsRequest {
-        page_token: ctx.query("after").to_owned(),
-        end_time,
-        ..audit_log::lookup_request(&attributes, 50)
+    ctx.require("cloudtrail:LookupEvents", "*")?;
+    let found = match Filter::parse(ctx) {
+        Ok(filter) => {
+            let page = filter.search(ctx, ROWS_MAX, ctx.query("after")).await?;
+            Ok((page, filter.command()))
+        }
+        Err(error) => Err(error.message),
     };
-    Ok(Page::new(
-        "Audit",
-        &SearchPage { ctx, results: audit_log::search(ctx, request).await?, command },
-    ))
+    Ok(Page::new("Audit", &SearchPage { ctx, found }))
 }
 
 pub(crate) async fn event(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {

@@ -35,7 +35,7 @@ pub(super) async fn get(ctx: &PageContext<'_>, arn: &str) -> Result<Resource, Co
 }
 
 /// Returns the type and the name of a resource.
-fn describe(arn: &str) -> (&'static str, &str) {
+pub(super) fn describe(arn: &str) -> (&'static str, &str) {
     let mut fields = arn.splitn(6, ':');
     let (service, name) = (fields.nth(2).unwrap_or_default(), fields.nth(2).unwrap_or(arn));
     let (kind, prefix) = match service {
@@ -52,7 +52,7 @@ fn describe(arn: &str) -> (&'static str, &str) {
     (kind, name.strip_prefix(prefix).unwrap_or(name))
 }
 
-fn is_restricted(resource: &Resource) -> bool {
+pub(super) fn is_restricted(resource: &Resource) -> bool {
     resource.public_access_block.is_some_and(|block| block.restrict_public_buckets)
 }
 
@@ -104,6 +104,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     }
     let mut sections = vec![summary(ctx, &resource), policy.into_html()];
     let mut links = Vec::new();
+    if ctx.is_allowed("iam:GetAccountAuthorizationDetails", "*") {
+        let url = link("/who-can", &[("resource", &resource.arn)]);
+        links.push((url, "Who has access?".to_owned()));
+    }
     if let Some(block) = resource.public_access_block {
         sections.push(public_access_block(block));
         let object = format!("{}/some-file", resource.arn);

@@ -13,7 +13,7 @@ use super::{
     glob::Glob,
     prove::Outcome,
     symbolic::Verdict,
-    who_can::{PrincipalAccess, Target, who_can},
+    who_can::{PrincipalAccess, Target, who_can_while},
 };
 
 /// The actions that a bucket policy cannot deny to the owner's root user.
@@ -46,10 +46,22 @@ pub struct StatementAccess {
 }
 
 impl Registered {
-    /// Like [`who_can`], for `resource`: this resource, or a pattern for its contents.
+    /// Like [`super::who_can()`], for `resource`: this resource, or a pattern for its contents.
     pub fn who_can(&self, account: &Account, action: &str, resource: &str) -> Vec<PrincipalAccess> {
+        self.who_can_while(account, action, resource, &|| true)
+    }
+
+    /// Like [`Self::who_can`], but stops as [`who_can_while`] does.
+    pub fn who_can_while(
+        &self,
+        account: &Account,
+        action: &str,
+        resource: &str,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Vec<PrincipalAccess> {
         let target = self.target(action, resource);
-        let mut rows = who_can(account, &Target { policy: self.policy.as_ref(), ..target });
+        let with_policy = Target { policy: self.policy.as_ref(), ..target };
+        let mut rows = who_can_while(account, &with_policy, should_continue);
         let pattern = Glob::new(&action.to_ascii_lowercase());
         let is_exempt = Glob::new(resource).covers(&Glob::new(&self.arn))
             && self.service() == "s3"
@@ -63,7 +75,8 @@ impl Registered {
                 && (is_owner && row.caller.kind == CallerKind::Root)
                 && (row.verdict == Verdict::Never || !action.contains(['*', '?']))
             {
-                let mut without_policy = who_can(account, &target).into_iter();
+                let mut without_policy =
+                    who_can_while(account, &target, should_continue).into_iter();
                 if let Some(root) = without_policy.find(|row| row.caller.kind == CallerKind::Root) {
                     *row = root;
                 }

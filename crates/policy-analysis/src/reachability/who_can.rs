@@ -81,6 +81,16 @@ impl PrincipalAccess {
 /// If the target includes STS actions on roles of the account, there is one such list for each
 /// role, evaluated with its trust policy.
 pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
+    who_can_while(account, target, &|| true)
+}
+
+/// Like [`who_can`], but stops once `should_continue` returns `false`. The remaining principals are
+/// returned with an unknown outcome and no grants.
+pub fn who_can_while(
+    account: &Account,
+    target: &Target<'_>,
+    should_continue: &dyn Fn() -> bool,
+) -> Vec<PrincipalAccess> {
     let in_arn = || Arn::parse(target.resource).ok()?.account_id();
     let owner = target.owner.or_else(in_arn).unwrap_or(account.id);
     let action = target.action.to_ascii_lowercase();
@@ -101,7 +111,16 @@ pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
     if roles.is_empty() || !is_only_roles || account.members.iter().any(lacks_trust) {
         let patterns = (Glob::new(&action), Glob::new(target.resource));
         let (policy, documents) = (target.policy, &mut documents);
-        all = AccessEvaluator { account, target, owner, policy, patterns, documents }.run();
+        all = AccessEvaluator {
+            account,
+            target,
+            owner,
+            policy,
+            patterns,
+            documents,
+            should_continue,
+        }
+        .run();
     }
     for (role, trust) in roles {
         let target = &Target { resource: role, ..*target };
@@ -112,6 +131,7 @@ pub fn who_can(account: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
             policy: Some(trust),
             patterns: (Glob::new(&action), literal_glob(role)),
             documents: &mut documents,
+            should_continue,
         };
         let rows = evaluator.run().into_iter();
         all.extend(rows.map(|row| PrincipalAccess { role: Some(role.clone()), ..row }));
@@ -129,23 +149,37 @@ struct AccessEvaluator<'a> {
     policy: Option<&'a Arc<CompiledPolicy>>,
     patterns: (Glob, Glob),
     documents: &'a mut DocumentCache,
+    should_continue: &'a dyn Fn() -> bool,
 }
 
 impl AccessEvaluator<'_> {
     fn run(&mut self) -> Vec<PrincipalAccess> {
         let account = self.account;
         let (sessions, others) = self.named_principals();
+        // Outside access is evaluated first, because it matters most if the analysis is stopped.
+        let others = self.evaluate_others(others);
         let mut all = Vec::with_capacity(account.members.len());
         for member in &account.members {
             let named = sessions.get(&*member.arn).into_iter().flatten();
             let named: Vec<_> = named.map(|session| member.with_session_name(session)).collect();
             all.extend(core::iter::once(member).chain(&named).map(|m| self.evaluate_member(m)));
         }
-        all.extend(self.evaluate_others(others));
+        all.extend(others);
         all
     }
 
     fn evaluate_member(&mut self, member: &Member) -> PrincipalAccess {
+        if !(self.should_continue)() {
+            return PrincipalAccess {
+                caller: Caller::from_member(member),
+                role: None,
+                verdict: Verdict::Always,
+                outcome: Outcome::Unknown,
+                witness: None,
+                grants: Vec::new(),
+                requires_caller_account_allow: false,
+            };
+        }
         let mut set = self.account.policy_set(member, self.policy);
         if self.owner != self.account.id {
             set.resource_control.clear();
@@ -157,7 +191,8 @@ impl AccessEvaluator<'_> {
             access.set_proof(&Proof::Proved);
         } else if access.verdict != Verdict::Never || !resource.is_ascii() {
             // Symbolic evaluation does not model how `?` matches characters outside ASCII.
-            let (class, budget) = (CallerClass::from(access.caller.clone()), Budget::new(&|| true));
+            let (class, budget) =
+                (CallerClass::from(access.caller.clone()), Budget::new(self.should_continue));
             access.set_proof(&self.prove(&set, &class, &budget));
             self.retain_possible_grants(&set, &mut access, &[class], &budget);
         }
@@ -222,7 +257,7 @@ impl AccessEvaluator<'_> {
             class.caller.principal.account != Some(self.account.id)
                 || all.iter().any(|row| row.caller.represents(class))
         });
-        let budget = Budget::new(&|| true);
+        let budget = Budget::new(self.should_continue);
         let proofs: Vec<(&CallerClass, Proof)> =
             classes.iter().map(|class| (class, self.prove(&set, class, &budget))).collect();
         let explains = |row: &PrincipalAccess, proof: &Proof| match proof.witness() {

@@ -1,8 +1,7 @@
 //! Compares a principal's permissions before and after a policy change.
 
-use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures::future::{Either, select};
 use serde_json::json;
 use tidegate_model::ResolvedCaller;
 use tidegate_policy::{
@@ -27,16 +26,7 @@ pub(super) async fn run_with_timeout(
     ctx: &PageContext<'_>,
     work: impl FnOnce(&dyn Fn() -> bool) -> Comparison + Send + 'static,
 ) -> Result<Comparison, ConsoleError> {
-    let alive = Arc::new(());
-    let weak = Arc::downgrade(&alive);
-    let result = pin!(ctx.compute(move || work(&|| weak.strong_count() > 0)));
-    match select(result, ctx.node.sleep(COMPARISON_TIME_MAX)).await {
-        Either::Left((result, _)) => result,
-        Either::Right(((), result)) => {
-            drop(alive);
-            result.await
-        }
-    }
+    ctx.compute_within(COMPARISON_TIME_MAX, work).await
 }
 
 pub(super) fn compare_for_principal(

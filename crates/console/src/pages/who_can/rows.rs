@@ -1,0 +1,243 @@
+//! Describes a principal's access as a table row.
+
+use std::collections::BTreeSet;
+
+use tidegate_model::AccountState;
+use tidegate_policy::{PolicySource, StatementRef};
+use tidegate_policy_analysis::reachability::{
+    Caller, CallerKind, Outcome, PrincipalAccess, Verdict, Witness,
+};
+use tidegate_service::ANONYMOUS;
+
+use super::question::{Check, is_pattern};
+use crate::{
+    context::PageContext, humanize::short_name, kind::Kind, node::PermissionHint, pages::resources,
+    request::link,
+};
+
+/// Maximum number of characters of a condition that are shown.
+const CONDITION_CHARS_MAX: usize = 1_000;
+/// Maximum number of granting statements that are shown for each group of actions.
+const STATEMENTS_MAX: usize = 10;
+
+pub(super) struct PrincipalRow {
+    pub(super) name: String,
+    pub(super) url: String,
+    pub(super) kind: String,
+    /// The reasons that the principal cannot use its access now.
+    pub(super) marks: Vec<&'static str>,
+    /// For a role, the page that lists who can assume it.
+    pub(super) assume_url: String,
+    pub(super) grants: Vec<Grant>,
+}
+
+/// Actions that are allowed under the same conditions and by the same statements.
+pub(super) struct Grant {
+    pub(super) status: &'static str,
+    pub(super) actions: Vec<String>,
+    pub(super) conditions: Vec<String>,
+    /// Pairs of description and URL. The URL is empty if there is no page to link to.
+    pub(super) statements: Vec<(String, String)>,
+    pub(super) why_url: String,
+}
+
+pub(super) struct RowBuilder<'a> {
+    pub(super) ctx: &'a PageContext<'a>,
+    pub(super) account: &'a AccountState,
+    /// The unique IDs of quarantined principals.
+    pub(super) quarantined: BTreeSet<String>,
+    pub(super) shows_status: bool,
+    /// False if a resource policy that is not available could change the results.
+    pub(super) is_policy_known: bool,
+}
+
+impl RowBuilder<'_> {
+    pub(super) fn row(&self, checks: &[(Check, PrincipalAccess)]) -> Option<PrincipalRow> {
+        let mut row = self.describe(&checks.first()?.1.caller);
+        for (check, access) in checks {
+            let grant = self.grant(check, access);
+            let same = row.grants.iter_mut().find(|other| {
+                (other.status, &other.conditions, &other.statements)
+                    == (grant.status, &grant.conditions, &grant.statements)
+            });
+            match same {
+                Some(same) => same.actions.extend(grant.actions),
+                None => row.grants.push(grant),
+            }
+        }
+        Some(row)
+    }
+
+    fn is_own(&self, caller: &Caller) -> bool {
+        caller.principal.account == Some(self.account.id())
+    }
+
+    /// Returns `true` if the caller is a user or role of the account. A resource policy can also
+    /// name one that does not exist.
+    fn exists(&self, caller: &Caller) -> bool {
+        self.is_own(caller) && self.account.name_of_principal(&caller.principal.entity_id).is_some()
+    }
+
+    fn describe(&self, caller: &Caller) -> PrincipalRow {
+        let (is_own, arn) = (self.is_own(caller), &*caller.name);
+        let short = if is_own { short_name(arn) } else { arn };
+        let (name, kind) = match caller.kind {
+            CallerKind::Anonymous => ("Anyone", "Public, without credentials"),
+            CallerKind::AnyAccount => ("Any account", "Public, with any credentials"),
+            CallerKind::Root => (short, "Root user"),
+            CallerKind::User => (short, "User"),
+            CallerKind::Role => (short, "Role"),
+            CallerKind::RoleSession => (arn, "Role session"),
+            CallerKind::FederatedUser => (short, "Federated user"),
+            CallerKind::Account => (arn, "Any principal"),
+            CallerKind::Service => (arn, "Service"),
+            CallerKind::Provider => (arn, "Users of an identity provider"),
+        };
+        let is_foreign =
+            !is_own && caller.principal.account.is_some() && caller.kind != CallerKind::AnyAccount;
+        let mut row = PrincipalRow {
+            name: name.to_owned(),
+            url: String::new(),
+            kind: if is_foreign { format!("{kind} in another account") } else { kind.to_owned() },
+            marks: Vec::new(),
+            assume_url: String::new(),
+            grants: Vec::new(),
+        };
+        let (id, entity) = (&*caller.principal.entity_id, &*caller.principal.principal_arn);
+        if is_own && self.quarantined.contains(id) {
+            row.marks.push("Quarantined");
+        }
+        if self.exists(caller) {
+            let kind = if caller.kind == CallerKind::User { Kind::User } else { Kind::Role };
+            if self.ctx.is_allowed(&format!("iam:Get{}", kind.title()), entity) {
+                row.url = kind.page_url(short_name(entity));
+            }
+            if kind == Kind::Role {
+                row.assume_url = link("/who-can", &[("resource", entity)]);
+            }
+            match self.account.user_status(id).state(self.ctx.viewer.now.0) {
+                "disabled" if self.shows_status => row.marks.push("Disabled"),
+                "ended" if self.shows_status => row.marks.push("Past its end date"),
+                _ => {}
+            }
+        } else if is_own
+            && matches!(caller.kind, CallerKind::User | CallerKind::Role | CallerKind::RoleSession)
+        {
+            row.marks.push("Does not exist yet");
+        }
+        row
+    }
+
+    fn grant(&self, check: &Check, access: &PrincipalAccess) -> Grant {
+        let mut conditions = Vec::new();
+        if let Verdict::When(formula) = &access.verdict {
+            let text = formula.to_string().replace('`', "\"");
+            let end = if text.chars().count() > CONDITION_CHARS_MAX { "…" } else { "." };
+            conditions.push(format!("Only when {text:.CONDITION_CHARS_MAX$}{end}"));
+        }
+        if access.requires_caller_account_allow && !self.is_own(&access.caller) {
+            conditions.push("If its own account also allows it.".to_owned());
+        }
+        let status = match (access.outcome, &access.verdict) {
+            (Outcome::Unknown, _) => "Unknown",
+            _ if !self.is_policy_known => "Possible",
+            (_, Verdict::Always) => "Allowed",
+            _ => "Conditional",
+        };
+        let granting = access.grants.iter().take(STATEMENTS_MAX);
+        let mut statements: Vec<_> =
+            granting.map(|grant| self.statement(&grant.statement)).collect();
+        if let Some(more @ 1..) = access.grants.len().checked_sub(STATEMENTS_MAX) {
+            statements.push((format!("and {more} more"), String::new()));
+        }
+        let why_url = self.simulator_url(check, access).unwrap_or_else(|| {
+            // The simulator cannot evaluate an outsider, whose access the resource's policy explains.
+            let policy = statements.first().filter(|_| !self.is_own(&access.caller));
+            policy.map(|(_, url)| url.clone()).unwrap_or_default()
+        });
+        if statements.is_empty() && access.caller.kind == CallerKind::Root {
+            statements.push(("The root user needs no policy".to_owned(), String::new()));
+        }
+        let action = if is_pattern(&check.action) {
+            format!("{} on {}", check.action, check.resource.splitn(6, ':').last().unwrap_or("*"))
+        } else {
+            check.action.clone()
+        };
+        Grant { status, actions: vec![action], conditions, statements, why_url }
+    }
+
+    /// Returns a statement's description, and the URL of its policy if the user may open it.
+    fn statement(&self, statement: &StatementRef) -> (String, String) {
+        let inline = |kind: Kind, owner: &str, name: &str| {
+            let text = format!("{name} (inline in {} {owner})", kind.as_str());
+            let url = link("/edit", &[("kind", kind.as_str()), ("name", owner), ("inline", name)]);
+            (text, url, format!("iam:Get{}Policy", kind.title()))
+        };
+        let (policy, url, action) = match statement.policy.source() {
+            PolicySource::Managed(arn) => {
+                let arn = arn.as_str();
+                (short_name(arn).to_owned(), Kind::Policy.page_url(arn), "iam:GetPolicy".to_owned())
+            }
+            PolicySource::UserInline { user, name } => inline(Kind::User, user, name),
+            PolicySource::GroupInline { group, name } => inline(Kind::Group, group, name),
+            PolicySource::RoleInline { role, name } => inline(Kind::Role, role, name),
+            PolicySource::Trust(role) => {
+                ("Trust policy".to_owned(), Kind::Role.page_url(role), "iam:GetRole".to_owned())
+            }
+            PolicySource::Resource(arn) => (
+                "Resource policy".to_owned(),
+                resources::page_url(arn),
+                "tidegate:GetResource".to_owned(),
+            ),
+            other => return (other.to_string(), String::new()),
+        };
+        let name = statement.sid().map_or_else(|| (statement.index + 1).to_string(), str::to_owned);
+        let is_denied = self.ctx.node.permission_hint(&action, None) == PermissionHint::Denied;
+        (format!("{policy}, statement {name}"), if is_denied { String::new() } else { url })
+    }
+
+    /// Returns the simulator's URL for an allowed request, or `None` if it cannot explain one.
+    fn simulator_url(&self, check: &Check, access: &PrincipalAccess) -> Option<String> {
+        let (caller, witness) = (&access.caller, access.witness.as_ref());
+        let (principal, subject) = match caller.kind {
+            CallerKind::Anonymous => (ANONYMOUS, "*"),
+            kind if self.exists(caller) || (kind == CallerKind::Root && self.is_own(caller)) => {
+                (&*caller.name, &*caller.principal.principal_arn)
+            }
+            _ => return None,
+        };
+        if !self.ctx.is_allowed("tidegate:Explain", subject) {
+            return None;
+        }
+        let action = if is_pattern(&check.action) {
+            witness?.action.to_string()
+        } else {
+            check.action.clone()
+        };
+        let is_unconditional = access.verdict == Verdict::Always;
+        let example = witness.filter(|_| !is_unconditional);
+        let resource = match example {
+            Some(witness) => witness.resource.clone(),
+            None if check.resource == "*" => check.resource.clone(),
+            None => check.resource.replace('*', "example").replace('?', "x"),
+        };
+        let mut context = Vec::new();
+        for (key, values) in example.into_iter().flat_map(Witness::context_entries) {
+            // The simulator derives these keys itself, and separates entries by whitespace.
+            if !["aws:Principal", "aws:ResourceOrg", "aws:ResourceAccount"]
+                .iter()
+                .any(|p| key.starts_with(p))
+            {
+                context.extend(values.as_slice().iter().map(|value| format!("{key}={value}")));
+            }
+        }
+        context.retain(|entry| !entry.contains(char::is_whitespace));
+        let fields = [
+            ("principal", principal),
+            ("action", &action),
+            ("resource", &resource),
+            ("context", &context.join(" ")),
+        ];
+        Some(link("/simulator", &fields))
+    }
+}
