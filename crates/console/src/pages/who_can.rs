@@ -281,7 +281,7 @@ fn commands(question: &Question, ownership: &Ownership) -> Vec<Command> {
     let analyze = Command::new("tidegate policy who-can")
         .value("", &check.action)
         .value("", &check.resource)
-        .literal("--account-file account.json");
+        .literal("--account account.json");
     let is_registered = matches!(ownership, Ownership::Registered(_));
     vec![
         Command::iam("GetAccountAuthorizationDetails").literal("--output json > account.json"),
