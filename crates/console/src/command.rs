@@ -18,6 +18,7 @@ struct Part {
     prefix: String,
     field: &'static str,
     value: String,
+    is_hidden: bool,
 }
 
 impl HtmlSafe for Command {}
@@ -33,7 +34,12 @@ impl Command {
     }
 
     pub(crate) fn literal(mut self, text: &str) -> Self {
-        self.parts.push(Part { prefix: String::new(), field: "", value: text.to_owned() });
+        self.parts.push(Part {
+            prefix: String::new(),
+            field: "",
+            value: text.to_owned(),
+            is_hidden: false,
+        });
         self
     }
 
@@ -48,7 +54,15 @@ impl Command {
             prefix: prefix.to_owned(),
             field,
             value: shell_value(prefix, value),
+            is_hidden: false,
         });
+        self
+    }
+
+    /// Appends literal text that is shown only while a field is checked or filled in.
+    pub(crate) fn flag(mut self, field: &'static str, text: &str, is_set: bool) -> Self {
+        let value = text.to_owned();
+        self.parts.push(Part { prefix: String::new(), field, value, is_hidden: !is_set });
         self
     }
 

@@ -14,6 +14,10 @@ use crate::{
 pub(crate) enum Input {
     Hidden,
     Text,
+    /// A document, which the equivalent command reads from `file`.
+    TextArea {
+        file: &'static str,
+    },
     Password,
     Checkbox,
     /// A text input that suggests names of the given kind.
@@ -42,6 +46,10 @@ impl Field {
 
     pub(crate) fn checked(name: &'static str, label: &'static str) -> Self {
         Self::new(name, label, Input::Checkbox).value("true")
+    }
+
+    pub(crate) fn flag(name: &'static str, label: &'static str, is_checked: bool) -> Self {
+        Self::new(name, label, Input::Checkbox).value(if is_checked { "true" } else { "" })
     }
 
     pub(crate) fn choice(name: &'static str, label: &'static str, values: &[&str]) -> Self {
@@ -140,7 +148,10 @@ impl Form {
             let prefix = option(field.name);
             match field.input {
                 Input::Password => command.literal(&format!("{prefix}\"$PASSWORD\"")),
-                Input::Checkbox => command.field("", field.name, prefix.trim_end()),
+                Input::TextArea { file } => command.literal(&format!("{prefix}file://{file}")),
+                Input::Checkbox => {
+                    command.flag(field.name, prefix.trim_end(), !field.value.is_empty())
+                }
                 _ => command.field(&prefix, field.name, &field.value),
             }
         })

@@ -7,29 +7,10 @@ use crate::{
     context::PageContext,
     html::Html,
     humanize::join_names,
+    menu::Menu,
     node::{ConsoleError, ReplicationState},
     request::link,
 };
-
-const MENU: [(&str, &str); 10] = [
-    ("/", "Home"),
-    ("/propagation", "Propagation"),
-    ("/users", "Users"),
-    ("/groups", "Groups"),
-    ("/roles", "Roles"),
-    ("/policies", "Policies"),
-    ("/resources", "Resources"),
-    ("/simulator", "Simulator"),
-    ("/audit", "Audit"),
-    ("/compliance", "Compliance"),
-];
-
-/// The path, label and description of each entry in the submenu of the compliance pages.
-pub(crate) const COMPLIANCE_MENU: [(&str, &str, &str); 3] = [
-    ("/compliance/reviews", "Access reviews", "Decide who keeps their access, and sign off."),
-    ("/compliance/controls", "Controls", "Inactivity, MFA, access key age and exceptions."),
-    ("/compliance/report", "Report", "The status of each PCI DSS requirement, with evidence."),
-];
 
 /// A page's title and body, without the layout.
 pub(crate) struct Page {
@@ -82,10 +63,7 @@ struct Toast {
 struct Layout<'a> {
     ctx: &'a PageContext<'a>,
     page: Page,
-    /// Path, label and whether it is the current page.
-    menu: Vec<(&'a str, &'a str, bool)>,
-    /// Like `menu`. Empty outside the compliance pages.
-    submenu: Vec<(&'a str, &'a str, bool)>,
+    menu: Menu,
     indicators: Html,
     toast: Option<Toast>,
 }
@@ -144,16 +122,10 @@ pub(crate) fn render_page(
         return download;
     }
     let status = page.as_ref().map_or_else(ConsoleError::status, |_| 200);
-    let is_operator = ctx.viewer.is_operator && ctx.is_allowed("tidegate:DescribeCluster", "*");
-    let menu = MENU.into_iter().chain(is_operator.then_some(("/cluster", "Cluster")));
-    let submenu = COMPLIANCE_MENU.into_iter().filter(|_| current == "/compliance");
     let frame = Layout {
         ctx,
         page: page.unwrap_or_else(error_page),
-        menu: menu.map(|(path, label)| (path, label, path == current)).collect(),
-        submenu: submenu
-            .map(|(path, label, _)| (path, label, ctx.request.path.starts_with(path)))
-            .collect(),
+        menu: Menu::new(ctx, current),
         indicators: ctx
             .replication
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),

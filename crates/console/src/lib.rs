@@ -30,6 +30,7 @@ mod humanize;
 mod kind;
 mod layout;
 mod managed_policies;
+mod menu;
 mod outcome;
 mod replication;
 mod section;

@@ -17,6 +17,13 @@ pub trait Node: Sync {
     /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
 
+    /// Like [`Self::iam`], but signs with an access key that the API has just returned to the user.
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>>;
+
     /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
     /// a streaming call must terminate on its own.
     fn grpc<'a>(
@@ -79,6 +86,21 @@ pub struct Viewer {
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
+}
+
+/// A long-term access key.
+#[derive(Clone, Copy)]
+pub struct AccessKey<'a> {
+    /// The access key ID.
+    pub id: &'a str,
+    /// The secret access key.
+    pub secret: &'a str,
+}
+
+impl core::fmt::Debug for AccessKey<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AccessKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The node to send a request to.

@@ -18,6 +18,11 @@ pub(crate) mod resources;
 pub(crate) mod services;
 pub(crate) mod simulator;
 
+pub(crate) mod instance_profiles;
+pub(crate) mod password_policy;
+pub(crate) mod providers;
+pub(crate) mod sign_in_settings;
+
 pub(crate) mod compliance;
 pub(crate) mod controls;
 pub(crate) mod exceptions;
@@ -25,6 +30,7 @@ pub(crate) mod reviews;
 
 pub(crate) mod report;
 
+pub(crate) mod accounts;
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod development;

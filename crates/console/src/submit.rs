@@ -10,7 +10,8 @@ use crate::{
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        controls, credentials, development, editor, exceptions, quarantine, reviews, user_security,
+        accounts, controls, credentials, development, editor, exceptions, instance_profiles,
+        password_policy, providers, quarantine, reviews, sign_in_settings, user_security,
         user_status,
     },
     request::link,
@@ -44,7 +45,25 @@ const OPERATIONS: &[&str] = &[
     "SetDefaultPolicyVersion",
     "DeletePolicyVersion",
     "UpdateAssumeRolePolicy",
+    "CreateInstanceProfile",
+    "DeleteInstanceProfile",
+    "AddRoleToInstanceProfile",
+    "RemoveRoleFromInstanceProfile",
+    "CreateOpenIDConnectProvider",
+    "DeleteOpenIDConnectProvider",
+    "AddClientIDToOpenIDConnectProvider",
+    "RemoveClientIDFromOpenIDConnectProvider",
+    "UpdateOpenIDConnectProviderThumbprint",
+    "CreateSAMLProvider",
+    "UpdateSAMLProvider",
+    "DeleteSAMLProvider",
+    "UpdateAccountPasswordPolicy",
+    "DeleteAccountPasswordPolicy",
 ];
+
+/// Optional parameters for which IAM rejects an empty value.
+const OMITTED_IF_EMPTY: [&str; 3] =
+    ["MaxPasswordAge", "PasswordReusePrevention", "ThumbprintList.member.1"];
 
 pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     match ctx.posted("Action") {
@@ -60,6 +79,12 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {
             user_status::handle_form(ctx, operation).await
         }
+        "CreateAccount" => accounts::create::submit(ctx).await,
+        "SetQuota" => accounts::detail::set_quota(ctx).await,
+        "DeleteAccount" => accounts::detail::delete(ctx).await,
+        "SetSignInRules" => password_policy::set_rules(ctx).await,
+        "PutSignInProvider" => sign_in_settings::put_provider(ctx).await,
+        "DeleteSignInProvider" => sign_in_settings::delete_provider(ctx).await,
         "PreviewControls" => controls::preview(ctx).await,
         "SetControls" => controls::set(ctx).await,
         "CreateControlException" => exceptions::create(ctx).await,
@@ -104,6 +129,9 @@ fn parameters<'a>(ctx: &PageContext<'a>) -> Result<Vec<(&'a str, String)>, Conso
     let form = &ctx.request.form;
     let mut input = Vec::new();
     for (name, value) in form.iter().filter(|(name, _)| is_parameter(name)) {
+        if value.is_empty() && OMITTED_IF_EMPTY.contains(&name) {
+            continue;
+        }
         let is_policy = matches!(name, "PolicyArn" | "PermissionsBoundary");
         // Require an ARN: the account may have a narrow policy with the same name as a broad AWS
         // managed policy.
@@ -181,6 +209,15 @@ fn next_page(ctx: &PageContext<'_>, pattern: &str, kind: Kind, result: &Xml) -> 
         ("Delete*", _) => kind.list_path().to_owned(),
         ("CreatePolicyVersion", _) => entity_page(Kind::Policy),
         ("UpdateAssumeRolePolicy", _) => entity_page(Kind::Role),
+        ("CreateInstanceProfile", _) => {
+            instance_profiles::page_url(ctx.posted("InstanceProfileName"))
+        }
+        ("DeleteInstanceProfile", _) => "/instance-profiles".to_owned(),
+        ("CreateOpenIDConnectProvider", _) => {
+            providers::page_url(result.get("OpenIDConnectProviderArn"))
+        }
+        ("CreateSAMLProvider", _) => providers::page_url(result.get("SAMLProviderArn")),
+        ("DeleteOpenIDConnectProvider" | "DeleteSAMLProvider", _) => "/providers".to_owned(),
         _ => return None,
     })
 }

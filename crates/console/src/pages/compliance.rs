@@ -1,19 +1,30 @@
 //! The overview of the compliance pages.
 
 use crate::{
-    layout::{COMPLIANCE_MENU, DetailPage, Page},
+    context::PageContext,
+    layout::{DetailPage, Page},
+    menu,
     section::{Row, Section},
 };
 
-pub(crate) fn page() -> Page {
+/// The path, label and description of each page.
+const PAGES: [(&str, &str, &str); 3] = [
+    ("/compliance/reviews", "Access reviews", "Decide who keeps their access, and sign off."),
+    ("/compliance/controls", "Controls", "Inactivity, MFA, access key age and exceptions."),
+    ("/compliance/report", "Report", "The status of each PCI DSS requirement, with evidence."),
+];
+
+pub(crate) fn page(ctx: &PageContext<'_>) -> Page {
     let mut section = Section::new("This account");
-    for (path, label, description) in COMPLIANCE_MENU {
-        section.rows.push(Row::new(label, description).linked(path.to_owned()));
+    for (path, label, description) in PAGES {
+        if menu::is_offered(ctx, path) {
+            section.rows.push(Row::new(label, description).linked(path.to_owned()));
+        }
     }
     let page = DetailPage {
         heading: "Compliance".to_owned(),
         lead: "Review access, enforce controls and collect evidence for an assessor.".to_owned(),
-        sections: vec![section.into_html()],
+        sections: vec![section.into_html_or("You are not allowed to view any compliance page.")],
         ..DetailPage::default()
     };
     page.into()

@@ -3,7 +3,7 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, quarantine, user_security, user_status};
+use super::{credentials, instance_profiles, quarantine, user_security, user_status};
 use crate::{
     audit_log, code,
     context::PageContext,
@@ -52,6 +52,7 @@ pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let sections = vec![
         role.trust(),
         role.policies().await,
+        instance_profiles::of_role(ctx, role.name(), role.arn()).await,
         user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
         role.last_use().await,
         role.recent_sessions().await,

@@ -8,8 +8,8 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint, ReplicationState, Snapshot,
-    TargetNode, Viewer,
+    AccessKey, ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint,
+    ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
 use tidegate_policy::UnixMillis;
@@ -64,7 +64,15 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(form))
+        Box::pin(self.call_iam(None, form))
+    }
+
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam(Some(key), form))
     }
 
     fn grpc<'a>(

@@ -11,10 +11,10 @@ use tidegate_api::{
     forward::{self, ForwardedResponse},
     request::{Protocol, RequestHead, TOKEN_HEADER},
 };
-use tidegate_authn::{amz_date, payload_hash, sign_request};
+use tidegate_authn::{Secret, amz_date, payload_hash, sign_request};
 use tidegate_aws_protocol::{GLOBAL_REGION, HINT_HEADER};
 use tidegate_cluster::Cluster;
-use tidegate_console::node::{ConsoleError, IamResponse, TargetNode};
+use tidegate_console::node::{AccessKey, ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::{ForwardCallRequest, IngressInfo};
 use tidegate_replica::NodeId;
@@ -42,15 +42,21 @@ fn check_status(headers: &HeaderMap) -> Result<(), ConsoleError> {
 }
 
 impl ConsoleAgent<'_> {
-    /// Builds the head of a signed request.
+    /// Builds the head of a request, signed with `key` or else with the user's credentials.
     fn signed_head(
         &self,
+        key: Option<AccessKey<'_>>,
         scope: (&str, &str),
         path: &str,
         content_type: &str,
         payload: &[u8],
     ) -> Result<Parts, ConsoleError> {
         let ConsoleUser { access_key_id, secret, token, .. } = self.user;
+        let key = key.map(|key| (key.id, Secret::new(key.secret.to_owned())));
+        let (access_key_id, secret, token) = match &key {
+            Some((id, secret)) => (*id, secret, ""),
+            None => (access_key_id.as_str(), secret, token.as_str()),
+        };
         let (hash, date) = (payload_hash(payload), amz_date(self.cluster.platform.real_wall()));
         // Without it, a voter would treat two identical requests within a second as a retry.
         let invocation_id = hex::encode(random_id(self.cluster.platform.as_ref()));
@@ -77,9 +83,14 @@ impl ConsoleAgent<'_> {
         Ok(request.body(()).map_err(unavailable)?.into_parts().0)
     }
 
-    pub(super) async fn call_iam(&self, form: String) -> Result<IamResponse, ConsoleError> {
+    pub(super) async fn call_iam(
+        &self,
+        key: Option<AccessKey<'_>>,
+        form: String,
+    ) -> Result<IamResponse, ConsoleError> {
         let body = Bytes::from(form);
         let parts = self.signed_head(
+            key,
             (GLOBAL_REGION, "iam"),
             "/",
             "application/x-www-form-urlencoded",
@@ -104,7 +115,7 @@ impl ConsoleAgent<'_> {
         message: Vec<u8>,
     ) -> Result<Bytes, ConsoleError> {
         let scope = (self.cluster.region.as_str(), "tidegate");
-        let parts = self.signed_head(scope, path, "application/grpc", &message)?;
+        let parts = self.signed_head(None, scope, path, "application/grpc", &message)?;
         let length = u32::try_from(message.len()).map_err(unavailable)?;
         let body = Bytes::from([&[0][..], &length.to_be_bytes(), &message].concat());
         let response = match target {

@@ -1,0 +1,127 @@
+//! One account's details and quotas, and the forms that change them.
+
+use tidegate_proto::iam::v1 as pb;
+
+use super::access::{ACCESS_ROLE, SERVICE, offer_switch};
+use crate::{
+    command::Command,
+    context::PageContext,
+    form::{Field, Form},
+    html::Html,
+    humanize::with_separators,
+    layout::{DetailPage, Page},
+    node::ConsoleError,
+    outcome::Outcome,
+    request::link,
+    section::{Row, Section},
+};
+
+pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let request =
+        pb::GetAccountRequest { account_id: ctx.query("name").to_owned(), consistency: None };
+    let response: pb::GetAccountResponse =
+        ctx.grpc(&format!("{SERVICE}/GetAccount"), &request).await?;
+    let account = response.account.unwrap_or_default();
+    let arn = format!("arn:{}:iam::{}:root", account.partition, account.id);
+    let mut summary = Section::new("Summary");
+    summary.rows = vec![
+        Row::new("State", "")
+            .success_if(account.state == "ACTIVE", "Active")
+            .warning_if(account.state == "PENDING", "Being created")
+            .warning_if(account.state == "CLOSING", "Being deleted"),
+        Row::new("Root user’s email address", &*account.email),
+        Row::new("Partition", &*account.partition),
+        Row::new("Raft group", account.group.to_string()),
+    ];
+    summary.body = Html::render(&Command::new("tidegate account get").value("", &account.id));
+    let mut sections = vec![summary.into_html()];
+    let is_own = account.id == ctx.viewer.account.as_str();
+    if !is_own && account.partition == ctx.viewer.partition {
+        let mut access = Section::new("Access");
+        access.notes.push(format!(
+            "You need a role in this account that trusts yours. Accounts that are created in the \
+             console have {ACCESS_ROLE} by default."
+        ));
+        offer_switch(ctx, &mut access, &account, ACCESS_ROLE);
+        sections.push(access.into_html());
+    }
+    sections.push(quotas(ctx, &account.id, &arn).await);
+    if !is_own {
+        sections.push(manage(ctx, &account, &arn));
+    }
+    let lead = format!("Account {}{}.", account.id, if is_own { ", your own" } else { "" });
+    Ok(DetailPage { heading: account.name, lead, sections, ..DetailPage::default() }.into())
+}
+
+async fn quotas(ctx: &PageContext<'_>, id: &str, arn: &str) -> Html {
+    let mut section = Section::new("Quotas");
+    let request = pb::ListQuotasRequest { account_id: id.to_owned(), consistency: None };
+    let response: pb::ListQuotasResponse =
+        section.or_note(ctx.grpc(&format!("{SERVICE}/ListQuotas"), &request).await);
+    let may_change = ctx.viewer.is_operator && ctx.require("tidegate:SetQuota", arn).is_ok();
+    for quota in &response.quotas {
+        let [value, default, max] = [quota.value, quota.default_value, quota.max_value]
+            .map(|number| with_separators(number.into()));
+        let row = Row::new(&*quota.name, format!("{value} (default {default}, maximum {max})"));
+        let value = quota.value.to_string();
+        let change = Form::new("SetQuota", "tidegate:SetQuota", "Change")
+            .resource(arn)
+            .hidden("id", id)
+            .hidden("name", &quota.name)
+            .dialog(format!("Change {}", quota.name), &format!("Enter {default} to {max}."))
+            .field(Field::text("value", "Value").value(&value))
+            .command(
+                Command::new("tidegate account set-quota")
+                    .value("", id)
+                    .value("", &quota.name)
+                    .field("", "value", &value),
+            );
+        section.rows.push(if may_change { row.action(change.into_html(ctx)) } else { row });
+    }
+    if !may_change {
+        section.notes.push("Changing a quota requires an operator with tidegate:SetQuota.".into());
+    }
+    section.into_html()
+}
+
+fn manage(ctx: &PageContext<'_>, account: &pb::Account, arn: &str) -> Html {
+    let mut section = Section::new("Manage account");
+    let text = format!(
+        "This deletes all of its users, roles, policies and credentials, and can’t be undone. Its \
+         ID, {}, can never be used again.",
+        account.id
+    );
+    let delete = Form::new("DeleteAccount", "tidegate:DeleteAccount", "Delete account")
+        .resource(arn)
+        .hidden("id", &account.id)
+        .dialog(format!("Delete {}?", account.name), &text)
+        .field(Field::text("confirm", "To confirm, enter the account ID"))
+        .command(Command::new("tidegate account delete").value("", &account.id));
+    section.actions.push(delete.into_html(ctx));
+    section.into_html()
+}
+
+pub(crate) async fn set_quota(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
+    let value = ctx.posted("value").trim();
+    let invalid = |_| ConsoleError::invalid(format!("“{value}” is not a valid whole number."));
+    let request = pb::SetQuotaRequest {
+        account_id: ctx.posted("id").to_owned(),
+        name: ctx.posted("name").to_owned(),
+        value: value.replace(',', "").parse().map_err(invalid)?,
+        ..Default::default()
+    };
+    let response: pb::SetQuotaResponse = ctx.grpc(&format!("{SERVICE}/SetQuota"), &request).await?;
+    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+}
+
+pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
+    let id = ctx.posted("id");
+    if ctx.posted("confirm").trim() != id {
+        return Err(ConsoleError::invalid(format!("Nothing was deleted. Enter {id} to confirm.")));
+    }
+    let request = pb::DeleteAccountRequest { account_id: id.to_owned(), ..Default::default() };
+    let response: pb::DeleteAccountResponse =
+        ctx.grpc(&format!("{SERVICE}/DeleteAccount"), &request).await?;
+    let token = response.metadata.unwrap_or_default().token;
+    Ok(Outcome::Redirect(link("/accounts", &[("saved", &token)])))
+}
