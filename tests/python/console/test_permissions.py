@@ -26,9 +26,30 @@ PAGES = {f"iam Get{kind}": f"/{kind.lower()}" for kind in KINDS} | {
     f"iam List{kinds}": f"/{kinds.lower()}" for kinds in ("Users", "Groups", "Roles", "Policies")
 }
 PAGES |= {"ResourceService/GetResource": "/resource", "ResourceService/ListResources": "/resources"}
+PAGES |= {
+    "AccountService/GetAccount": "/account",
+    "AccountService/ListAccounts": "/accounts",
+    "iam GetAccountPasswordPolicy": "/password-policy",
+    "iam GetInstanceProfile": "/instance-profile",
+    "iam GetOpenIDConnectProvider": "/provider",
+    "iam GetSAMLProvider": "/provider",
+    "iam ListInstanceProfiles": "/instance-profiles",
+}
+# Operations that need the result of another one.
+PREREQUISITES = {
+    "SignInService/DeleteSignInProvider": "SignInService/PutSignInProvider",
+    "iam DeleteAccountPasswordPolicy": "iam UpdateAccountPasswordPolicy",
+}
 BUCKET = "arn:aws:s3:::ledgers"
+SAML = f"arn:aws:iam::{ACCOUNT}:saml-provider/Idp"
 # Maps the parameters of Tidegate's own operations to the fields of their forms.
 TIDEGATE_FORMS = {
+    "AccountService/CreateAccount": lambda p: p,
+    "AccountService/DeleteAccount": lambda p: {"id": p["account_id"], "confirm": p["account_id"]},
+    "AccountService/SetQuota": lambda p: p | {"id": p["account_id"]},
+    "SignInService/DeleteSignInProvider": lambda p: p,
+    "SignInService/PutSignInProvider": lambda p: p | {"arn": p["provider_arn"], "unsolicited": "1"},
+    "SignInService/SetSignInRules": lambda p: p,
     "QuarantineService/Quarantine": lambda p: {
         "arn": p["target"]["principal_arn"],
         "reason": "a test",
@@ -179,6 +200,8 @@ def mia(cluster) -> Browser:
     ],
 )
 def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, node):
+    if first := PREREQUISITES.get(operation):
+        matrix.operator.call_ok(first, **matrix.parameters(first))
     assert matrix.discover(operation, testers[node]) == golden_rows()[operation]
 
 
@@ -201,6 +224,11 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
             "tidegate:GetResource",
             "Concealed",
         ),
+        ("/providers", "iam:ListOpenIDConnectProviders", "oidc-provider%2F"),
+        ("/providers", "iam:ListSAMLProviders", "saml-provider%2FIdp"),
+        (f"/provider?name={SAML}", "iam:ListRoles", "/role?name="),
+        ("/password-policy", "tidegate:GetSignInSettings", "most common passwords"),
+        ("/role?name=Ci", "iam:ListInstanceProfilesForRole", "Not in any instance profile"),
         ("/resources", "tidegate:ListResources", "ledgers"),
         (f"/resource?name={BUCKET}", "tidegate:GetResource", "Concealed"),
         ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),
