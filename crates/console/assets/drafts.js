@@ -172,6 +172,13 @@ function showOrphan(draft) {
   one('#toast').before(section);
 }
 
+// Removes the drafts that outlived a preview, once the user has confirmed or canceled the change.
+function finishPreviewed(page) {
+  for (const draft of store.readAll()) {
+    if (draft.isPreviewed && draft.tab === store.tab && draft.page === page) store.finish(draft.key);
+  }
+}
+
 // Removes the draft of the form that led to this page, if the server accepted it. Returns the
 // submission otherwise.
 function settleSubmission() {
@@ -183,9 +190,7 @@ function settleSubmission() {
   const isAccepted = main.dataset.submission === 'done' || (redirectCount > 0 && submission.owner === owner);
   if (!isAccepted || submission.isPreview) return submission;
   store.finish(submission.key);
-  for (const draft of store.readAll()) {
-    if (draft.isPreviewed && draft.tab === store.tab && draft.page === submission.page) store.finish(draft.key);
-  }
+  finishPreviewed(submission.page);
   return null;
 }
 
@@ -235,6 +240,7 @@ export function startDrafts() {
     const form = control.closest('form');
     if (form) forget(form);
     else if (control.tagName === 'A') forms().forEach(forget);
+    finishPreviewed(currentPage());
   });
   // Another tab that started from this tab's draft may have removed it.
   addEventListener('pagehide', () => {

@@ -1,4 +1,4 @@
-// Runs a WebAuthn ceremony and submits the resulting credential with the form.
+// The script of the sign-in pages.
 
 import { clearOnSignOut, removeExpired, takeSubmission } from "./draft-store.js";
 
@@ -6,6 +6,15 @@ import { clearOnSignOut, removeExpired, takeSubmission } from "./draft-store.js"
 takeSubmission();
 removeExpired();
 clearOnSignOut();
+
+// The server fills in the "Switch role" form from the URL, so the URL serves as its draft.
+if (location.pathname === "/switchrole") {
+  addEventListener("input", ({ target }) => {
+    const address = new URL(location.href);
+    address.searchParams.set(target.name, target.value);
+    history.replaceState(null, "", address);
+  });
+}
 
 function requestPasskey(kind, options) {
   return kind === "create"
@@ -18,6 +27,7 @@ const ERROR_MESSAGES = {
   InvalidStateError: "This device already has a passkey for this user.",
 };
 
+// Runs a WebAuthn ceremony and submits the resulting credential with the form.
 for (const form of document.querySelectorAll("form[data-passkey]")) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
