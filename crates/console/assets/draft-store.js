@@ -64,8 +64,8 @@ export function write(draft) {
 }
 
 // Removes a draft, and the copies that it was restored from unless they have changed since.
-export function finish(key) {
-  for (const source of read(key)?.sources ?? []) {
+export function finish(key, sources = read(key)?.sources ?? []) {
+  for (const source of sources) {
     if (read(source.key)?.time === source.time) remove(source.key);
   }
   remove(key);

@@ -11,12 +11,14 @@ import * as store from './draft-store.js';
 const SECRET_NAME = /(password|passphrase|secret|token|ticket|seed|code\d?|private_?key)$/i;
 const SECRET_AUTOCOMPLETE = /password|one-time-code/;
 const SECRET_VALUE = /PRIVATE KEY-----/;
+// A confirmation must be typed anew, and a digest changes while the form stays the same.
+const TRANSIENT_NAMES = ['confirm', 'digest'];
 const SOURCES_MAX = 10;
 
 const main = one('main');
 // The unique ID distinguishes a user from an earlier one with the same name.
 const owner = `${document.body.dataset.identity} ${main.dataset.userId}`;
-// For each form with a draft in this tab: { draft, lastSignOut, isSubmitted }.
+// For each form with a draft in this tab: { draft, lastSignOut, isSubmitted, isBorrowed }.
 const active = new Map();
 // For each form, the values that the user started from where they differ from the rendered ones.
 const baselines = new WeakMap();
@@ -34,6 +36,7 @@ const forms = () => all('form:not([data-search])', main);
 
 function isExcluded(field) {
   if (field.type === 'password' || field.closest('[data-secret], [data-no-draft]')) return true;
+  if (TRANSIENT_NAMES.includes(field.name)) return true;
   return !isToggle(field) && (SECRET_NAME.test(field.name)
     || SECRET_AUTOCOMPLETE.test(field.getAttribute('autocomplete'))
     || SECRET_VALUE.test(field.value));
@@ -107,12 +110,29 @@ function save(form, sources = active.get(form)?.draft.sources ?? []) {
 
 function forget(form) {
   if (!active.has(form)) return;
-  store.finish(store.keyOf(active.get(form).draft));
+  const { draft } = active.get(form);
+  store.finish(store.keyOf(draft), draft.sources);
   active.delete(form);
   one('.draft-notice', form)?.remove();
 }
 
+// Recreates the inputs, such as policy2, that the user added with an "Add another" button.
+function addListInputs(form, draft) {
+  for (const { id } of draft.fields) {
+    const [, list, number] = /^([a-z]+)(\d+)$/.exec(id) ?? [];
+    if (!list || one(`[name=${id}]`, form)) continue;
+    const controls = all(`.control:has([name^=${list}][data-suggest])`, form);
+    if (controls.length === 0) continue;
+    const control = controls[0].cloneNode(true);
+    const input = Object.assign(one('input', control), { name: id, defaultValue: '', value: '' });
+    input.before(` ${number}`);
+    all('[id]', control).forEach((element) => element.remove());
+    controls.at(-1).after(control);
+  }
+}
+
 function restore(form, draft) {
+  addListInputs(form, draft);
   const fields = new Map(editableFields(form).map((field) => [fieldId(field), field]));
   const changes = draft.fields.filter(({ id, value }) => fields.has(id) && renderedValue(fields.get(id)) !== value);
   // The change has been saved in the meantime, or its fields are gone.
@@ -140,8 +160,13 @@ function restore(form, draft) {
   showNotice(form, isOutdated, `Restored your unsaved draft from ${time}.${conflict} `, discard);
 
   const isOwn = draft.tab === store.tab;
-  const source = isOwn ? [] : [{ key: draft.key, time: draft.time }];
-  save(form, [...draft.sources, ...source].slice(-SOURCES_MAX));
+  if (isOwn) {
+    save(form, draft.sources);
+  } else {
+    // Another tab's draft is not copied until it is edited, so that it goes away when that tab saves.
+    const sources = [...draft.sources, { key: draft.key, time: draft.time }].slice(-SOURCES_MAX);
+    active.set(form, { draft: { ...draft, sources }, isBorrowed: true });
+  }
   const dialog = form.closest('dialog');
   if (dialog && isOwn && !one('dialog[open]')) {
     dialog.showModal();
@@ -202,9 +227,10 @@ function restoreAll() {
   for (const form of forms().filter((form) => editableFields(form).length > 0)) {
     const id = formId(form);
     const draft = preferOwn(drafts.filter((candidate) => candidate.form === id));
-    if (draft && isResponse && draft.key === submission?.key) resume(form, draft);
     // Another tab's draft must not replace the values that this tab has just submitted.
-    else if (draft && (!isResponse || draft.tab === store.tab)) restore(form, draft);
+    if (!draft || (isResponse && draft.tab !== store.tab)) continue;
+    if (isResponse && (draft.key === submission?.key || draft.isPreviewed)) resume(form, draft);
+    else restore(form, draft);
   }
   if (drafts.length > 0 && !isResponse && location.pathname === '/edit' && !one('#draft:not([readonly])')) {
     showOrphan(preferOwn(drafts));
@@ -244,8 +270,9 @@ export function startDrafts() {
   });
   // Another tab that started from this tab's draft may have removed it.
   addEventListener('pagehide', () => {
-    for (const { draft, lastSignOut, isSubmitted } of active.values()) {
-      if (!isSubmitted && lastSignOut === store.lastSignOut() && !store.read(store.keyOf(draft))) store.write(draft);
+    for (const { draft, lastSignOut, isSubmitted, isBorrowed } of active.values()) {
+      if (isSubmitted || isBorrowed || lastSignOut !== store.lastSignOut()) continue;
+      if (!store.read(store.keyOf(draft))) store.write(draft);
     }
   });
 }

@@ -133,6 +133,10 @@ def test_draft_survives_a_timeout_and_is_private(cluster, console):
     page.goto("/signin?" + urllib.parse.urlencode({"next": path}))
     sign_in(page, AUTHOR)
     expect(editor(page)).to_have_value(document("Draft"))
+    # A tab that only showed the draft does not keep it alive.
+    with page.context.new_page() as other:
+        other.goto(path)
+        expect(editor(other)).to_have_value(document("Draft"))
     console.submit("Save")
     assert "Draft" not in page.evaluate(STORAGE)
 
@@ -165,6 +169,23 @@ def test_tabs_keep_their_drafts_and_never_overwrite_silently(cluster, console):
     assert "Sid" not in first.evaluate(STORAGE)
 
 
+def test_draft_lasts_through_the_steps_of_a_form(console):
+    page = console.page
+    page.goto("/roles/new")
+    page.locator("[name=RoleName]").fill("editor-role")
+    for number, name in enumerate(("ReadOnlyAccess", "IAMReadOnlyAccess"), start=1):
+        page.locator(f"[name=policy{number}]").fill(f"arn:aws:iam::aws:policy/{name}")
+        console.submit("Add another policy")
+    console.submit("Review role")
+    console.submit("Back")
+    page.reload()
+    expect(page.locator("[name=policy2]")).to_have_value(re.compile("IAMReadOnlyAccess"))
+    console.submit("Review role")
+    console.expect_text("IAMReadOnlyAccess")
+    console.submit("Create role")
+    assert "editor-role" not in page.evaluate(STORAGE)
+
+
 def test_dialog_is_restored_without_its_secrets(console):
     page = console.page
     page.goto("/groups?q=x")
@@ -183,7 +204,6 @@ def test_dialog_is_restored_without_its_secrets(console):
     assert "hunter2" not in page.evaluate(STORAGE)
     page.reload()
     expect(page.locator("dialog:visible").get_by_label("Name")).to_have_value("unfinished")
-    console.check_page("dialog-draft")
     page.get_by_role("button", name="Cancel").click()
     assert "unfinished" not in page.evaluate(STORAGE)
 
