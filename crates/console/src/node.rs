@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
+use tidegate_policy::{
+    AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
+};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
 use crate::role_link::SwitchedRole;
@@ -18,6 +20,13 @@ pub trait Node: Sync {
 
     /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
+
+    /// Like [`Self::iam`], but signs with an access key that the API has just returned to the user.
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>>;
 
     /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
     /// a streaming call must terminate on its own.
@@ -87,6 +96,21 @@ pub struct Viewer {
     pub switched_role: Option<SwitchedRole>,
     /// The console's origin, for links that users share.
     pub console_url: String,
+}
+
+/// A long-term access key.
+#[derive(Clone, Copy)]
+pub struct AccessKey<'a> {
+    /// The access key ID.
+    pub id: &'a str,
+    /// The secret access key.
+    pub secret: &'a str,
+}
+
+impl core::fmt::Debug for AccessKey<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AccessKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The node to send a request to.
@@ -188,6 +212,11 @@ impl Snapshot {
     /// Creates a snapshot. `view` provides the last-used times.
     pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
         Self { account, view, now }
+    }
+
+    /// Returns the account's organization, which is the whole cluster.
+    pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
+        self.view.organization()
     }
 
     /// Returns when the access key or role with this ID was last used.

@@ -11,8 +11,9 @@ use tidegate_api::{
     forward::{self, ForwardedResponse},
     request::{Protocol, RequestHead},
 };
+use tidegate_authn::Secret;
 use tidegate_cluster::Cluster;
-use tidegate_console::node::{ConsoleError, IamResponse, TargetNode};
+use tidegate_console::node::{AccessKey, ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::{ForwardCallRequest, IngressInfo};
 use tidegate_replica::NodeId;
@@ -46,8 +47,18 @@ impl ConsoleAgent<'_> {
         Signer { api: self.api, browser, access_key_id, secret, token, timeout: TIMEOUT }
     }
 
-    pub(super) async fn call_iam(&self, form: String) -> Result<IamResponse, ConsoleError> {
-        self.signer().query("iam", form, self.source()).await.map_err(unavailable)
+    /// Sends an IAM request, signed with `key` or else with the user's credentials.
+    pub(super) async fn call_iam(
+        &self,
+        key: Option<AccessKey<'_>>,
+        form: String,
+    ) -> Result<IamResponse, ConsoleError> {
+        let key = key.map(|key| (key.id, Secret::new(key.secret.to_owned())));
+        let signer = match &key {
+            Some((id, secret)) => Signer { access_key_id: id, secret, token: "", ..self.signer() },
+            None => self.signer(),
+        };
+        signer.query("iam", form, self.source()).await.map_err(unavailable)
     }
 
     pub(super) async fn call_grpc(
