@@ -162,7 +162,8 @@ def test_each_page_and_form_requires_its_permission(account):
 
     url = confirm_url(review, "assign", q="ada")
     reviewer = {"reviewer": f"arn:aws:iam::{account.id}:user/staff/tom"}
-    check("AssignAccessReviewItems", url, tom.send(url).hidden | reviewer, items)
+    form = tom.send(url).hidden | reviewer | {"acting_as": mia.send("/").hidden["acting_as"]}
+    check("AssignAccessReviewItems", url, form, items)
     url = confirm_url(review, "keep", q="staff/tom")
     account.grant("mia", EVERYTHING)
     check("DecideAccessReviewItems", url, mia.send(url).hidden | {"reason": "Checked"}, items)
