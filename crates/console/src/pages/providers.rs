@@ -1,4 +1,4 @@
-//! OpenID Connect (OIDC) and SAML identity providers, and the roles that trust them.
+//! OIDC and SAML identity providers, and the roles that trust them.
 
 use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect};
