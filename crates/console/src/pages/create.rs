@@ -1,0 +1,10 @@
+//! The guided flows that create a user or a role together with everything that it needs.
+
+mod controls;
+pub(crate) mod password;
+mod permissions;
+pub(crate) mod role;
+mod steps;
+mod trust;
+pub(crate) mod usage;
+pub(crate) mod user;

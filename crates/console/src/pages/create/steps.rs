@@ -1,0 +1,118 @@
+//! The API calls that set up a new user or role.
+
+use crate::{
+    command::{Command, option},
+    context::PageContext,
+    html::Html,
+    node::{ConsoleError, PermissionHint},
+    section::{Row, Section},
+};
+
+/// An IAM call.
+pub(super) struct Step {
+    /// An imperative phrase, such as "Attach ReadOnlyAccess".
+    pub(super) description: String,
+    operation: &'static str,
+    /// The resource for the permission check, if it is known.
+    resource: Option<String>,
+    input: Vec<(&'static str, String)>,
+    may_exist: bool,
+}
+
+impl Step {
+    pub(super) fn new(
+        description: impl Into<String>,
+        operation: &'static str,
+        resource: Option<&str>,
+    ) -> Self {
+        Self {
+            description: description.into(),
+            operation,
+            resource: resource.map(str::to_owned),
+            input: Vec::new(),
+            may_exist: false,
+        }
+    }
+
+    /// Adds a parameter, unless `value` is empty.
+    pub(super) fn with(mut self, name: &'static str, value: &str) -> Self {
+        self.input.extend((!value.is_empty()).then(|| (name, value.to_owned())));
+        self
+    }
+
+    /// Makes the step succeed if the entity that it creates already exists.
+    pub(super) fn unless_exists(self) -> Self {
+        Self { may_exist: true, ..self }
+    }
+
+    /// Fails if the step is certain to be denied.
+    pub(super) fn check(&self, ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
+        require(ctx, &self.description, &format!("iam:{}", self.operation), self.resource.as_deref())
+    }
+
+    /// Makes the call, and replaces `token` with its consistency token.
+    pub(super) async fn run(
+        &self,
+        ctx: &PageContext<'_>,
+        token: &mut String,
+    ) -> Result<(), ConsoleError> {
+        let input: Vec<_> = self.input.iter().map(|(name, value)| (*name, &**value)).collect();
+        match ctx.iam_write(self.operation, &input).await {
+            Ok((_, new_token)) => *token = new_token,
+            Err(error) if self.may_exist && error.code == "EntityAlreadyExists" => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns the ARN of the policy that the step attaches, or else of its resource.
+    pub(super) fn detail(&self) -> &str {
+        let policy = self.input.iter().find(|(name, _)| *name == "PolicyArn").map(|(_, arn)| arn);
+        policy.or(self.resource.as_ref()).map_or("", String::as_str)
+    }
+
+    pub(super) fn command(&self) -> Command {
+        self.input.iter().fold(Command::iam(self.operation), |command, (name, value)| {
+            if *name == "AssumeRolePolicyDocument" {
+                command.literal("--assume-role-policy-document file://trust.json")
+            } else {
+                command.value(&option(name), value)
+            }
+        })
+    }
+}
+
+/// Fails if `action`, which `description` needs, is certain to be denied.
+pub(super) fn require(
+    ctx: &PageContext<'_>,
+    description: &str,
+    action: &str,
+    resource: Option<&str>,
+) -> Result<(), ConsoleError> {
+    if ctx.node.permission_hint(action, resource) != PermissionHint::Denied {
+        return Ok(());
+    }
+    let on = resource.map(|arn| format!(" on {arn}")).unwrap_or_default();
+    let message = format!("Nothing was changed. “{description}” requires {action}{on}.");
+    Err(ConsoleError::new("AccessDenied", message))
+}
+
+/// Runs the steps until one fails. Returns a row for that step and for each one after it.
+pub(super) async fn run_all(ctx: &PageContext<'_>, steps: &[Step], token: &mut String) -> Vec<Row> {
+    let mut failures = Vec::new();
+    for step in steps {
+        if !failures.is_empty() {
+            failures.push(Row::new(&*step.description, "").warning_if(true, "Skipped."));
+        } else if let Err(error) = step.run(ctx, token).await {
+            let message = error.into_user_facing().message;
+            failures.push(Row::new(&*step.description, message).error_if(true, "Failed."));
+        }
+    }
+    failures
+}
+
+pub(super) fn failure_section(failures: Vec<Row>) -> Html {
+    let mut section = Section::new("Remaining steps");
+    section.rows = failures;
+    section.into_html()
+}
