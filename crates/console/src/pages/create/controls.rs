@@ -20,12 +20,10 @@ pub(super) struct FormPage<'a> {
     pub(super) lead: &'a str,
     /// The label and URL of each variant of the form, and whether it is the current one.
     pub(super) variants: Vec<(&'a str, String, bool)>,
-    /// An error that was found before any request was made.
-    pub(super) error: Option<String>,
     pub(super) hidden: Vec<(&'a str, &'a str)>,
     pub(super) sections: Vec<Html>,
-    /// The label, name and value of the submit button.
-    pub(super) submit: (&'a str, &'a str, &'a str),
+    /// The label and the form action of the submit button.
+    pub(super) submit: (&'a str, &'a str),
     pub(super) can_go_back: bool,
     pub(super) cancel_url: &'a str,
     pub(super) commands: Html,

@@ -100,7 +100,7 @@ impl Password {
 
 /// Returns the URL of the sign-in page, with the account and the user name filled in.
 pub(crate) fn sign_in_link(ctx: &PageContext<'_>, user: &str) -> String {
-    let page = format!("{}/signin", ctx.node.endpoints().console);
+    let page = format!("{}/signin", ctx.viewer.console_url);
     link(&page, &[("account", ctx.viewer.account.as_str()), ("user", user)])
 }
 

@@ -56,7 +56,7 @@ struct Plan {
 }
 
 fn selected(ctx: &PageContext<'_>) -> Result<Trust, ConsoleError> {
-    let name = Some(ctx.query("trust")).filter(|name| !name.is_empty()).unwrap_or("account");
+    let name = Some(ctx.query("template")).filter(|name| !name.is_empty()).unwrap_or("account");
     let found = Trust::ALL.into_iter().find(|(_, other, _)| *other == name);
     found.map(|(trust, ..)| trust).ok_or_else(|| ConsoleError::invalid("Unknown trust template."))
 }
@@ -65,7 +65,7 @@ fn build_policy(ctx: &PageContext<'_>, trust: Trust) -> Result<(String, String),
     let (endpoints, account) = (ctx.node.endpoints(), ctx.viewer.account.as_str());
     let mut saml_recipients = endpoints.saml_recipients;
     // The console has a URL for each of the account's sign-in providers.
-    saml_recipients.push(format!("{}/saml/{account}/*", endpoints.console));
+    saml_recipients.push(format!("{}/saml/{account}/*", ctx.viewer.console_url));
     let scope = Scope { partition: &ctx.viewer.partition, account, saml_recipients };
     trust.policy(&scope, &|name| ctx.posted(name).trim())
 }
@@ -78,13 +78,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if !is_offered(ctx, "iam:CreateRole") {
         return Err(ConsoleError::missing_permission("iam:CreateRole"));
     }
-    let (trust, mut error) = (selected(ctx)?, None);
-    if ctx.posted("step") == "review" && ctx.failure.is_none() {
-        match review(ctx, trust).await {
-            Ok(page) => return Ok(page),
-            Err(failure) => error = Some(failure.message),
-        }
-    }
+    let trust = selected(ctx)?;
     let role = [
         Control::text("RoleName", "Name").required().into_html(ctx),
         Control::text("Description", "Description (optional)").into_html(ctx),
@@ -92,20 +86,19 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     ];
     let policies = [controls::list(ctx, "policy", "Policy")];
     let variant = |(other, name, label): (Trust, &str, &'static str)| {
-        (label, link("/roles/new", &[("trust", name)]), other == trust)
+        (label, link("/roles/new", &[("template", name)]), other == trust)
     };
     let form = FormPage {
         heading: "Create role".to_owned(),
         lead: "Choose who can assume the role.",
         variants: Trust::ALL.map(variant).into(),
-        error,
         hidden: Vec::new(),
         sections: vec![
             section("Role", role),
             trust_section(ctx, trust).await,
             section_requiring(ctx, "iam:AttachRolePolicy", "Permissions", policies),
         ],
-        submit: ("Review role", "step", "review"),
+        submit: ("Review role", "PreviewRole"),
         can_go_back: false,
         cancel_url: cancel_url(ctx),
         commands: Html::default(),
@@ -209,7 +202,7 @@ async fn provider_control(ctx: &PageContext<'_>, trust: Trust, section: &mut Sec
     let choices: Vec<_> = listed.iter().flat_map(|list| list.list(member)).map(choice).collect();
     if listed.is_ok() && choices.is_empty() {
         section.notes.push("This account has no such provider yet. Add one first.".to_owned());
-        section.actions.push(Link::new("Identity providers", "/providers".to_owned()).into_html());
+        section.actions.push(Link::new("Add a provider", "/providers".to_owned()).into_html());
     }
     let control = if choices.is_empty() {
         Control::text("provider", "Provider ARN")
@@ -286,8 +279,9 @@ impl Plan {
             )));
         }
         let description = "Add the role to the instance profile";
-        steps::require(ctx, description, "iam:PassRole", None)
-            .or_else(|_| steps::require(ctx, description, "iam:PassRole", Some(role)))?;
+        // The permission often has a condition on the service, which a prediction lacks.
+        steps::require(ctx, description, "iam:PassRole", Some(role))
+            .or_else(|_| steps::require(ctx, description, "iam:PassRole", None))?;
         self.rest.extend([
             Step::new("Create the instance profile", "CreateInstanceProfile", Some(&arn))
                 .with("InstanceProfileName", name)
@@ -318,8 +312,9 @@ async fn findings(ctx: &PageContext<'_>, policy: &str) -> Result<Vec<Row>, Conso
     Ok(rows.collect())
 }
 
-async fn review(ctx: &PageContext<'_>, trust: Trust) -> Result<Page, ConsoleError> {
-    let plan = Plan::new(ctx, trust).await?;
+/// Shows the trust policy and the calls that the form leads to. Changes nothing.
+pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
+    let plan = Plan::new(ctx, selected(ctx)?).await?;
     let mut policy = Section::new("Trust policy");
     policy.rows = findings(ctx, &plan.policy).await?;
     policy.body = snippet("trust.json", &plan.policy);
@@ -333,15 +328,14 @@ async fn review(ctx: &PageContext<'_>, trust: Trust) -> Result<Page, ConsoleErro
         heading: format!("Review the role {}", ctx.posted("RoleName").trim()),
         lead: &plan.summary,
         variants: Vec::new(),
-        error: None,
         hidden: fields.map(|name| (name, ctx.posted(name))).filter(|f| !f.1.is_empty()).collect(),
         sections: vec![policy.into_html(), changes.into_html()],
-        submit: ("Create role", "Action", "SetUpRole"),
+        submit: ("Create role", "SetUpRole"),
         can_go_back: true,
         cancel_url: cancel_url(ctx),
         commands: all().map(|step| Html::render(&step.command())).collect(),
     };
-    Ok(Page::new("Review role", &form))
+    Ok(Outcome::Show(Page::new("Review role", &form)))
 }
 
 pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {

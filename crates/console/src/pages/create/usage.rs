@@ -16,6 +16,7 @@ use crate::{
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
+    role_link::RoleLink,
     section::Section,
 };
 
@@ -102,10 +103,8 @@ fn accounts(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {
     let policy = code::indent_json(&format!(r#"{{"Version":"2012-10-17","Statement":[{allow}]}}"#));
     let mut parts = vec![snippet("Policy for the callers, in their own account", &policy)];
     let external_id = required(statement, "sts:ExternalId");
-    let name = arn.split_once(":role/").map_or(arn, |(_, name)| name);
-    let switch = link("/switchrole", &[("account", ctx.viewer.account.as_str()), ("roleName", name)]);
-    if external_id.is_none() {
-        let url = format!("{}{switch}", ctx.node.endpoints().console);
+    if let Some(switch) = RoleLink::from_arn(arn).filter(|_| external_id.is_none()) {
+        let url = format!("{}{}", ctx.viewer.console_url, switch.url());
         parts.push(snippet("Link to switch to the role in the console", &url));
     }
     let command = Command::new("aws sts assume-role")
@@ -133,7 +132,7 @@ fn workflow(endpoint: &str, arn: &str, subject: &str, audience: &str) -> String 
     if let Some((_, environment)) = subject.split_once(":environment:") {
         lines.push(format!("    environment: {}", yaml(&environment.replace("%3A", ":"))));
     }
-    lines.push(format!("    env:\n      AWS_ENDPOINT_URL_STS: {}", yaml(endpoint)));
+    lines.push(format!("    env:\n      AWS_ENDPOINT_URL: {}", yaml(endpoint)));
     lines.push("    steps:\n      - uses: aws-actions/configure-aws-credentials@v5".to_owned());
     lines.push(format!("        with:\n          role-to-assume: {}", yaml(arn)));
     lines.push(format!("          aws-region: {REGION}"));
@@ -155,7 +154,7 @@ fn github_actions(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Sectio
 
 fn web_identity(ctx: &PageContext<'_>, arn: &str) -> Section {
     let command = Command::new("export")
-        .value("AWS_ENDPOINT_URL_STS=", &ctx.node.endpoints().aws)
+        .value("AWS_ENDPOINT_URL=", &ctx.node.endpoints().aws)
         .value("AWS_ROLE_ARN=", arn)
         .literal("AWS_WEB_IDENTITY_TOKEN_FILE=/path/to/token");
     let note = "With these variables, the AWS CLI and SDKs exchange the provider’s token for the \

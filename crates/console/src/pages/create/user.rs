@@ -50,7 +50,6 @@ pub(crate) fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         heading: "Create user".to_owned(),
         lead: "Add a person or an application to this account.",
         variants: Vec::new(),
-        error: None,
         hidden: Vec::new(),
         sections: vec![
             section("User", [name, controls::more_options(ctx)]),
@@ -58,7 +57,7 @@ pub(crate) fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             section_requiring(ctx, "iam:AddUserToGroup", "Groups", groups),
             section_requiring(ctx, "iam:AttachUserPolicy", "Policies", policies),
         ],
-        submit: ("Create user", "Action", "SetUpUser"),
+        submit: ("Create user", "SetUpUser"),
         can_go_back: false,
         cancel_url: if is_offered(ctx, "iam:ListUsers") { "/users" } else { "/" },
         commands: commands(ctx),
@@ -104,7 +103,7 @@ fn commands(ctx: &PageContext<'_>) -> Html {
     all.push(
         command("CreateLoginProfile")
             .literal("--password \"$PASSWORD\"")
-            .field("", "PasswordResetRequired", "--password-reset-required")
+            .flag("PasswordResetRequired", "--password-reset-required", true)
             .only_with("console"),
     );
     all.iter().map(Html::render).collect()
