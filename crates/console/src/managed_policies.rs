@@ -4,16 +4,6 @@ use tidegate_policy::aws_managed;
 
 use crate::context::PageContext;
 
-/// AWS managed policies offered for a new user: form field, policy name and label.
-pub(crate) const STARTER_POLICIES: [(&str, &str, &str); 2] = [
-    (
-        "may_log_in",
-        "SignInLocalDevelopmentAccess",
-        "Allow aws login (SignInLocalDevelopmentAccess)",
-    ),
-    ("may_read", "IAMReadOnlyAccess", "Allow read-only access to IAM (IAMReadOnlyAccess)"),
-];
-
 /// Expands a policy name to an ARN, preferring an AWS managed policy over the account's own.
 pub(crate) fn policy_arn(ctx: &PageContext<'_>, input: &str) -> String {
     if input.starts_with("arn:") {

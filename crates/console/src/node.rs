@@ -53,6 +53,15 @@ pub trait Node: Sync {
     /// Runs CPU-bound work off the request threads, subject to the account's fair share.
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()>;
 
+    /// Returns the addresses that other systems use to reach the cluster.
+    fn endpoints(&self) -> Endpoints;
+
+    /// Fills `bytes` from the operating system's secure random source.
+    fn fill_random(&self, bytes: &mut [u8]);
+
+    /// Returns the reason that the account's rules reject `password` for `user`, if any.
+    fn password_violation(&self, user: &str, password: &str) -> Option<String>;
+
     /// Returns the system time, which is unaffected by the development mode clock.
     fn system_time(&self) -> UnixMillis;
 
@@ -89,6 +98,15 @@ pub enum TargetNode {
     /// A voter of the account's Raft group. In development mode, any node can be queried about
     /// itself.
     Node(u64),
+}
+
+/// The addresses that other systems use to reach the cluster.
+#[derive(Debug)]
+pub struct Endpoints {
+    /// The URL of the AWS API.
+    pub aws: String,
+    /// The recipients that a response for `AssumeRoleWithSAML` can name.
+    pub saml_recipients: Vec<String>,
 }
 
 /// An IAM response, successful or not.

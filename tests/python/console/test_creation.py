@@ -164,8 +164,9 @@ def test_github_template_creates_the_provider_once_and_shows_the_workflow(accoun
     for name in ("ci", "ci-2"):
         page = account.create_role(name, "github", policy1="AmazonS3ReadOnlyAccess", **WORKFLOW)
         assert f'role-to-assume: "{account.arn}:role/{name}"' in snippets(page)[1]
-    assert re.search('AWS_ENDPOINT_URL: "(.*)"', snippets(page)[1])[1] == (
-        account.cluster.endpoint("n1")["aws"]
+    assert (
+        re.search('AWS_ENDPOINT_URL: "(.*)"', snippets(page)[1])[1]
+        == (account.cluster.endpoint("n1")["aws"])
     )
     statement = account.statement("ci")
     assert statement["Condition"]["StringEquals"] == {

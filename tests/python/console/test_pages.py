@@ -58,8 +58,9 @@ def heal(cluster):
 def ada(chromium, cluster) -> tuple[str, str]:
     """Creates the user ada in the console, and returns the access key."""
     with Console(cluster, chromium, "mia") as console:
-        console.follow("Users")
+        console.follow("Users", "Create user")
         console.submit("Create user", fields={"Name": "ada", "Initial password": PASSWORD})
+        console.follow("View ada")
         console.expect_text("Saved. Propagated to all 5 nodes.", "#toast")
         console.submit("Create access key")
         keys = tuple(console.page.locator(".rows span").all_inner_texts())
@@ -103,7 +104,7 @@ def test_user_list_is_paged_and_filtered(console):
 
 
 def test_rejected_form_keeps_its_input(console):
-    console.follow("Users")
+    console.follow("Users", "Create user")
     console.submit("Create user", fields={"Name": "MIA"}, fails=True)
     expect(console.page.get_by_label("Name", exact=True)).to_have_value("MIA")
     console.check_page("failed-form")
@@ -225,8 +226,9 @@ def test_policy_editor_shows_findings_gains_and_losses(cluster, console, enginee
 
 def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
     console.follow("Roles", "Create role")
-    console.submit("Save", fields={"Name": "deploy"})
-    console.follow("Edit trust policy")
+    console.submit("Review role", fields={"Name": "deploy"})
+    console.submit("Create role")
+    console.follow("View deploy", "Edit trust policy")
     console.page.get_by_label("Policy document").fill(
         policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/ada"}})
     )

@@ -187,6 +187,11 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
     [
         ("/users?q=ada", "iam:ListGroupsForUser", "secret-club"),
         ("/users?q=ada", "iam:GetCredentialReport", "Oldest access key"),
+        ("/users/new", "iam:CreateUser", "Initial password"),
+        ("/users/new", "iam:CreateLoginProfile", "Initial password"),
+        ("/users/new", "iam:AttachUserPolicy", "Additional policy"),
+        ("/roles/new", "iam:CreateRole", "Review role"),
+        ("/roles/new?template=github", "iam:CreateOpenIDConnectProvider", "Add GitHub"),
         ("/roles", "iam:GetRole", ">not recorded<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
         ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
@@ -295,8 +300,8 @@ def test_oversized_form_is_rejected(mia):
 
 
 def test_failed_form_does_not_echo_the_password(mia):
-    form = {"Action": "CreateUser", "UserName": "mia", "password": PASSWORD}
-    assert PASSWORD not in mia.send("/users", form).text
+    form = {"Action": "SetUpUser", "UserName": "mia", "console": "true", "Password": PASSWORD}
+    assert PASSWORD not in mia.send("/users/new", form).text
 
 
 def test_session_fixation_grants_no_access(cluster, mia):

@@ -1,6 +1,5 @@
 """MFA devices and recovery codes."""
 
-from support.aws import assert_error
 from support.cluster import ACCOUNT, NODES
 from support.sign_in import (
     NEW_PASSWORD,
@@ -42,30 +41,6 @@ def test_codes_are_single_use_and_failures_count_toward_lockout(cluster):
     fail_sign_ins(Browser(cluster), "jon", 3)
     assert not Browser(cluster).can_sign_in("jon", code=recovery_codes[1])
     assert own.can_sign_in("jon", code=recovery_codes[1]) and cluster.failed_attempts("jon") == 0
-
-
-def test_default_console_policy_denies_mfa_setup_by_access_key(cluster):
-    admin = Browser(cluster).signed_in(cluster.create_user("vera", "iam:*"))
-    assert (
-        admin.send(
-            "/users",
-            {
-                "Action": "CreateUser",
-                "UserName": "val",
-                "password": PASSWORD,
-                "allow_own_mfa": "on",
-            },
-        ).status
-        == 303
-    )
-    assert Browser(cluster).signed_in("val").send("/me/app").codes
-    key = cluster.iam.create_access_key(UserName="val")["AccessKey"]
-    attacker = cluster.client(
-        "iam", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"])
-    )
-    assert_error(
-        "AccessDenied", 403, lambda: attacker.create_virtual_mfa_device(VirtualMFADeviceName="val")
-    )
 
 
 def test_removing_a_device_ends_sessions_and_pending_sign_ins(cluster):

@@ -1,10 +1,13 @@
 //! The access key and password sections of a user's page.
 
+use tidegate_model::compliance::REQUIRE_MFA_TAG;
 use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
+use super::create::password::sign_in_link;
 use crate::{
     audit_log::{self, Event},
+    command::Command,
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
@@ -143,17 +146,27 @@ pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Ht
     let form =
         |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
     let password_form = |operation, label| {
-        form(operation, label)
+        let mut form = form(operation, label)
+            .hidden("shows_link", "true")
             .dialog(
                 format!("Set password for {user}"),
-                "The password is used for the console and for aws login.",
+                "The password is used for the console and for aws login. Leave it empty to \
+                 generate one.",
             )
-            .field(Field::new("Password", "Password", Input::Password))
+            .field(Field::new("Password", "Password (optional)", Input::Password).optional())
             .field(Field::checked(
                 "PasswordResetRequired",
                 "Require a new password at next sign-in",
-            ))
-            .into_html(ctx)
+            ));
+        if ctx.require("iam:TagUser", arn).is_ok() {
+            let tag = Command::iam("TagUser")
+                .value("--user-name ", user)
+                .literal(&format!("--tags Key={REQUIRE_MFA_TAG},Value=true"));
+            form = form
+                .field(Field::flag("require_mfa", "Also require MFA from now on", false))
+                .command(tag.only_with("require_mfa"));
+        }
+        form.into_html(ctx)
     };
     match ctx.iam_if_permitted("GetLoginProfile", arn, &[("UserName", user)]).await {
         Ok(response) => {
@@ -171,6 +184,7 @@ pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Ht
                 row.action(password_form("UpdateLoginProfile", "Reset"))
                     .action(remove.into_html(ctx)),
             );
+            section.rows.push(Row::new("Sign-in link", sign_in_link(ctx, user)));
         }
         Err(error) if error.status() == 404 => {
             section.actions.push(password_form("CreateLoginProfile", "Set password"));

@@ -8,8 +8,8 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint, ReplicationState, Snapshot,
-    TargetNode, Viewer,
+    ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, PermissionHint,
+    ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
 use tidegate_policy::UnixMillis;
@@ -109,6 +109,26 @@ impl Node for ConsoleAgent<'_> {
                 tracing::error!(%error, "console computation failed");
             }
         })
+    }
+
+    fn endpoints(&self) -> Endpoints {
+        let (config, partition) = (&self.cluster.config, self.user.caller.state.partition());
+        let recipients = &config.federation.saml_recipients;
+        Endpoints {
+            aws: match config.federation.issuer_url.as_str() {
+                "" => format!("https://{}", config.listen.aws),
+                url => url.to_owned(),
+            },
+            saml_recipients: tidegate_authn::saml_recipients(recipients, partition),
+        }
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        self.cluster.platform.entropy(bytes);
+    }
+
+    fn password_violation(&self, user: &str, password: &str) -> Option<String> {
+        self.user.caller.state.password_violation(user, password)
     }
 
     fn system_time(&self) -> UnixMillis {
