@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
+use tidegate_policy::{
+    AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
+};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
@@ -16,6 +18,13 @@ pub trait Node: Sync {
 
     /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
+
+    /// Like [`Self::iam`], but signs with an access key that the API has just returned to the user.
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>>;
 
     /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
     /// a streaming call must terminate on its own.
@@ -78,6 +87,8 @@ pub struct Viewer {
     pub account: AccountId,
     /// The account's ARN partition.
     pub partition: String,
+    /// False if the principal acts with credentials that were not issued for its own sign-in.
+    pub has_own_sign_in: bool,
     /// True if this is the operator account.
     pub is_operator: bool,
     /// True if the cluster is in development mode.
@@ -88,6 +99,21 @@ pub struct Viewer {
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
+}
+
+/// A long-term access key.
+#[derive(Clone, Copy)]
+pub struct AccessKey<'a> {
+    /// The access key ID.
+    pub id: &'a str,
+    /// The secret access key.
+    pub secret: &'a str,
+}
+
+impl core::fmt::Debug for AccessKey<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AccessKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The node to send a request to.
@@ -197,6 +223,11 @@ impl Snapshot {
     /// Creates a snapshot. `view` provides the last-used times.
     pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
         Self { account, view, now }
+    }
+
+    /// Returns the account's organization, which is the whole cluster.
+    pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
+        self.view.organization()
     }
 
     /// Returns when the access key or role with this ID was last used.

@@ -70,6 +70,8 @@ pub struct NewPassword<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -78,6 +80,8 @@ pub struct NewPassword<'a> {
 #[derive(Template)]
 #[template(path = "sign_in/own_password.html")]
 pub struct ChangePasswordPage<'a> {
+    /// Describes the passwords that the account accepts.
+    pub requirements: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
 }
@@ -115,6 +119,8 @@ pub struct Enrollment<'a> {
     pub name: SignInName<'a>,
     /// Binds the next step to this one.
     pub ticket: &'a str,
+    /// The ceremony that registers a passkey instead of the app.
+    pub ceremony: &'a Ceremony,
 }
 
 /// Asks the authenticated root user for the reason for signing in.
@@ -145,6 +151,18 @@ pub struct Confirm<'a> {
     pub button_label: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
+}
+
+/// Confirms a sign-in or sign-out that a link to the federation endpoint requests.
+#[derive(Template)]
+#[template(path = "sign_in/broker.html")]
+pub struct ConfirmBrokered<'a> {
+    /// The ARN that the browser is signed in as, if it is known.
+    pub current: Option<&'a str>,
+    /// The ARN to sign in as, or `None` to sign out.
+    pub new: Option<&'a str>,
+    /// The link's parameters, which the form posts again.
+    pub fields: &'a [(&'a str, &'a str)],
 }
 
 /// An informational page.

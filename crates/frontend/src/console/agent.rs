@@ -8,7 +8,7 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, PermissionHint,
+    AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, PermissionHint,
     ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
@@ -51,20 +51,30 @@ impl<'a> ConsoleAgent<'a> {
 impl Node for ConsoleAgent<'_> {
     fn viewer(&self) -> Viewer {
         let (view, caller) = (self.cluster.views.load(), &self.user.caller);
+        let now = self.cluster.platform.wall();
         Viewer {
             principal: caller.resolved.principal.clone(),
             account: caller.account,
             partition: caller.state.partition().to_owned(),
+            has_own_sign_in: caller.state.own_session(&caller.reference, now.0).is_some(),
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
             services: caller.state.service_definitions().clone(),
             key_age_days_max: caller.state.controls().key_age_days_max,
-            now: self.cluster.platform.wall(),
+            now,
         }
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(form))
+        Box::pin(self.call_iam(None, form))
+    }
+
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam(Some(key), form))
     }
 
     fn grpc<'a>(

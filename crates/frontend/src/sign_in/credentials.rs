@@ -44,7 +44,8 @@ impl CurrentUser {
             req.read_at_voter(caller.account.as_u64()).await?;
             caller.revalidate(&req.cluster.views.load(), req.cx.now())?;
         }
-        let user = caller.state.user_name(&session.entity).map(str::to_owned);
+        let user = caller.state.user_name(&session.entity).filter(|_| !session.is_brokered());
+        let user = user.map(str::to_owned);
         let user = user.ok_or_else(|| {
             denied("Your password and MFA devices are managed by your identity provider.")
         })?;
@@ -183,7 +184,7 @@ pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
     if is_last && !req.is_post() && state.requires_mfa(entity, req.now()) {
         return page(&Notice {
             heading: "You cannot remove your last MFA device",
-            text: "This account requires MFA. Add another device first.",
+            text: "Your sign-in requires MFA. Add another device first.",
             secrets: &[],
         });
     }
@@ -230,7 +231,8 @@ pub(super) async fn change_password(req: &StepContext<'_>) -> HandlerResult {
             }
         }
     };
-    let form = |error_message: &str| page(&ChangePasswordPage { error: error_message });
+    let requirements = &state.password_requirements(user);
+    let form = |error: &str| page(&ChangePasswordPage { requirements, error });
     let form = current.change(req, command(String::new()), complete, form).await?;
     Ok(form.unwrap_or_else(|| redirect("/signin?why=changed")))
 }
