@@ -23,6 +23,7 @@ mod routes;
 mod xml;
 
 // Shared page components.
+mod access;
 mod audit_log;
 mod code;
 mod command;

@@ -79,6 +79,11 @@ impl Requires {
     }
 }
 
+/// Returns whether the menu lists the page at `path` for any user.
+pub(crate) fn has_entry(path: &str) -> bool {
+    MENU.iter().copied().flatten().any(|entry| entry.0 == path)
+}
+
 /// Returns whether the menu lists the page at `path` for this user.
 pub(crate) fn is_offered(ctx: &PageContext<'_>, path: &str) -> bool {
     MENU.iter().copied().flatten().any(|entry| entry.0 == path && entry.2.may_be_met(ctx))

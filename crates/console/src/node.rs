@@ -64,6 +64,10 @@ pub trait Node: Sync {
     /// Runs CPU-bound work off the request threads, subject to the account's fair share.
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()>;
 
+    /// Returns the ARN of a user, group or role, for use with [`Self::permission_hint`] only. Pages
+    /// must not show it, because the user may not be allowed to read it.
+    fn entity_arn(&self, collection: Collection, name: &str) -> Option<String>;
+
     /// Returns the addresses that other systems use to reach the cluster.
     fn endpoints(&self) -> Endpoints;
 

@@ -4,6 +4,7 @@ pub(crate) mod home;
 
 pub(crate) mod propagation;
 
+pub(crate) mod create;
 pub(crate) mod credentials;
 pub(crate) mod entity;
 pub(crate) mod list;

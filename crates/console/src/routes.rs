@@ -10,7 +10,7 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        accounts, audit, cluster, compliance, controls, development, editor, entity, home,
+        accounts, audit, cluster, compliance, controls, create, development, editor, entity, home,
         instance_profiles, list, password_policy, policy, propagation, providers, report,
         resources, reviews, services, simulator, suggestions,
     },
@@ -28,6 +28,9 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/roles", "/roles", |v| Box::pin(list::page(v, Kind::Role))),
     ("/policies", "/policies", |v| Box::pin(list::page(v, Kind::Policy))),
     ("/user", "/users", |v| Box::pin(entity::user(v))),
+    ("/users/new", "/users", |v| Box::pin(async { create::user::page(v) })),
+    ("/roles/new", "/roles", |v| Box::pin(create::role::page(v))),
+    ("/roles/usage", "/roles", |v| Box::pin(create::usage::page(v))),
     ("/group", "/groups", |v| Box::pin(entity::group(v))),
     ("/role", "/roles", |v| Box::pin(entity::role(v))),
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),

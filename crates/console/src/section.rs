@@ -3,6 +3,7 @@
 use askama::Template;
 
 use crate::{
+    access,
     context::PageContext,
     html::Html,
     node::{ConsoleError, PermissionHint},
@@ -65,6 +66,11 @@ impl Row {
         Self { url, ..self }
     }
 
+    /// Links the row, unless the user cannot open `url`.
+    pub(crate) fn linked_if_open(self, ctx: &PageContext<'_>, url: String) -> Self {
+        self.linked(access::link_if_open(ctx, url))
+    }
+
     pub(crate) fn warning_if(self, applies: bool, warning: &str) -> Self {
         self.status_if(applies, "status-warning", warning)
     }
@@ -99,6 +105,11 @@ pub(crate) struct Link<'a> {
 impl<'a> Link<'a> {
     pub(crate) fn new(label: &'a str, url: String) -> Self {
         Self { label, url, missing_permission: None }
+    }
+
+    /// Renders the link, or nothing if the user cannot open it.
+    pub(crate) fn into_html_if_open(self, ctx: &PageContext<'_>) -> Html {
+        if access::can_open(ctx, &self.url) { self.into_html() } else { Html::default() }
     }
 
     /// Enables the link only if the user may be allowed to perform `action`.

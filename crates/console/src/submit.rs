@@ -6,13 +6,13 @@ use crate::{
     context::PageContext,
     form::is_parameter,
     kind::Kind,
-    managed_policies::{STARTER_POLICIES, policy_arn},
+    managed_policies::policy_arn,
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        accounts, controls, credentials, development, editor, exceptions, instance_profiles,
-        password_policy, providers, quarantine, reviews, sign_in_settings, user_security,
-        user_status,
+        accounts, controls, create, credentials, development, editor, exceptions,
+        instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
+        user_security, user_status,
     },
     request::link,
     xml::Xml,
@@ -67,6 +67,12 @@ const OMITTED_IF_EMPTY: [&str; 3] =
 
 pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     match ctx.posted("Action") {
+        "SetUpUser" => create::user::submit(ctx).await,
+        "CreateLoginProfile" | "UpdateLoginProfile" if ctx.request.form.has("shows_link") => {
+            create::password::submit(ctx).await
+        }
+        "PreviewRole" => create::role::preview(ctx).await,
+        "SetUpRole" => create::role::submit(ctx).await,
         "StartAccessReview" => reviews::list::start(ctx).await,
         "PutAccessReviewSchedule" => reviews::list::schedule(ctx).await,
         "DecideAccessReviewItems" | "AssignAccessReviewItems" => {
@@ -111,13 +117,9 @@ async fn handle_iam_form(ctx: &PageContext<'_>, operation: &str) -> Result<Outco
     let input = parameters(ctx)?;
     let input: Vec<(&str, &str)> =
         input.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let (result, mut token) = ctx.iam_write(operation, &input).await?;
-    match operation {
-        "CreateAccessKey" => {
-            return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
-        }
-        "CreateUser" => token = set_up_new_user(ctx, token).await?,
-        _ => {}
+    let (result, token) = ctx.iam_write(operation, &input).await?;
+    if operation == "CreateAccessKey" {
+        return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
     }
     Ok(match next_page(ctx, pattern, kind, &result) {
         Some(page) => Outcome::Redirect(link(&page, &[("saved", &token)])),
@@ -148,53 +150,6 @@ fn parameters<'a>(ctx: &PageContext<'a>) -> Result<Vec<(&'a str, String)>, Conso
         input.push(("PasswordResetRequired", "false".to_owned()));
     }
     Ok(input)
-}
-
-/// Sets a new user's password and policies as selected in the form. Returns the last consistency
-/// token.
-async fn set_up_new_user(ctx: &PageContext<'_>, mut token: String) -> Result<String, ConsoleError> {
-    let (form, name) = (&ctx.request.form, ctx.posted("UserName"));
-    let mut steps = Vec::new();
-    if form.has("password") {
-        let must_change = if form.has("must_change") { "true" } else { "false" };
-        let input = [
-            ("UserName", name),
-            ("Password", form.get("password")),
-            ("PasswordResetRequired", must_change),
-        ];
-        steps.push(("a password", ctx.iam_write("CreateLoginProfile", &input).await));
-    }
-    for (field, policy, _) in STARTER_POLICIES {
-        if form.has(field) {
-            let arn = policy_arn(ctx, policy);
-            steps.push((
-                policy,
-                ctx.iam_write("AttachUserPolicy", &[("UserName", name), ("PolicyArn", &arn)]).await,
-            ));
-        }
-    }
-    if form.has("allow_own_mfa") {
-        let input = [
-            ("UserName", name),
-            ("PolicyName", "OwnSignIn"),
-            ("PolicyDocument", user_security::SELF_SERVICE_POLICY),
-        ];
-        steps.push(("OwnSignIn", ctx.iam_write("PutUserPolicy", &input).await));
-    }
-    let mut failures = Vec::new();
-    for (label, step) in steps {
-        match step {
-            Ok((_, new_token)) => token = new_token,
-            Err(error) => failures.push(format!("{label} ({})", error.message)),
-        }
-    }
-    if failures.is_empty() {
-        return Ok(token);
-    }
-    Err(ConsoleError::invalid(format!(
-        "User {name} was created without {}. Complete the setup on the page for {name}.",
-        failures.join(" and ")
-    )))
 }
 
 /// Returns the page to show after a change, or `None` to return to the form's page.

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use self::filter::{FIELDS, Filter, KINDS};
 use crate::{
+    access,
     audit_log::{self, Event, EventPage, text},
     code,
     command::Command,
@@ -63,11 +64,11 @@ pub(crate) async fn event(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     decisions.rows = event
         .list("/additionalEventData/decisions")
         .iter()
-        .map(|d| decision_row(&event, d))
+        .map(|d| decision_row(ctx, &event, d))
         .collect();
     let mut record = Section::new("Event record");
     record.body = code::listing(&format!("{:#}", event.record), |_| false);
-    let propagation_link = (!event.token().is_empty())
+    let propagation_link = (!event.token().is_empty() && access::can_open(ctx, "/propagation"))
         .then(|| (event.propagation_url(), "View propagation".to_owned()));
     Ok(DetailPage {
         heading: event.summary(),
@@ -87,13 +88,13 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
     let (account, mut section) = (ctx.viewer.account.as_str(), Section::new("Request"));
     section.rows.push(
         Row::new(format!("Principal: {}", event.caller_name()), event.get("/userIdentity/arn"))
-            .linked(page_url_for_arn(event.principal(), account)),
+            .linked_if_open(ctx, page_url_for_arn(event.principal(), account)),
     );
     for resource in event.list("/resources") {
         let arn = text(resource, "/ARN");
         section.rows.push(
             Row::new(format!("Resource: {}", humanize::short_name(arn)), arn)
-                .linked(page_url_for_arn(arn, account)),
+                .linked_if_open(ctx, page_url_for_arn(arn, account)),
         );
     }
     let texts = [
@@ -112,7 +113,7 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
 }
 
 /// Shows a recorded decision, with a link that evaluates the same request now.
-fn decision_row(event: &Event, record: &Value) -> Row {
+fn decision_row(ctx: &PageContext<'_>, event: &Event, record: &Value) -> Row {
     let (action, resource) = (text(record, "/action"), text(record, "/resource"));
     let outcome = match (text(record, "/effect"), text(record, "/statements/0")) {
         ("Allow", "") => "Allowed.".to_owned(),
@@ -137,5 +138,5 @@ fn decision_row(event: &Event, record: &Value) -> Row {
     let context = context.join(" ");
     params.extend((!context.is_empty()).then_some(("context", &*context)));
     Row::new(action, outcome)
-        .action(Link::new("Open in simulator", link("/simulator", &params)).into_html())
+        .action(Link::new("Open in simulator", link("/simulator", &params)).into_html_if_open(ctx))
 }

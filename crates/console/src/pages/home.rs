@@ -5,7 +5,7 @@ use tidegate_policy::PrincipalKind;
 
 use super::{credentials, user_security};
 use crate::{
-    audit_log,
+    access, audit_log,
     command::Command,
     context::PageContext,
     html::Html,
@@ -16,7 +16,9 @@ use crate::{
 };
 
 /// Links to common tasks: path, label and description.
-const SHORTCUTS: [(&str, &str, &str); 4] = [
+const SHORTCUTS: [(&str, &str, &str); 6] = [
+    ("/users/new", "Add a user", "With a generated password, a sign-in link and MFA"),
+    ("/roles/new", "Create a role", "For another account, a GitHub workflow or an instance"),
     ("/users", "Manage users", "Passwords, access keys, policies and quarantines"),
     (
         "/simulator",
@@ -38,19 +40,22 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut identity = Section::new("Identity");
     identity.rows.push(
         Row::new(ctx.name(), &*principal.arn)
-            .linked(page_url_for_arn(&principal.principal_arn, account)),
+            .linked_if_open(ctx, page_url_for_arn(&principal.principal_arn, account)),
     );
     identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
     let mut shortcuts = Section::new("Common tasks");
-    shortcuts.rows =
-        SHORTCUTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
+    for (path, label, text) in SHORTCUTS {
+        if access::can_open(ctx, path) {
+            shortcuts.rows.push(Row::new(label, text).linked(path.to_owned()));
+        }
+    }
     let mut sections = vec![identity.into_html()];
     sections.extend(user_security::own_sections(ctx).await);
     if matches!(principal.kind, PrincipalKind::Root | PrincipalKind::User) {
         let user = principal.username.as_deref().unwrap_or_default();
         sections.push(credentials::keys(ctx, user, &principal.arn).await);
     }
-    sections.push(shortcuts.into_html());
+    sections.extend((!shortcuts.rows.is_empty()).then(|| shortcuts.into_html()));
     let lead = match principal.kind {
         PrincipalKind::Root => {
             "Policies do not restrict the root user. Create an IAM user for everyday work."
@@ -63,13 +68,17 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ),
         _ => format!("IAM user in account {account}."),
     };
-    let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
+    let mut aside = Html::default();
+    if access::can_open(ctx, "/audit") {
+        let timeline = audit_log::timeline(ctx, "", &audit_log::changes(ctx, "").await);
+        aside = Html::render(&RecentChanges { timeline });
+    }
     Ok(DetailPage {
         heading: format!("Signed in as {}", ctx.name()),
         lead,
         links: Vec::new(),
         sections,
-        aside: Html::render(&RecentChanges { timeline }),
+        aside,
     }
     .into())
 }

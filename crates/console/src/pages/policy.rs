@@ -54,7 +54,9 @@ async fn attached_entities(policy: &Entity<'_>) -> Html {
     for kind in [Kind::Group, Kind::Role, Kind::User] {
         for entity in found.list(&format!("Policy{}s", kind.title())) {
             let name = entity.get(kind.parameter());
-            section.rows.push(Row::new(name, kind.title()).linked(kind.page_url(name)));
+            section
+                .rows
+                .push(Row::new(name, kind.title()).linked_if_open(policy.ctx, kind.page_url(name)));
         }
     }
     section.actions.push(policy.next_page_link(&found));
@@ -84,7 +86,7 @@ async fn version_list(policy: &Entity<'_>, default_version: &str) -> Html {
             [restore, delete].map(|form| form.hidden("VersionId", id).into_html(ctx));
         section.rows.push(
             Row::new(id, format!("Created {saved}."))
-                .action(compare.into_html())
+                .action(compare.into_html_if_open(ctx))
                 .action(restore)
                 .action(delete),
         );

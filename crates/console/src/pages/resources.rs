@@ -7,7 +7,7 @@ use tidegate_proto::resource::v1::{
 use tidegate_service::ANONYMOUS;
 
 use crate::{
-    code,
+    access, code,
     command::Command,
     context::PageContext,
     html::Html,
@@ -71,7 +71,7 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let region = resource.arn.split(':').nth(3).filter(|region| !region.is_empty());
         let region = region.map(|region| format!(" in {region}")).unwrap_or_default();
         let row = Row::new(name, format!("{kind}{region}, owned by {}", resource.account_id))
-            .linked(page_url(&resource.arn))
+            .linked_if_open(ctx, page_url(&resource.arn))
             .error_if(resource.is_public, "Public")
             .warning_if(resource.is_public && is_restricted(resource), "Public access blocked")
             .warning_if(resource.state != ACTIVE, "Creation unfinished");
@@ -86,7 +86,10 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         heading: "Resources".to_owned(),
         lead: "The buckets and other resources whose owners and policies a gateway enforces."
             .to_owned(),
-        links: vec![("/services".to_owned(), "Service definitions".to_owned())],
+        links: access::can_open(ctx, "/services")
+            .then(|| ("/services".to_owned(), "Service definitions".to_owned()))
+            .into_iter()
+            .collect(),
         sections: vec![rows, Html::render(&Command::new("tidegate resource list"))],
         ..DetailPage::default()
     };
@@ -114,6 +117,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let query = [("principal", ANONYMOUS), ("action", "s3:GetObject"), ("resource", &object)];
         links.push((link("/simulator", &query), "Simulate an anonymous request".to_owned()));
     }
+    links.retain(|(url, _)| access::can_open(ctx, url));
     sections.push(Html::render(&Command::new("tidegate resource get").value("", &resource.arn)));
     let (heading, lead) = (name.to_owned(), format!("{kind} {}", resource.arn));
     Ok(DetailPage { heading, lead, links, sections, ..DetailPage::default() }.into())

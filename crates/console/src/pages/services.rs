@@ -32,7 +32,9 @@ pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let mut section = Section::new("This account");
     for stored in &response.definitions {
         let url = link("/service", &[("name", &stored.prefix)]);
-        section.rows.push(Row::new(&stored.prefix, parse(stored)?.description()).linked(url));
+        section
+            .rows
+            .push(Row::new(&stored.prefix, parse(stored)?.description()).linked_if_open(ctx, url));
     }
     let page = DetailPage {
         heading: "Service definitions".to_owned(),
@@ -57,7 +59,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     actions.rows.extend(definition.actions().map(|(name, level, description)| {
         let action = format!("{prefix}:{name}");
         let url = link("/simulator", &[("action", &action)]);
-        Row::new(action, described(&level.to_string(), description)).linked(url)
+        Row::new(action, described(&level.to_string(), description)).linked_if_open(ctx, url)
     }));
     let mut types = Section::new("Resource types");
     types.rows.extend(

@@ -12,7 +12,7 @@ use tidegate_service::{ANONYMOUS, AuthorizationRequest};
 
 use super::resources;
 use crate::{
-    code,
+    access, code,
     command::Command,
     context::PageContext,
     html::Html,
@@ -234,7 +234,10 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         is_allowed,
         is_quarantined: explained.result.quarantine.is_some(),
         fixes: explanation.suggestion.iter().flat_map(|s| &s.changes).map(suggested_fix).collect(),
-        principal_page: page_url_for_arn(&principal, ctx.viewer.account.as_str()),
+        principal_page: access::link_if_open(
+            ctx,
+            page_url_for_arn(&principal, ctx.viewer.account.as_str()),
+        ),
         missing_keys: explanation.missing_keys.join(", "),
         reasoning: explanation.to_string(),
     };

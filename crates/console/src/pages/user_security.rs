@@ -20,27 +20,6 @@ use crate::{
 
 const SERVICE: &str = "/tidegate.iam.v1.SignInService";
 
-/// The inline policy that lets a new user manage their own password and MFA devices. Its condition
-/// excludes access keys, so that a stolen key cannot be used to enroll a device.
-pub(crate) const SELF_SERVICE_POLICY: &str = r#"{
-  "Version": "2012-10-17",
-  "Statement": {
-    "Effect": "Allow",
-    "Action": [
-      "iam:ChangePassword",
-      "iam:CreateVirtualMFADevice",
-      "iam:EnableMFADevice",
-      "iam:DeactivateMFADevice"
-    ],
-    "Resource": [
-      "arn:*:iam::*:user/${aws:username}",
-      "arn:*:iam::*:mfa/${aws:username}",
-      "arn:*:iam::*:mfa/${aws:username}-?"
-    ],
-    "Condition": {"Null": {"aws:MultiFactorAuthPresent": "false"}}
-  }
-}"#;
-
 /// Lists the sessions of a user or role. An empty `name` means the signed-in user.
 pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn: &str) -> Html {
     let mut section = Section::new("Sessions");

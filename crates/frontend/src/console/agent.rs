@@ -11,7 +11,7 @@ use tidegate_console::node::{
     AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, PermissionHint,
     ReplicationState, Snapshot, TargetNode, Viewer,
 };
-use tidegate_model::Collection;
+use tidegate_model::{Collection, EntityKind};
 use tidegate_policy::UnixMillis;
 use tidegate_service::{AuthorizationRequest, is_operator};
 
@@ -121,6 +121,23 @@ impl Node for ConsoleAgent<'_> {
                 tracing::error!(%error, "console computation failed");
             }
         })
+    }
+
+    fn entity_arn(&self, collection: Collection, name: &str) -> Option<String> {
+        let view = self.cluster.views.load();
+        let account = view.account(self.user.caller.account).ok()?;
+        match collection {
+            Collection::Users => account
+                .user(name)
+                .map(|u| account.arn(EntityKind::User, &u.value.path, &u.value.name)),
+            Collection::Groups => account
+                .group(name)
+                .map(|g| account.arn(EntityKind::Group, &g.value.path, &g.value.name)),
+            Collection::Roles => account
+                .role(name)
+                .map(|r| account.arn(EntityKind::Role, &r.value.path, &r.value.name)),
+            Collection::Policies | Collection::InstanceProfiles => None,
+        }
     }
 
     fn endpoints(&self) -> Endpoints {

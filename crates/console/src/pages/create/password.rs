@@ -7,14 +7,8 @@ use super::{
     steps::{self, Step},
 };
 use crate::{
-    context::PageContext,
-    html::Html,
-    kind::Kind,
-    layout::DetailPage,
-    node::ConsoleError,
-    outcome::Outcome,
-    request::link,
-    section::Section,
+    context::PageContext, html::Html, kind::Kind, layout::DetailPage, node::ConsoleError,
+    outcome::Outcome, request::link, section::Section,
 };
 
 /// The characters of generated passwords, without those that look alike. There are 64, so that
@@ -89,7 +83,9 @@ impl Password {
         let mut section = Section::new("Sign-in details");
         section.body = parts.into_iter().collect();
         if ctx.request.form.has("require_mfa") {
-            section.notes.push(format!("{user} must set up MFA to sign in, if they have no device."));
+            section
+                .notes
+                .push(format!("{user} must set up MFA to sign in, if they have no device."));
         }
         if self.must_change {
             section.notes.push(format!("{user} must choose a new password when signing in."));

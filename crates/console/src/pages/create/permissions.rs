@@ -112,7 +112,9 @@ pub(super) async fn memberships(
             match ctx.iam("GetGroup", &[("GroupName", group), ("MaxItems", "1")]).await {
                 Ok(found) => arn = Some(found.child("Group").get("Arn").to_owned()),
                 Err(error) if matches!(error.status(), 400 | 404) => {
-                    return Err(ConsoleError::invalid(format!("The group {group} does not exist.")));
+                    return Err(ConsoleError::invalid(format!(
+                        "The group {group} does not exist."
+                    )));
                 }
                 Err(_) => {}
             }

@@ -168,7 +168,9 @@ async fn oidc_provider(ctx: &PageContext<'_>, arn: &str) -> Result<Xml, ConsoleE
 
 async fn github_controls(ctx: &PageContext<'_>, wildcards: Control) -> Vec<Control> {
     let mut all = vec![
-        Control::text("owner", "Owner").required().hint("The organization or user, as in octo-org."),
+        Control::text("owner", "Owner")
+            .required()
+            .hint("The organization or user, as in octo-org."),
         Control::text("repository", "Repository").required().hint(
             "As in octo-repo. If its tokens have immutable subjects, add @ and the numeric ID to \
              both names.",
@@ -202,7 +204,9 @@ async fn provider_control(ctx: &PageContext<'_>, trust: Trust, section: &mut Sec
     let choices: Vec<_> = listed.iter().flat_map(|list| list.list(member)).map(choice).collect();
     if listed.is_ok() && choices.is_empty() {
         section.notes.push("This account has no such provider yet. Add one first.".to_owned());
-        section.actions.push(Link::new("Add a provider", "/providers".to_owned()).into_html());
+        section
+            .actions
+            .push(Link::new("Add a provider", "/providers".to_owned()).into_html_if_open(ctx));
     }
     let control = if choices.is_empty() {
         Control::text("provider", "Provider ARN")

@@ -47,7 +47,12 @@ impl Step {
 
     /// Fails if the step is certain to be denied.
     pub(super) fn check(&self, ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
-        require(ctx, &self.description, &format!("iam:{}", self.operation), self.resource.as_deref())
+        require(
+            ctx,
+            &self.description,
+            &format!("iam:{}", self.operation),
+            self.resource.as_deref(),
+        )
     }
 
     /// Makes the call, and replaces `token` with its consistency token.

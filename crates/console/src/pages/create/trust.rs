@@ -105,8 +105,9 @@ impl Statement {
         } else {
             format!(r#","Condition":{}"#, Value::Object(conditions))
         };
-        let statement =
-            format!(r#"{{"Effect":"Allow","Principal":{principal},"Action":"{action}"{condition}}}"#);
+        let statement = format!(
+            r#"{{"Effect":"Allow","Principal":{principal},"Action":"{action}"{condition}}}"#
+        );
         code::indent_json(&format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#))
     }
 }

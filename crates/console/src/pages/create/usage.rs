@@ -145,7 +145,8 @@ fn workflow(endpoint: &str, arn: &str, subject: &str, audience: &str) -> String 
 
 fn github_actions(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {
     let claim = |name: &str| required(statement, &format!("{GITHUB_HOST}:{name}"));
-    let (subject, audience) = (claim("sub").unwrap_or(""), claim("aud").unwrap_or(DEFAULT_AUDIENCE));
+    let (subject, audience) =
+        (claim("sub").unwrap_or(""), claim("aud").unwrap_or(DEFAULT_AUDIENCE));
     let text = workflow(&ctx.node.endpoints().aws, arn, subject, audience);
     let note = "The runner must be able to reach the endpoint. If its certificate is from a private \
                 CA, also set NODE_EXTRA_CA_CERTS and AWS_CA_BUNDLE to the CA’s file.";
@@ -176,7 +177,8 @@ fn saml(arn: &str, statement: &Value) -> Section {
 }
 
 fn instance(arn: &str) -> Section {
-    let register = Command::new("tidegate instance register").value("--role-name ", short_name(arn));
+    let register =
+        Command::new("tidegate instance register").value("--role-name ", short_name(arn));
     let serve = Command::new("tidegate metadata serve --instance-secret-file secret");
     let note = "Register each instance, save its secret to a file, and run the metadata service on \
                 it. To use an instance profile, pass --profile-name instead of --role-name.";
