@@ -1,5 +1,6 @@
 """MFA devices and recovery codes."""
 
+from support.cluster import ACCOUNT, NODES
 from support.sign_in import (
     NEW_PASSWORD,
     PASSWORD,
