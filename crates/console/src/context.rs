@@ -105,6 +105,18 @@ impl<'a> PageContext<'a> {
         Ok(self.iam_write(operation, &input).await?.0)
     }
 
+    /// Calls an IAM read operation with strong consistency.
+    pub(crate) async fn iam_strong(
+        &self,
+        operation: &str,
+        input: &[(&str, &str)],
+    ) -> Result<Xml, ConsoleError> {
+        let form =
+            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
+        let response = self.node.iam_strong(form).await?;
+        Xml::parse_response(&response.xml, &response.hint)
+    }
+
     /// Calls an IAM read operation if [`Self::require`] passes. Used for optional page sections.
     pub(crate) async fn iam_if_permitted(
         &self,

@@ -88,7 +88,7 @@ pub(crate) fn join_names(names: &[impl AsRef<str>]) -> String {
 /// Converts `CreateUser` to `create-user`.
 pub(crate) fn kebab_case(name: &str) -> String {
     let mut text = String::new();
-    for c in name.replace("MFA", "Mfa").chars() {
+    for c in name.replace("MFA", "Mfa").replace("SSH", "Ssh").chars() {
         if c.is_ascii_uppercase() && !text.is_empty() {
             text.push('-');
         }

@@ -84,6 +84,11 @@ impl Kind {
     pub(crate) fn page_url(self, name: &str) -> String {
         link(&format!("/{}", self.as_str()), &[("name", name)])
     }
+
+    /// Returns the URL of the page that confirms an entity's deletion.
+    pub(crate) fn deletion_url(self, name: &str) -> String {
+        link(&format!("/{}/delete", self.as_str()), &[("name", name)])
+    }
 }
 
 /// Returns the page URL for an ARN owned by `account` or AWS, or an empty string if there is none.

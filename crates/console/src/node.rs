@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_model::{AccountState, Collection};
+use tidegate_model::{AccountState, Collection, EntityKind};
 use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
@@ -29,6 +29,20 @@ pub trait Node: Sync {
     /// Checks whether the user's policies allow `action`, without writing an audit event. Pass
     /// `None` for `arn` if a form field selects the resource.
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint;
+
+    /// Like [`Self::permission_hint`], for a request whose condition keys are all known.
+    fn has_permission(&self, permission: &Permission) -> bool;
+
+    /// Returns whether the user's session derives from the user or role, or gets permissions from
+    /// the group or policy, that has this ARN and unique ID.
+    fn depends_on(&self, arn: &str, id: &str) -> bool;
+
+    /// Returns whether the sign-in will still be recent enough to change MFA devices after
+    /// `margin`.
+    fn has_recent_sign_in(&self, margin: Duration) -> bool;
+
+    /// Like [`Self::iam`], for a read that must see every committed change.
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
 
     /// Returns a snapshot of the user's account if the user may call the IAM `operation` on
     /// `collection`, or on `*` if that is `None`. The page must not reveal more than that operation
@@ -164,6 +178,26 @@ pub enum PermissionHint {
     Depends,
     /// The action is denied.
     Denied,
+}
+
+/// The permission that a request requires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Permission {
+    /// The action, with its service prefix.
+    pub action: String,
+    /// The resource.
+    pub target: PermissionTarget,
+    /// The condition keys that the request adds or overrides.
+    pub keys: Vec<(&'static str, String)>,
+}
+
+/// A resource in the user's account.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PermissionTarget {
+    /// The resource with this ARN.
+    Arn(String),
+    /// The user, group or role with this name, whatever its path.
+    Entity(EntityKind, String),
 }
 
 /// A point-in-time snapshot of an account.

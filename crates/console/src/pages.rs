@@ -5,8 +5,11 @@ pub(crate) mod home;
 pub(crate) mod propagation;
 
 pub(crate) mod credentials;
+pub(crate) mod deletion;
 pub(crate) mod entity;
+mod inherited;
 pub(crate) mod list;
+mod listing;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 pub(crate) mod user_security;

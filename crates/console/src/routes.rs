@@ -10,8 +10,8 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        audit, cluster, compliance, controls, development, editor, entity, home, list, policy,
-        propagation, report, resources, reviews, services, simulator, suggestions,
+        audit, cluster, compliance, controls, deletion, development, editor, entity, home, list,
+        policy, propagation, report, resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -30,6 +30,10 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/group", "/groups", |v| Box::pin(entity::group(v))),
     ("/role", "/roles", |v| Box::pin(entity::role(v))),
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),
+    ("/user/delete", "/users", |v| Box::pin(deletion::page(v, Kind::User))),
+    ("/group/delete", "/groups", |v| Box::pin(deletion::page(v, Kind::Group))),
+    ("/role/delete", "/roles", |v| Box::pin(deletion::page(v, Kind::Role))),
+    ("/policy/delete", "/policies", |v| Box::pin(deletion::page(v, Kind::Policy))),
     ("/versions", "/policies", |v| Box::pin(policy::versions(v))),
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
     ("/resources", "/resources", |v| Box::pin(resources::list(v))),

@@ -10,8 +10,8 @@ use crate::{
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        controls, credentials, development, editor, exceptions, quarantine, reviews, user_security,
-        user_status,
+        controls, credentials, deletion, development, editor, exceptions, quarantine, reviews,
+        user_security, user_status,
     },
     request::link,
     xml::Xml,
@@ -55,6 +55,7 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         }
         "SignOffAccessReview" => reviews::campaign::sign_off(ctx).await,
         "CancelAccessReview" => reviews::campaign::cancel(ctx).await,
+        "DeleteEntity" => deletion::submit(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {

@@ -3,7 +3,7 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, quarantine, user_security, user_status};
+use super::{credentials, inherited, listing::Manager, quarantine, user_security, user_status};
 use crate::{
     audit_log, code,
     context::PageContext,
@@ -28,10 +28,13 @@ pub(crate) struct Entity<'a> {
 
 pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let user = Entity::get(ctx, Kind::User).await?;
+    let groups = user.list("ListGroupsForUser").await;
+    let mut policies = user.policy_section().await;
+    inherited::add_rows(ctx, &groups, &mut policies).await;
     let sections = vec![
         user_status::section(ctx, user.name(), user.arn()).await,
-        user.policies().await,
-        user.groups().await,
+        policies.into_html_or("No attached, inline or inherited policies."),
+        user.groups(groups),
         credentials::keys(ctx, user.name(), user.arn()).await,
         credentials::password(ctx, user.name(), user.arn()).await,
         user_security::mfa_devices(ctx, user.name(), user.arn()).await,
@@ -119,7 +122,11 @@ impl<'a> Entity<'a> {
         let lead = format!(
             "IAM {}{}, created {}. {}",
             self.kind.as_str(),
-            if self.is_aws_managed() { " managed by AWS" } else { "" },
+            match Manager::of_built_in(name) {
+                _ if !self.is_aws_managed() => "",
+                Manager::Tidegate => " managed by Tidegate",
+                _ => " managed by AWS",
+            },
             ctx.ago(details.time("CreateDate")),
             details.get("Description")
         );
@@ -153,6 +160,10 @@ impl<'a> Entity<'a> {
     }
 
     async fn policies(&self) -> Html {
+        self.policy_section().await.into_html_or("No attached or inline policies.")
+    }
+
+    async fn policy_section(&self) -> Section {
         let (ctx, name) = (self.ctx, self.name());
         let mut section = Section::new("Policies");
         let warning = "Both its Allow and Deny statements will stop applying.";
@@ -200,7 +211,7 @@ impl<'a> Entity<'a> {
         if self.kind != Kind::Group {
             self.add_boundary(&mut section);
         }
-        section.into_html_or("No attached or inline policies.")
+        section
     }
 
     fn add_boundary(&self, section: &mut Section) {
@@ -239,9 +250,9 @@ impl<'a> Entity<'a> {
             .into_html(self.ctx)
     }
 
-    async fn groups(&self) -> Html {
+    fn groups(&self, listed: Result<Xml, ConsoleError>) -> Html {
         let mut section = Section::new("Groups");
-        for group in section.or_note(self.list("ListGroupsForUser").await).list("Groups") {
+        for group in section.or_note(listed).list("Groups") {
             let name = group.get("GroupName");
             section.rows.push(
                 Row::new(name, "The group’s policies apply")
@@ -405,13 +416,15 @@ impl<'a> Entity<'a> {
             ),
             Kind::Policy => None,
         };
-        let delete = self.form("Delete*", &format!("Delete {}", self.kind.as_str())).dialog(
-            format!("Delete {name}?"),
-            "This can’t be undone. Remove everything that is attached to it or belongs to it \
-             first.",
-        );
-        section.actions =
-            change.into_iter().chain([delete]).map(|form| form.into_html(self.ctx)).collect();
+        let action = if self.arn().contains(":role/aws-service-role/") {
+            "iam:DeleteServiceLinkedRole".to_owned()
+        } else {
+            format!("iam:Delete{}", self.kind.title())
+        };
+        let label = format!("Delete {}", self.kind.as_str());
+        let delete = Link::new(&label, self.kind.deletion_url(self.identifier()));
+        section.actions.extend(change.map(|form| form.into_html(self.ctx)));
+        section.actions.push(delete.requiring(self.ctx, &action, Some(self.arn())).into_html());
         section.into_html()
     }
 }

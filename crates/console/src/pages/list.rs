@@ -1,11 +1,12 @@
 //! The user, group, role and policy lists. Search and pagination (by name) happen on the server.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use askama::Template;
-use tidegate_model::{AccountState, EntityKind, compliance::UserStatus};
-use tidegate_policy::{UnixMillis, aws_managed};
+use tidegate_model::{EntityKind, compliance::UserStatus};
+use tidegate_policy::UnixMillis;
 
+use super::listing::{self, ListEntry, Manager};
 use crate::{
     command::Command,
     context::PageContext,
@@ -16,6 +17,7 @@ use crate::{
     layout::Page,
     managed_policies::{STARTER_POLICIES, policy_arn},
     node::{ConsoleError, Snapshot},
+    request::link,
     section::Link,
 };
 
@@ -25,81 +27,6 @@ const ROWS_MAX: usize = 50;
 const USER_FILTERS: [(&str, &str); 2] =
     [("no_mfa", "No MFA device"), ("old_key", "Access key older than 90 days")];
 
-/// An entity, limited to the fields that its list operation returns.
-pub(super) struct ListEntry<'a> {
-    pub(super) name: &'a str,
-    path: &'a str,
-    id: &'a str,
-    created: Option<UnixMillis>,
-    is_aws_managed: bool,
-}
-
-impl ListEntry<'_> {
-    /// Returns the sort key. The tilde sorts AWS managed policies after all other names.
-    fn sort_key(&self) -> String {
-        format!("{}{}", if self.is_aws_managed { "~" } else { "" }, self.name.to_ascii_lowercase())
-    }
-
-    fn arn(&self, ctx: &PageContext<'_>, kind: Kind) -> String {
-        ctx.arn(&format!("{}{}{}", kind.as_str(), self.path, self.name))
-    }
-
-    /// Returns the name or ARN that identifies the entity in requests.
-    pub(super) fn identifier(&self, ctx: &PageContext<'_>, kind: Kind) -> String {
-        match kind {
-            Kind::Policy if self.is_aws_managed => policy_arn(ctx, self.name),
-            Kind::Policy => self.arn(ctx, kind),
-            _ => self.name.to_owned(),
-        }
-    }
-}
-
-/// Returns the entities whose names contain `text`, sorted.
-pub(super) fn find<'a>(account: &'a AccountState, kind: Kind, text: &str) -> Vec<ListEntry<'a>> {
-    let account_entry = |name: &'a str, path: &'a str, id: &'a str, created| ListEntry {
-        name,
-        path,
-        id,
-        created: Some(UnixMillis(created)),
-        is_aws_managed: false,
-    };
-    let mut all: Vec<ListEntry<'a>> = match kind {
-        Kind::User => account
-            .users()
-            .map(|u| &u.value)
-            .map(|u| account_entry(&u.name, &u.path, &u.id, u.created))
-            .collect(),
-        Kind::Group => account
-            .groups()
-            .map(|g| &g.value)
-            .map(|g| account_entry(&g.name, &g.path, &g.id, g.created))
-            .collect(),
-        Kind::Role => account
-            .roles()
-            .map(|r| &r.value)
-            .map(|r| account_entry(&r.name, &r.path, &r.id, r.created))
-            .collect(),
-        Kind::Policy => account
-            .policies()
-            .map(|p| &p.meta)
-            .map(|p| account_entry(&p.name, &p.path, &p.id, p.created))
-            .collect(),
-    };
-    if kind == Kind::Policy {
-        all.extend(aws_managed::all().iter().map(|p| ListEntry {
-            name: &p.name,
-            path: &p.path,
-            id: "",
-            created: humanize::parse_time(&p.create_date),
-            is_aws_managed: true,
-        }));
-        all.sort_by_cached_key(ListEntry::sort_key);
-    }
-    let text = text.to_ascii_lowercase();
-    all.retain(|entry| entry.name.to_ascii_lowercase().contains(&text));
-    all
-}
-
 /// A user's row in the credential report.
 #[derive(Clone, Copy, Default)]
 struct CredentialSummary {
@@ -108,33 +35,16 @@ struct CredentialSummary {
     key_used: Option<UnixMillis>,
 }
 
-/// Credential summaries by lowercase user name.
-struct CredentialReport<'a>(BTreeMap<&'a str, CredentialSummary>, &'a Snapshot);
-
-impl<'a> CredentialReport<'a> {
-    fn new(snapshot: &'a Snapshot) -> Self {
-        let mut all = BTreeMap::<&str, CredentialSummary>::new();
-        for user in snapshot.account.mfa_devices().filter_map(|(_, device)| device.user.as_deref())
-        {
-            all.entry(user).or_default().has_mfa = true;
-        }
-        for key in snapshot.account.all_access_keys() {
-            let (user, created) = (all.entry(&key.user).or_default(), UnixMillis(key.created));
-            user.oldest_key = Some(user.oldest_key.map_or(created, |other| other.min(created)));
-            user.key_used = user.key_used.max(snapshot.last_used(&key.id));
-        }
-        Self(all, snapshot)
-    }
-
-    fn for_user(&self, user: &ListEntry<'_>) -> CredentialSummary {
-        let mut found =
-            self.0.get(user.name.to_ascii_lowercase().as_str()).copied().unwrap_or_default();
-        found.has_mfa |= !self.1.account.passkeys(user.name).is_empty();
-        found
-    }
-}
-
 impl CredentialSummary {
+    fn new(snapshot: &Snapshot, user: &str) -> Self {
+        let keys = || snapshot.account.access_keys(user);
+        Self {
+            has_mfa: snapshot.account.factor_count(user) > 0,
+            oldest_key: keys().map(|key| UnixMillis(key.created)).min(),
+            key_used: keys().filter_map(|key| snapshot.last_used(&key.id)).max(),
+        }
+    }
+
     fn has_old_key(self, ctx: &PageContext<'_>) -> bool {
         self.oldest_key.is_some_and(|time| humanize::is_old(time, ctx.viewer.now))
     }
@@ -158,14 +68,25 @@ struct TableRow<'a> {
     cells: Vec<Cell>,
 }
 
+/// A link to the policies of one [`Manager`].
+struct Tab {
+    url: String,
+    label: String,
+    is_current: bool,
+}
+
 #[derive(Template)]
 #[template(path = "list.html")]
 struct ListPage<'a> {
     ctx: &'a PageContext<'a>,
     kind: Kind,
     heading: String,
+    /// The value of the `scope` query field.
+    scope: &'a str,
+    tabs: Vec<Tab>,
     filters: &'a [(&'a str, &'a str)],
     rows: Vec<TableRow<'a>>,
+    first: Option<String>,
     next: Option<String>,
     create_button: Html,
 }
@@ -177,7 +98,7 @@ fn cells(
     snapshot: &Snapshot,
     kind: Kind,
     entry: &ListEntry<'_>,
-    report: Option<&CredentialReport<'_>>,
+    has_report: bool,
 ) -> Vec<Cell> {
     let (account, name) = (&snapshot.account, entry.name);
     let arn = entry.arn(ctx, kind);
@@ -204,13 +125,14 @@ fn cells(
         }
         Kind::Role => guarded("Last used", "iam:GetRole", ctx.ago(snapshot.last_used(entry.id))),
         Kind::Policy => {
-            cell("Managed by", if entry.is_aws_managed { "AWS" } else { "Customer" }.to_owned())
+            cell("Attached to", humanize::count(account.policy_usage(&arn).0, "identity"))
         }
     }];
     if kind == Kind::User && ctx.is_allowed("tidegate:ListUserStatuses", "*") {
         cells.insert(0, status_cell(&account.user_status(entry.id), ctx.viewer.now));
     }
-    if let Some(user) = report.map(|report| report.for_user(entry)) {
+    if has_report {
+        let user = CredentialSummary::new(snapshot, name);
         let key_age = |time| if user.oldest_key.is_some() { ctx.ago(time) } else { String::new() };
         cells.extend([
             cell("MFA", if user.has_mfa { "Enabled" } else { "None" }.to_owned()),
@@ -238,6 +160,46 @@ fn status_cell(status: &UserStatus, now: UnixMillis) -> Cell {
     Cell { column: "Status", text, is_warning: !status.is_active(now.0) }
 }
 
+/// Returns the page's entries followed by the next one, if any, and the number of matches on all
+/// pages. Only a search or a filter scans the account.
+fn select<'a>(
+    ctx: &PageContext<'_>,
+    snapshot: &'a Snapshot,
+    kind: Kind,
+    manager: Manager,
+    has_report: bool,
+) -> (Vec<ListEntry<'a>>, usize) {
+    let (account, text) = (&*snapshot.account, ctx.query("q").to_ascii_lowercase());
+    let after = ctx.query("after").to_ascii_lowercase();
+    let is_filtered =
+        has_report && USER_FILTERS.iter().any(|(field, _)| ctx.request.query.has(field));
+    let is_match = |entry: &ListEntry<'_>| {
+        entry.contains(&text)
+            && (!is_filtered || CredentialSummary::new(snapshot, entry.name).passes_filters(ctx))
+    };
+    let total = if text.is_empty() && !is_filtered {
+        listing::count(account, kind, manager)
+    } else {
+        listing::entries(account, kind, manager, "").filter(is_match).count()
+    };
+    let rest = listing::entries(account, kind, manager, &after)
+        .skip_while(|entry| entry.name.eq_ignore_ascii_case(&after));
+    (rest.filter(is_match).take(ROWS_MAX + 1).collect(), total)
+}
+
+/// Returns the tabs of the policy list. Each counts its matches, so a search covers all of them.
+fn tabs(ctx: &PageContext<'_>, snapshot: &Snapshot, current: Manager) -> Vec<Tab> {
+    let tab = |manager: Manager| {
+        let (_, total) = select(ctx, snapshot, Kind::Policy, manager, false);
+        Tab {
+            url: link("/policies", &[("scope", manager.scope()), ("q", ctx.query("q"))]),
+            label: format!("{} ({})", manager.label(), humanize::with_separators(total as u64)),
+            is_current: manager == current,
+        }
+    };
+    Manager::ALL.map(tab).into()
+}
+
 pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, ConsoleError> {
     let snapshot = ctx.node.snapshot(kind.list_operation(), Some(kind.collection())).await?;
     let has_report = kind == Kind::User
@@ -245,28 +207,29 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
             .iter()
             .all(|action| ctx.is_allowed(action, "*"))
         && ctx.node.snapshot("GetCredentialReport", None).await.is_ok();
-    let report = has_report.then(|| CredentialReport::new(&snapshot));
-    let mut found = find(&snapshot.account, kind, ctx.query("q"));
-    if let Some(report) = &report {
-        found.retain(|user| report.for_user(user).passes_filters(ctx));
-    }
-    let start = found.partition_point(|entry| entry.sort_key().as_str() <= ctx.query("after"));
-    let last = found.get(start + ROWS_MAX - 1).filter(|_| found.len() > start + ROWS_MAX);
+    let manager = match kind {
+        Kind::Policy => Manager::parse(ctx.query("scope")),
+        _ => Manager::Customer,
+    };
+    let (mut found, total) = select(ctx, &snapshot, kind, manager, has_report);
+    let has_more = found.len() > ROWS_MAX;
+    found.truncate(ROWS_MAX);
+    let last = found.last().filter(|_| has_more);
     let quarantines = match kind {
         Kind::User | Kind::Role => super::quarantine::list_active(ctx).await.unwrap_or_default(),
         Kind::Group | Kind::Policy => Vec::new(),
     };
     let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.principal_id).collect();
-    let rows = found.iter().skip(start).take(ROWS_MAX).map(|entry| TableRow {
+    let rows = found.iter().map(|entry| TableRow {
         name: entry.name,
         url: kind.page_url(&entry.identifier(ctx, kind)),
         is_quarantined: quarantined.contains(entry.id),
-        cells: cells(ctx, &snapshot, kind, entry, report.as_ref()),
+        cells: cells(ctx, &snapshot, kind, entry, has_report),
     });
-    let number = if found.is_empty() {
+    let number = if total == 0 {
         format!("No {} found", kind.as_str())
     } else {
-        humanize::count(found.len(), kind.as_str())
+        humanize::count(total, kind.as_str())
     };
     let list = ListPage {
         ctx,
@@ -275,9 +238,12 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
             "" => number,
             text => format!("{number} matching “{text}”"),
         },
+        scope: manager.scope(),
+        tabs: if kind == Kind::Policy { tabs(ctx, &snapshot, manager) } else { Vec::new() },
         filters: if has_report { &USER_FILTERS } else { &[] },
         rows: rows.collect(),
-        next: last.map(|last| ctx.request.url_with("after", &last.sort_key())),
+        first: (!ctx.query("after").is_empty()).then(|| ctx.request.url_with("after", "")),
+        next: last.map(|last| ctx.request.url_with("after", &last.name.to_ascii_lowercase())),
         create_button: create_button(ctx, kind),
     };
     Ok(Page::new(kind.list_operation().trim_start_matches("List"), &list))

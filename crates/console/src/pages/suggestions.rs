@@ -3,7 +3,7 @@
 use askama::Template;
 use tidegate_policy::catalog::{Catalog, Service};
 
-use super::list;
+use super::listing;
 use crate::{
     context::PageContext, humanize::short_name, kind::Kind, layout::Page, node::ConsoleError,
 };
@@ -23,8 +23,8 @@ async fn entities(ctx: &PageContext<'_>, kind: Kind) -> Result<Vec<String>, Cons
         return Ok(Vec::new());
     }
     let snapshot = ctx.node.snapshot(operation, Some(kind.collection())).await?;
-    let found = list::find(&snapshot.account, kind, short_name(ctx.query("q")));
-    Ok(found.iter().take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
+    let found = listing::find(&snapshot.account, kind, short_name(ctx.query("q")));
+    Ok(found.take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
 }
 
 /// Suggests service prefixes before the colon, and that service's actions after it.

@@ -8,8 +8,8 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint, ReplicationState, Snapshot,
-    TargetNode, Viewer,
+    ConsoleError, ExplainedDecision, IamResponse, Node, Permission, PermissionHint,
+    ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
 use tidegate_policy::UnixMillis;
@@ -64,7 +64,7 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(form))
+        Box::pin(self.call_iam("/", form))
     }
 
     fn grpc<'a>(
@@ -78,6 +78,26 @@ impl Node for ConsoleAgent<'_> {
 
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint {
         self.predict(action, arn)
+    }
+
+    fn has_permission(&self, permission: &Permission) -> bool {
+        self.check(permission)
+    }
+
+    fn depends_on(&self, arn: &str, id: &str) -> bool {
+        super::permissions::depends_on(&self.user.caller, arn, id)
+    }
+
+    fn has_recent_sign_in(&self, margin: Duration) -> bool {
+        let (caller, now) = (&self.user.caller, self.cluster.platform.wall().0);
+        let then = now.saturating_add(margin.as_secs().saturating_mul(1_000));
+        tidegate_model::sign_in::sign_in_session_name(&caller.reference.lineage)
+            .and_then(|name| caller.state.sign_in_session(&name, now))
+            .is_none_or(|session| session.is_fresh(then))
+    }
+
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam("/strong", form))
     }
 
     fn snapshot(

@@ -2,9 +2,10 @@
 
 use tidegate_api::{Service, decide::INLINE_STEPS};
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_console::node::PermissionHint;
-use tidegate_policy::{Action, Decision, Effect, Request, WorkLimit};
-use tidegate_service::{Caller, predict};
+use tidegate_console::node::{Permission, PermissionHint, PermissionTarget};
+use tidegate_model::{RequiredPermission, TargetResource};
+use tidegate_policy::{Action, Decision, Effect, PolicySource, Request, WorkLimit};
+use tidegate_service::{Caller, check_permissions, predict};
 
 use super::agent::ConsoleAgent;
 
@@ -13,15 +14,36 @@ const FORM_KEYS: [&str; 4] =
     ["iam:policyarn", "iam:permissionsboundary", "aws:requesttag", "aws:tagkeys"];
 
 impl ConsoleAgent<'_> {
-    /// Evaluates `action` as enforcement would, and records nothing. `arn` is `None` if the form
-    /// names the resource.
-    pub(super) fn predict(&self, action: &str, arn: Option<&str>) -> PermissionHint {
+    /// Returns the caller with the condition keys of a request for `action`.
+    fn caller_for(&self, action: &str) -> Caller {
         let (api, cluster) = (self.api, self.cluster);
         let is_global = action.split(':').next() == Some(Service::Iam.name());
         let region = if is_global { GLOBAL_REGION } else { cluster.region.as_str() };
         let context =
             api.global_keys.for_request(cluster, &self.parts, self.request.peer.address, region);
-        let caller = Caller { context, ..self.user.caller.clone() };
+        Caller { context, ..self.user.caller.clone() }
+    }
+
+    /// Checks a permission as enforcement would, and records nothing.
+    pub(super) fn check(&self, permission: &Permission) -> bool {
+        let caller = Caller { checks: None, ..self.caller_for(&permission.action) };
+        let target = match &permission.target {
+            PermissionTarget::Arn(arn) => TargetResource::by_arn(&caller.state, arn),
+            PermissionTarget::Entity(kind, name) => {
+                TargetResource::entity(&caller.state, *kind, name)
+            }
+        };
+        let mut required = RequiredPermission::new(&permission.action, target);
+        for (key, value) in &permission.keys {
+            required = required.with(key, value.as_str());
+        }
+        check_permissions(&caller, &[required]).is_ok()
+    }
+
+    /// Evaluates `action` as enforcement would, and records nothing. `arn` is `None` if the form
+    /// names the resource.
+    pub(super) fn predict(&self, action: &str, arn: Option<&str>) -> PermissionHint {
+        let (cluster, caller) = (self.cluster, self.caller_for(action));
         let (view, now) = (cluster.views.load(), cluster.platform.wall());
         let limit = WorkLimit::new(INLINE_STEPS);
         match predict(&view, &caller, action, arn.unwrap_or("*"), now, limit.budget()) {
@@ -34,6 +56,18 @@ impl ConsoleAgent<'_> {
             Ok(_) | Err(_) => PermissionHint::Denied,
         }
     }
+}
+
+/// Returns true if the caller derives from, or gets permissions from, the entity with this ARN and
+/// unique ID.
+pub(super) fn depends_on(caller: &Caller, arn: &str, id: &str) -> bool {
+    let (principal, state) = (&caller.resolved.principal, &caller.state);
+    let groups = principal.username.iter().flat_map(|user| state.groups_of(user));
+    let mut sources = caller.resolved.policies.identity.iter().map(|policy| policy.source());
+    *principal.entity_id == *id
+        || caller.reference.lineage.iter().any(|entry| entry == id)
+        || groups.filter_map(|name| state.group(name)).any(|group| group.value.id == id)
+        || sources.any(|source| matches!(source, PolicySource::Managed(own) if own.as_str() == arn))
 }
 
 /// Returns true if the fields of a form could still turn a deny into an allow.

@@ -77,11 +77,15 @@ impl ConsoleAgent<'_> {
         Ok(request.body(()).map_err(unavailable)?.into_parts().0)
     }
 
-    pub(super) async fn call_iam(&self, form: String) -> Result<IamResponse, ConsoleError> {
+    pub(super) async fn call_iam(
+        &self,
+        path: &str,
+        form: String,
+    ) -> Result<IamResponse, ConsoleError> {
         let body = Bytes::from(form);
         let parts = self.signed_head(
             (GLOBAL_REGION, "iam"),
-            "/",
+            path,
             "application/x-www-form-urlencoded",
             &body,
         )?;
