@@ -8,14 +8,17 @@ use crate::{
     node_local::ROOT_ENTITY,
     resource::{Resource, ResourceBody, split_owned_name},
     sign_in::{
-        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, PendingSignIn, RecoverRoot,
-        RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep, UsedAssertion,
+        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, Passkey, PendingSignIn,
+        RecoverRoot, RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep,
+        UsedAssertion,
     },
 };
 
 /// Maximum number of sessions per user. Also limits a user's pending sign-ins, known devices and
 /// recent assertions.
 const PER_USER_MAX: usize = 32;
+/// Maximum number of recently used sign-in tokens per principal. One broker serves many users.
+const PER_BROKER_MAX: usize = 256;
 /// Maximum number of expired records that one sign-in deletes.
 const SWEEP_MAX: usize = 64;
 
@@ -72,7 +75,8 @@ impl ApplyContext<'_> {
         let evicted = if own().count() >= PER_USER_MAX {
             own().min_by_key(|s| s.authenticated)
         } else if all().count() >= ResourceKind::SignInSession.quota().1 {
-            all().min_by_key(|s| s.authenticated)
+            // Brokered sessions need no permission, so they must not displace the others.
+            all().min_by_key(|s| (!s.is_brokered(), s.authenticated))
         } else {
             None
         };
@@ -196,14 +200,14 @@ impl ApplyContext<'_> {
                 state.recovery_codes.extract_if(.., |code| code == hash).count() > 0
             }
             Some(Factor::Enrollment(device)) => {
-                let account = self.account;
-                let entity = account.user_id(user).ok_or_else(sign_in_failed)?;
-                // The password alone must never add a device next to an existing one.
-                require(account.factor_count(user) == 0)?;
-                require(account.requires_mfa(entity, self.time))?;
-                self.creators = vec![entity.to_owned()];
-                self.inherit_creators(user);
+                self.begin_enrollment(user)?;
                 self.add_device(user, device)?;
+                true
+            }
+            Some(Factor::PasskeyEnrollment(passkey)) => {
+                self.begin_enrollment(user)?;
+                let creators = self.creators.clone();
+                state.passkeys.push(Passkey { created: self.time, creators, ..passkey.clone() });
                 true
             }
             Some(Factor::Passkey(used)) => {
@@ -220,6 +224,18 @@ impl ApplyContext<'_> {
                 true
             }
         })
+    }
+
+    /// Checks that a user may add a device during sign-in, and makes the user its creator.
+    fn begin_enrollment(&mut self, user: &str) -> Result<(), Rejection> {
+        let account = self.account;
+        let entity = account.user_id(user).ok_or_else(sign_in_failed)?;
+        // The password alone must never add a device next to an existing one.
+        require(account.factor_count(user) == 0)?;
+        require(account.requires_mfa(entity, self.time))?;
+        self.creators = vec![entity.to_owned()];
+        self.inherit_creators(user);
+        Ok(())
     }
 
     fn set_new_password(
@@ -256,7 +272,8 @@ impl ApplyContext<'_> {
 
     fn federated(&mut self, c: &FederatedSignIn) -> Result<(), Rejection> {
         let (account, now, kind) = (self.account, self.time, ResourceKind::UsedAssertion);
-        require(account.resource(ResourceKind::SignInProvider, &c.session.provider).is_some())?;
+        let provider = account.resource(ResourceKind::SignInProvider, &c.session.provider);
+        require(provider.is_some() || c.session.is_brokered() && c.session.provider.is_empty())?;
         require(account.resource(kind, &c.assertion).is_none())?;
         // Nodes check assertions by their own clocks, which the Raft group's time may be ahead of.
         let verified_at = now.min(c.session.authenticated);
@@ -267,13 +284,16 @@ impl ApplyContext<'_> {
             )
         };
         let (quota, max) = kind.quota();
+        // Sign-in tokens leave half of the quota to identity providers.
+        let (owner_max, max) =
+            if c.session.is_brokered() { (PER_BROKER_MAX, max / 2) } else { (PER_USER_MAX, max) };
         if account
             .owned_by(kind, split_owned_name(&c.assertion).0)
             .filter(|r| is_unexpired(&r.value))
             .count()
-            >= PER_USER_MAX
+            >= owner_max
         {
-            return Err(Rejection::limit("AssertionsPerPerson", PER_USER_MAX));
+            return Err(Rejection::limit("AssertionsPerPerson", owner_max));
         }
         if account.resources(kind).filter(|r| is_unexpired(&r.value)).count() >= max {
             return Err(Rejection::limit(quota, max));
@@ -281,7 +301,8 @@ impl ApplyContext<'_> {
         for old in account.resources(kind).filter(|r| !is_unexpired(&r.value)).take(SWEEP_MAX) {
             self.delete_named(kind, &old.value.name);
         }
-        // An assertion is valid for at most ten minutes. The rest is a margin for clock skew.
+        // An assertion is valid for at most ten minutes, and a sign-in token for fifteen. The rest
+        // is a margin for clock skew.
         self.put_body(
             &c.assertion,
             ResourceBody::UsedAssertion(UsedAssertion { expires: now + 4 * FRESH_MILLIS }),
