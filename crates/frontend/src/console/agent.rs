@@ -8,7 +8,7 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    ConsoleError, ExplainedDecision, IamResponse, Node, Permission, PermissionHint,
+    AccessKey, ConsoleError, ExplainedDecision, IamResponse, Node, Permission, PermissionHint,
     ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
@@ -66,7 +66,15 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam("/", form))
+        Box::pin(self.call_iam(None, "/", form))
+    }
+
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam(Some(key), "/", form))
     }
 
     fn grpc<'a>(
@@ -99,7 +107,7 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam("/strong", form))
+        Box::pin(self.call_iam(None, "/strong", form))
     }
 
     fn snapshot(
