@@ -12,6 +12,7 @@ pub(crate) mod list;
 mod listing;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
+pub(crate) mod switch_link;
 pub(crate) mod user_security;
 pub(crate) mod user_status;
 

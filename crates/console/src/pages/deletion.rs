@@ -8,6 +8,7 @@ mod inventory;
 mod plan;
 
 use askama::Template;
+use tidegate_policy::PrincipalKind;
 use tidegate_proto::compliance::v1 as pb;
 
 use self::{
@@ -83,7 +84,9 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
         page.heading = format!("You can’t delete {noun} {} now", subject.name);
     }
     if obstacles.needs_sign_in {
-        let next = kind.deletion_url(subject.identifier());
+        // A new sign-in may be to another account, where the name is a different entity's.
+        let returns_here = ctx.viewer.principal.kind != PrincipalKind::AssumedRole;
+        let next = if returns_here { kind.deletion_url(&subject.name) } else { "/".to_owned() };
         page.links.push((link("/signin", &[("why", "fresh"), ("next", &next)]), "Sign in again"));
     }
     page.obstacles = obstacles.messages;

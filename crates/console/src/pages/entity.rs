@@ -4,8 +4,8 @@ use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
 use super::{
-    credentials, inherited, instance_profiles, listing::Manager, quarantine, user_security,
-    user_status,
+    credentials, inherited, instance_profiles, listing::Manager, quarantine, switch_link,
+    user_security, user_status,
 };
 use crate::{
     audit_log, code,
@@ -57,6 +57,7 @@ pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let role = Entity::get(ctx, Kind::Role).await?;
     let sections = vec![
         role.trust(),
+        switch_link::section(ctx, role.arn()),
         role.policies().await,
         instance_profiles::of_role(ctx, role.name(), role.arn()).await,
         user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
