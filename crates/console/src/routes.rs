@@ -10,9 +10,9 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        accounts, audit, cluster, compliance, controls, create, development, editor, entity, home,
-        instance_profiles, list, password_policy, policy, propagation, providers, report,
-        resources, reviews, services, simulator, suggestions,
+        accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
+        entity, home, instance_profiles, list, password_policy, policy, propagation, providers,
+        report, resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -34,6 +34,10 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/group", "/groups", |v| Box::pin(entity::group(v))),
     ("/role", "/roles", |v| Box::pin(entity::role(v))),
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),
+    ("/user/delete", "/users", |v| Box::pin(deletion::page(v, Kind::User))),
+    ("/group/delete", "/groups", |v| Box::pin(deletion::page(v, Kind::Group))),
+    ("/role/delete", "/roles", |v| Box::pin(deletion::page(v, Kind::Role))),
+    ("/policy/delete", "/policies", |v| Box::pin(deletion::page(v, Kind::Policy))),
     ("/versions", "/policies", |v| Box::pin(policy::versions(v))),
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
     ("/password-policy", "/password-policy", |v| Box::pin(password_policy::page(v))),

@@ -10,7 +10,7 @@ use crate::{
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        accounts, controls, create, credentials, development, editor, exceptions,
+        accounts, controls, create, credentials, deletion, development, editor, exceptions,
         instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
         user_security, user_status,
     },
@@ -80,6 +80,7 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         }
         "SignOffAccessReview" => reviews::campaign::sign_off(ctx).await,
         "CancelAccessReview" => reviews::campaign::cancel(ctx).await,
+        "DeleteEntity" => deletion::submit(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {

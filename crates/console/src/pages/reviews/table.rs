@@ -7,6 +7,7 @@ use tidegate_proto::compliance::v1::{
 
 use super::{api, filter};
 use crate::{
+    access,
     context::PageContext,
     html::Html,
     humanize::{self, short_name},
@@ -84,7 +85,11 @@ impl<'a> Row<'a> {
         Self {
             item,
             name,
-            url: if is_deleted { String::new() } else { page.page_url(name) },
+            url: if is_deleted {
+                String::new()
+            } else {
+                access::link_if_open(ctx, page.page_url(name))
+            },
             kind,
             warnings: applicable(&warnings),
             policies: describe_policies(&access),
