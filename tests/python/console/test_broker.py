@@ -28,7 +28,8 @@ class Broker:
         self.user = self.iam.create_user(UserName="broker")["User"]["Arn"]
         own = {"PolicyName": "all", "PolicyDocument": policy(EVERYTHING)}
         self.iam.put_user_policy(UserName="broker", **own)
-        trust = {"Action": "sts:*", "Principal": {"AWS": self.account}}
+        actions = ["sts:AssumeRole", "sts:TagSession", "sts:SetSourceIdentity"]
+        trust = {"Action": actions, "Principal": {"AWS": self.account}}
         role = self.iam.create_role(
             RoleName="admin", Path="/team/", AssumeRolePolicyDocument=policy(trust)
         )
@@ -205,8 +206,8 @@ def test_session_and_unused_link_end_with_their_source(broker, cause):
     else:
         added = broker.tidegate("quarantine", "add", targets[cause], "--reason", "test")
     assert not browser.is_signed_in()
-    assert Browser(broker.cluster).send(unused).status in (400, 403)
-    assert broker.request_token(credentials).status in (400, 403)
+    assert Browser(broker.cluster).send(unused).status == 403
+    assert broker.request_token(credentials).status == 403
     if cause in targets:
         broker.tidegate("quarantine", "lift", added["accepted"]["quarantine_id"], "--wait")
         assert not browser.is_signed_in()
@@ -306,7 +307,7 @@ def test_confirmation_pages(shared_broker, chromium):
 
 
 def test_expiration_audit_and_secrecy(tidegate):
-    options = {"log": "debug,openraft=off,h2=off,sled=off,rustls=off", "args": ["--in-memory"]}
+    options = {"log": "info,openraft=off,tidegate=trace", "args": ["--in-memory"]}
     with dev_cluster(tidegate, cls=ConsoleCluster, **options) as cluster:
         broker = Broker(cluster)
         credentials = broker.assume(DurationSeconds=1500)

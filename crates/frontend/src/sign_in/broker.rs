@@ -117,6 +117,16 @@ fn presented_identity(credentials: &Credentials) -> Identity {
     }
 }
 
+/// Turns an authentication error into a denial. At a voter, a retry cannot help.
+fn rejected(error: ServiceError) -> ServiceError {
+    match error.reason {
+        Reason::InvalidClientTokenId | Reason::SessionRevoked => {
+            denied(format!("The credentials are no longer valid: {}", error.message))
+        }
+        _ => error,
+    }
+}
+
 /// Validates a session token against the latest state of its account. Returns its caller, and the
 /// record of a session that starts now and lasts for at most `duration` milliseconds.
 async fn admit(
@@ -128,8 +138,9 @@ async fn admit(
     req.read_at_voter(account).await?.ok_or_else(|| denied(INVALID_CREDENTIALS))?;
     let (view, now) = (req.cluster.views.load(), req.now());
     let cache = &req.frontend.api.signing_keys;
-    let credentials = sign_in::open(&view, &req.cluster.cluster_key, cache, token)?;
-    let caller = session::caller(req, &credentials)?;
+    let credentials =
+        sign_in::open(&view, &req.cluster.cluster_key, cache, token).map_err(rejected)?;
+    let caller = session::caller(req, &credentials).map_err(rejected)?;
     sign_in::check_brokered(&view, &caller, UnixMillis(now))?;
     let asserted_by = credentials.federation.as_ref().map(|federation| &federation.provider);
     let provider = caller
