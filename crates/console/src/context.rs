@@ -1,11 +1,21 @@
 //! The per-request context, with typed API calls on behalf of the signed-in user.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Buf as _;
-use futures::channel::oneshot;
+use futures::{
+    channel::oneshot,
+    future::{Either, select},
+};
 use prost::Message;
-use tidegate_policy::UnixMillis;
+use tidegate_policy::{PrincipalKind, UnixMillis};
 
 use crate::{
     Request, humanize,
@@ -59,6 +69,11 @@ impl<'a> PageContext<'a> {
     pub(crate) fn name(&self) -> &str {
         let arn = &*self.viewer.principal.arn;
         arn.split_once(":assumed-role/").map_or(humanize::short_name(arn), |(_, session)| session)
+    }
+
+    /// Returns false for the principals that can never assume a role.
+    pub(crate) fn can_switch_role(&self) -> bool {
+        !matches!(self.viewer.principal.kind, PrincipalKind::Root | PrincipalKind::FederatedUser)
     }
 
     /// Returns the ARN of an IAM resource, such as `user/ada`, in the user's account.
@@ -149,6 +164,25 @@ impl<'a> PageContext<'a> {
             responses.push(A::decode((&mut body).take(length)).map_err(|_| decode_error())?);
         }
         Ok(responses)
+    }
+
+    /// Like [`Self::compute`]. The argument of `work` returns `false` after `limit`, or once the
+    /// client has disconnected.
+    pub(crate) async fn compute_within<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        work: impl FnOnce(&dyn Fn() -> bool) -> T + Send + 'static,
+    ) -> Result<T, ConsoleError> {
+        let alive = Arc::new(());
+        let weak = Arc::downgrade(&alive);
+        let result = pin!(self.compute(move || work(&|| weak.strong_count() > 0)));
+        match select(result, self.node.sleep(limit)).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), result)) => {
+                drop(alive);
+                result.await
+            }
+        }
     }
 
     /// Runs CPU-bound work off the request threads.

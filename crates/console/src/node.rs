@@ -5,8 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis, catalog::ServiceDefinitions};
+use tidegate_policy::{
+    AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
+};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
+
+use crate::role_link::SwitchedRole;
 
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
 /// permissions.
@@ -16,6 +20,13 @@ pub trait Node: Sync {
 
     /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
+
+    /// Like [`Self::iam`], but signs with an access key that the API has just returned to the user.
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>>;
 
     /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
     /// a streaming call must terminate on its own.
@@ -81,6 +92,25 @@ pub struct Viewer {
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
+    /// The role that the user has switched to. While it is active, the other fields describe it.
+    pub switched_role: Option<SwitchedRole>,
+    /// The console's origin, for links that users share.
+    pub console_url: String,
+}
+
+/// A long-term access key.
+#[derive(Clone, Copy)]
+pub struct AccessKey<'a> {
+    /// The access key ID.
+    pub id: &'a str,
+    /// The secret access key.
+    pub secret: &'a str,
+}
+
+impl core::fmt::Debug for AccessKey<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AccessKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The node to send a request to.
@@ -145,6 +175,7 @@ impl ConsoleError {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {
             "accessdenied" | "quarantined" => 403,
             "nosuchentity" => 404,
+            "identitychanged" => 409,
             "validationerror" | "invalidinput" | "invalidtoken" => 400,
             _ => 503,
         }
@@ -181,6 +212,11 @@ impl Snapshot {
     /// Creates a snapshot. `view` provides the last-used times.
     pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
         Self { account, view, now }
+    }
+
+    /// Returns the account's organization, which is the whole cluster.
+    pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
+        self.view.organization()
     }
 
     /// Returns when the access key or role with this ID was last used.

@@ -10,8 +10,9 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        audit, cluster, compliance, controls, development, editor, entity, home, list, policy,
-        propagation, report, resources, reviews, services, simulator, suggestions,
+        accounts, audit, cluster, compliance, controls, development, editor, entity, home,
+        instance_profiles, list, password_policy, policy, propagation, providers, report,
+        resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -32,20 +33,29 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),
     ("/versions", "/policies", |v| Box::pin(policy::versions(v))),
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
+    ("/password-policy", "/password-policy", |v| Box::pin(password_policy::page(v))),
+    ("/providers", "/providers", |v| Box::pin(providers::list(v))),
+    ("/provider", "/providers", |v| Box::pin(providers::page(v))),
+    ("/instance-profiles", "/instance-profiles", |v| Box::pin(instance_profiles::list(v))),
+    ("/instance-profile", "/instance-profiles", |v| Box::pin(instance_profiles::page(v))),
     ("/resources", "/resources", |v| Box::pin(resources::list(v))),
     ("/resource", "/resources", |v| Box::pin(resources::page(v))),
     ("/services", "/resources", |v| Box::pin(services::list(v))),
     ("/service", "/resources", |v| Box::pin(services::page(v))),
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
+    ("/who-can", "/simulator", |v| Box::pin(super::pages::who_can::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
+    ("/audit/export", "/audit", |v| Box::pin(audit::export::download(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
     ("/compliance/controls", "/compliance", |v| Box::pin(controls::page(v))),
     ("/compliance/reviews", "/compliance", |v| Box::pin(reviews::list::page(v))),
     ("/compliance/reviews/campaign", "/compliance", |v| Box::pin(reviews::campaign::page(v))),
     ("/compliance/reviews/confirm", "/compliance", |v| Box::pin(reviews::confirm::page(v))),
     ("/compliance/reviews/download", "/compliance", |v| Box::pin(reviews::campaign::download(v))),
-    ("/compliance", "/compliance", |_| Box::pin(async { Ok(compliance::page()) })),
+    ("/compliance", "/compliance", |v| Box::pin(async { Ok(compliance::page(v)) })),
     ("/compliance/report", "/compliance", |v| Box::pin(report::page(v))),
+    ("/accounts", "/accounts", |v| Box::pin(accounts::list::page(v))),
+    ("/account", "/accounts", |v| Box::pin(accounts::detail::page(v))),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),
     ("/suggestions", "", |v| Box::pin(suggestions::page(v))),
@@ -67,6 +77,9 @@ pub fn handle<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Rep
                 Err(ConsoleError::new("NoSuchEntity", "There is no page at this URL.")),
             );
         };
+        if let Err(error) = layout::check_form_identity(&ctx) {
+            return layout::render_page(&ctx, menu, Err(error));
+        }
         if request.form.has("Action") {
             match submit::handle_form(&ctx).await {
                 Ok(Outcome::Redirect(url)) => return Reply::SeeOther(url),

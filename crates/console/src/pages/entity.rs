@@ -3,7 +3,7 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, quarantine, user_security, user_status};
+use super::{credentials, instance_profiles, quarantine, switch_link, user_security, user_status};
 use crate::{
     audit_log, code,
     context::PageContext,
@@ -34,7 +34,7 @@ pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         user.groups().await,
         credentials::keys(ctx, user.name(), user.arn()).await,
         credentials::password(ctx, user.name(), user.arn()).await,
-        user_security::mfa_devices(ctx, user.name(), user.arn()).await,
+        user_security::mfa_devices(ctx, user.details()).await,
         user_security::sessions(ctx, Kind::User, user.name(), user.arn()).await,
         user.last_use().await,
     ];
@@ -51,7 +51,9 @@ pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let role = Entity::get(ctx, Kind::Role).await?;
     let sections = vec![
         role.trust(),
+        switch_link::section(ctx, role.arn()),
         role.policies().await,
+        instance_profiles::of_role(ctx, role.name(), role.arn()).await,
         user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
         role.last_use().await,
         role.recent_sessions().await,

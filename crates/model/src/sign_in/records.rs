@@ -107,6 +107,9 @@ crate::resource::messages! {
         device: Vec<u8> = (bytes = "vec", tag = "13");
         /// The root user's reason for signing in, or empty if none was required.
         reason: String = (string, tag = "14");
+        /// The session token of the role that the browser has switched to, encrypted with the
+        /// secret in its role cookie. Empty if there is none.
+        role: Vec<u8> = (bytes = "vec", tag = "15");
         /// For a brokered session, the principals and access keys that its credentials derive from,
         /// including their own. Empty for all other sessions.
         lineage: Vec<String> = (string, repeated, tag = "20");
@@ -123,7 +126,7 @@ crate::resource::messages! {
         key: Vec<u8> = (bytes = "vec", tag = "4");
         /// Hash of the authorization code and, after it is redeemed, of the latest refresh token.
         current: Vec<u8> = (bytes = "vec", tag = "5");
-        /// Hash of the previous refresh token.
+        /// Hash of the refresh token that `current` was issued for. Empty if that was the code.
         previous: Vec<u8> = (bytes = "vec", tag = "6");
         /// Time at which `current` was issued.
         rotated: u64 = (uint64, tag = "7");
