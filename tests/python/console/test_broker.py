@@ -94,7 +94,7 @@ def broker(shared_cluster) -> Broker:
 
 @pytest.fixture(scope="module")
 def shared_broker(shared_cluster) -> Broker:
-    """For tests that do not change the account."""
+    """For tests that do not change the user, the role or the controls."""
     return Broker(shared_cluster)
 
 
@@ -166,7 +166,8 @@ def test_session_keeps_policies_tags_and_address_restrictions(shared_broker):
 
 def test_federated_user_gains_nothing(shared_broker):
     browser = shared_broker.signed_in(shared_broker.federate())
-    assert "cannot call IAM" in browser.send("/").text
+    home = browser.send("/").text
+    assert "cannot call IAM" in home and 'href="/users"' not in home
     assert browser.send("/audit").status == 200
     assert "cannot call IAM" in browser.send("/users").text
     assert browser.send("/groups", {"Action": "CreateGroup", "GroupName": "g"}).status != 303
@@ -211,6 +212,19 @@ def test_session_and_unused_link_end_with_their_source(broker, cause):
     if cause in targets:
         broker.tidegate("quarantine", "lift", added["accepted"]["quarantine_id"], "--wait")
         assert not browser.is_signed_in()
+
+
+def test_role_in_another_account_depends_on_its_user(broker, shared_broker):
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": broker.account}})
+    role = shared_broker.iam.create_role(RoleName="guest", AssumeRolePolicyDocument=trust)["Role"]
+    credentials = broker.assume(RoleArn=role["Arn"])
+    browser = broker.signed_in(credentials)
+    broker.tidegate("user", "set", "broker", "--type", "service", "--wait")
+    assert not browser.is_signed_in()
+    broker.tidegate("user", "set", "broker", "--type", "human", "--wait")
+    browser = broker.signed_in(credentials)
+    broker.tidegate("quarantine", "add", broker.user, "--reason", "test")
+    assert not browser.is_signed_in()
 
 
 def test_administrator_lists_and_revokes_the_session(broker):
@@ -334,13 +348,13 @@ def test_expiration_audit_and_secrecy(tidegate):
         cluster.advance_clock(600)
         assert not long.is_signed_in()
 
-        def recorded(event: str, result: str) -> list[dict]:
+        def recorded(event: str, failed: bool) -> list[dict]:
             def find():
-                return [r for r in broker.records(event) if r["responseElements"][event] == result]
+                return [r for r in broker.records(event) if ("errorMessage" in r) == failed]
 
-            return wait_until(find, f"{event} is recorded as {result}")
+            return wait_until(find, f"a record of {event} with {failed=}")
 
-        results = itertools.product(("GetSigninToken", "ConsoleLogin"), ("Success", "Failure"))
+        results = itertools.product(("GetSigninToken", "ConsoleLogin"), (False, True))
         records = [record for result in results for record in recorded(*result)]
         assert {r["userIdentity"]["accessKeyId"] for r in records} == {credentials["AccessKeyId"]}
         wait_until(

@@ -207,7 +207,6 @@ pub(super) async fn issue_token(req: &StepContext<'_>) -> HandlerResult {
     req.cx.audit().unauthenticated(false, |event| {
         (event.account, event.identity) = (credentials.account, presented_identity(&credentials));
     });
-    audit::record_as(req, &browser::GET_SIGNIN_TOKEN, "Failure");
     // Comparing hashes reveals nothing about the secret.
     if hash(&[&presented.access_key_id, &presented.secret])
         != hash(&[&credentials.access_key_id, credentials.secret.expose()])
