@@ -10,9 +10,9 @@ use crate::{
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        accounts, controls, credentials, development, editor, exceptions, instance_profiles,
-        password_policy, providers, quarantine, reviews, sign_in_settings, user_security,
-        user_status,
+        accounts, controls, credentials, deletion, development, editor, exceptions,
+        instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
+        user_security, user_status,
     },
     request::link,
     xml::Xml,
@@ -74,6 +74,7 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         }
         "SignOffAccessReview" => reviews::campaign::sign_off(ctx).await,
         "CancelAccessReview" => reviews::campaign::cancel(ctx).await,
+        "DeleteEntity" => deletion::submit(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {

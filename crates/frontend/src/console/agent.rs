@@ -8,7 +8,7 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    AccessKey, ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint,
+    AccessKey, ConsoleError, ExplainedDecision, IamResponse, Node, Permission, PermissionHint,
     ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::Collection;
@@ -68,7 +68,7 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(None, form))
+        Box::pin(self.call_iam(None, "/", form))
     }
 
     fn iam_with_key<'a>(
@@ -76,7 +76,7 @@ impl Node for ConsoleAgent<'_> {
         key: AccessKey<'a>,
         form: String,
     ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(Some(key), form))
+        Box::pin(self.call_iam(Some(key), "/", form))
     }
 
     fn grpc<'a>(
@@ -90,6 +90,26 @@ impl Node for ConsoleAgent<'_> {
 
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint {
         self.predict(action, arn)
+    }
+
+    fn has_permission(&self, permission: &Permission) -> bool {
+        self.check(permission)
+    }
+
+    fn depends_on(&self, arn: &str, id: &str) -> bool {
+        super::permissions::depends_on(&self.user.caller, arn, id)
+    }
+
+    fn has_recent_sign_in(&self, margin: Duration) -> bool {
+        let (caller, now) = (&self.user.caller, self.cluster.platform.wall().0);
+        let then = now.saturating_add(margin.as_secs().saturating_mul(1_000));
+        tidegate_model::sign_in::sign_in_session_name(&caller.reference.lineage)
+            .and_then(|name| caller.state.sign_in_session(&name, now))
+            .is_none_or(|session| session.is_fresh(then))
+    }
+
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam(None, "/strong", form))
     }
 
     fn snapshot(
