@@ -15,7 +15,7 @@ use futures::{
     future::{Either, select},
 };
 use prost::Message;
-use tidegate_policy::UnixMillis;
+use tidegate_policy::{PrincipalKind, UnixMillis};
 
 use crate::{
     Request, humanize,
@@ -71,6 +71,11 @@ impl<'a> PageContext<'a> {
         arn.split_once(":assumed-role/").map_or(humanize::short_name(arn), |(_, session)| session)
     }
 
+    /// Returns false for the principals that can never assume a role.
+    pub(crate) fn can_switch_role(&self) -> bool {
+        !matches!(self.viewer.principal.kind, PrincipalKind::Root | PrincipalKind::FederatedUser)
+    }
+
     /// Returns the ARN of an IAM resource, such as `user/ada`, in the user's account.
     pub(crate) fn arn(&self, resource: &str) -> String {
         format!("arn:{}:iam::{}:{resource}", self.viewer.partition, self.viewer.account)
@@ -113,6 +118,18 @@ impl<'a> PageContext<'a> {
     ) -> Result<Xml, ConsoleError> {
         let input: Vec<_> = input.iter().copied().filter(|(_, value)| !value.is_empty()).collect();
         Ok(self.iam_write(operation, &input).await?.0)
+    }
+
+    /// Calls an IAM read operation with strong consistency.
+    pub(crate) async fn iam_strong(
+        &self,
+        operation: &str,
+        input: &[(&str, &str)],
+    ) -> Result<Xml, ConsoleError> {
+        let form =
+            encode_fields([("Action", operation), ("Version", "2010-05-08")].iter().chain(input));
+        let response = self.node.iam_strong(form).await?;
+        Xml::parse_response(&response.xml, &response.hint)
     }
 
     /// Calls an IAM read operation if [`Self::require`] passes. Used for optional page sections.

@@ -4,11 +4,16 @@ pub(crate) mod home;
 
 pub(crate) mod propagation;
 
+pub(crate) mod create;
 pub(crate) mod credentials;
+pub(crate) mod deletion;
 pub(crate) mod entity;
+mod inherited;
 pub(crate) mod list;
+mod listing;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
+pub(crate) mod switch_link;
 pub(crate) mod user_security;
 pub(crate) mod user_status;
 

@@ -10,9 +10,9 @@ use crate::{
     node::{ConsoleError, Node},
     outcome::Outcome,
     pages::{
-        accounts, audit, cluster, compliance, controls, development, editor, entity, home,
-        instance_profiles, list, password_policy, policy, propagation, providers, report,
-        resources, reviews, services, simulator, suggestions,
+        accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
+        entity, home, instance_profiles, list, password_policy, policy, propagation, providers,
+        report, resources, reviews, services, simulator, suggestions,
     },
     submit,
 };
@@ -28,9 +28,16 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/roles", "/roles", |v| Box::pin(list::page(v, Kind::Role))),
     ("/policies", "/policies", |v| Box::pin(list::page(v, Kind::Policy))),
     ("/user", "/users", |v| Box::pin(entity::user(v))),
+    ("/users/new", "/users", |v| Box::pin(async { create::user::page(v) })),
+    ("/roles/new", "/roles", |v| Box::pin(create::role::page(v))),
+    ("/roles/usage", "/roles", |v| Box::pin(create::usage::page(v))),
     ("/group", "/groups", |v| Box::pin(entity::group(v))),
     ("/role", "/roles", |v| Box::pin(entity::role(v))),
     ("/policy", "/policies", |v| Box::pin(policy::page(v))),
+    ("/user/delete", "/users", |v| Box::pin(deletion::page(v, Kind::User))),
+    ("/group/delete", "/groups", |v| Box::pin(deletion::page(v, Kind::Group))),
+    ("/role/delete", "/roles", |v| Box::pin(deletion::page(v, Kind::Role))),
+    ("/policy/delete", "/policies", |v| Box::pin(deletion::page(v, Kind::Policy))),
     ("/versions", "/policies", |v| Box::pin(policy::versions(v))),
     ("/edit", "/policies", |v| Box::pin(editor::page(v))),
     ("/password-policy", "/password-policy", |v| Box::pin(password_policy::page(v))),
@@ -77,6 +84,9 @@ pub fn handle<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Rep
                 Err(ConsoleError::new("NoSuchEntity", "There is no page at this URL.")),
             );
         };
+        if let Err(error) = layout::check_form_identity(&ctx) {
+            return layout::render_page(&ctx, menu, Err(error));
+        }
         if request.form.has("Action") {
             match submit::handle_form(&ctx).await {
                 Ok(Outcome::Redirect(url)) => return Reply::SeeOther(url),

@@ -3,9 +3,12 @@
 use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
-use super::{credentials, instance_profiles, quarantine, user_security, user_status};
+use super::{
+    create::usage, credentials, inherited, instance_profiles, listing::Manager, quarantine,
+    switch_link, user_security, user_status,
+};
 use crate::{
-    audit_log, code,
+    access, audit_log, code,
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
@@ -28,10 +31,13 @@ pub(crate) struct Entity<'a> {
 
 pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let user = Entity::get(ctx, Kind::User).await?;
+    let groups = user.list("ListGroupsForUser").await;
+    let mut policies = user.policy_section().await;
+    inherited::add_rows(ctx, &groups, &mut policies).await;
     let sections = vec![
         user_status::section(ctx, user.name(), user.arn()).await,
-        user.policies().await,
-        user.groups().await,
+        policies.into_html_or("No attached, inline or inherited policies."),
+        user.groups(groups),
         credentials::keys(ctx, user.name(), user.arn()).await,
         credentials::password(ctx, user.name(), user.arn()).await,
         user_security::mfa_devices(ctx, user.details()).await,
@@ -51,6 +57,7 @@ pub(crate) async fn role(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let role = Entity::get(ctx, Kind::Role).await?;
     let sections = vec![
         role.trust(),
+        switch_link::section(ctx, role.arn()),
         role.policies().await,
         instance_profiles::of_role(ctx, role.name(), role.arn()).await,
         user_security::sessions(ctx, Kind::Role, role.name(), role.arn()).await,
@@ -120,7 +127,11 @@ impl<'a> Entity<'a> {
         let lead = format!(
             "IAM {}{}, created {}. {}",
             self.kind.as_str(),
-            if self.is_aws_managed() { " managed by AWS" } else { "" },
+            match Manager::of_built_in(name) {
+                _ if !self.is_aws_managed() => "",
+                Manager::Tidegate => " managed by Tidegate",
+                _ => " managed by AWS",
+            },
             ctx.ago(details.time("CreateDate")),
             details.get("Description")
         );
@@ -145,6 +156,10 @@ impl<'a> Entity<'a> {
                 ),
                 ("#quarantine".to_owned(), quarantine_label),
             ];
+            if self.kind == Kind::Role {
+                page.links.insert(0, (usage::page_url(name), "How to use this role".to_owned()));
+            }
+            page.links.retain(|(url, _)| access::can_open(ctx, url));
         }
         page.into()
     }
@@ -154,6 +169,10 @@ impl<'a> Entity<'a> {
     }
 
     async fn policies(&self) -> Html {
+        self.policy_section().await.into_html_or("No attached or inline policies.")
+    }
+
+    async fn policy_section(&self) -> Section {
         let (ctx, name) = (self.ctx, self.name());
         let mut section = Section::new("Policies");
         let warning = "Both its Allow and Deny statements will stop applying.";
@@ -167,7 +186,7 @@ impl<'a> Entity<'a> {
                 .dialog(format!("Detach {policy} from {name}?"), warning);
             section.rows.push(
                 Row::new(policy, "Attached")
-                    .linked(Kind::Policy.page_url(arn))
+                    .linked_if_open(self.ctx, Kind::Policy.page_url(arn))
                     .action(detach.into_html(ctx)),
             );
         }
@@ -181,7 +200,9 @@ impl<'a> Entity<'a> {
                 .hidden("PolicyName", policy)
                 .dialog(format!("Delete {policy}?"), warning);
             section.rows.push(
-                Row::new(policy, "Inline").linked(editor(policy)).action(delete.into_html(ctx)),
+                Row::new(policy, "Inline")
+                    .linked_if_open(self.ctx, editor(policy))
+                    .action(delete.into_html(ctx)),
             );
         }
         let attach = self
@@ -201,7 +222,7 @@ impl<'a> Entity<'a> {
         if self.kind != Kind::Group {
             self.add_boundary(&mut section);
         }
-        section.into_html_or("No attached or inline policies.")
+        section
     }
 
     fn add_boundary(&self, section: &mut Section) {
@@ -213,7 +234,7 @@ impl<'a> Entity<'a> {
             );
             section.rows.push(
                 Row::new(short_name(arn), "Permissions boundary")
-                    .linked(Kind::Policy.page_url(arn))
+                    .linked_if_open(self.ctx, Kind::Policy.page_url(arn))
                     .action(remove.into_html(self.ctx)),
             );
         }
@@ -240,13 +261,13 @@ impl<'a> Entity<'a> {
             .into_html(self.ctx)
     }
 
-    async fn groups(&self) -> Html {
+    fn groups(&self, listed: Result<Xml, ConsoleError>) -> Html {
         let mut section = Section::new("Groups");
-        for group in section.or_note(self.list("ListGroupsForUser").await).list("Groups") {
+        for group in section.or_note(listed).list("Groups") {
             let name = group.get("GroupName");
             section.rows.push(
                 Row::new(name, "The group’s policies apply")
-                    .linked(Kind::Group.page_url(name))
+                    .linked_if_open(self.ctx, Kind::Group.page_url(name))
                     .action(self.remove_from_group_form(self.name(), group)),
             );
         }
@@ -267,7 +288,7 @@ impl<'a> Entity<'a> {
             let name = user.get("UserName");
             section.rows.push(
                 Row::new(name, "")
-                    .linked(Kind::User.page_url(name))
+                    .linked_if_open(self.ctx, Kind::User.page_url(name))
                     .action(self.remove_from_group_form(name, self.details())),
             );
         }
@@ -406,13 +427,15 @@ impl<'a> Entity<'a> {
             ),
             Kind::Policy => None,
         };
-        let delete = self.form("Delete*", &format!("Delete {}", self.kind.as_str())).dialog(
-            format!("Delete {name}?"),
-            "This can’t be undone. Remove everything that is attached to it or belongs to it \
-             first.",
-        );
-        section.actions =
-            change.into_iter().chain([delete]).map(|form| form.into_html(self.ctx)).collect();
+        let action = if self.arn().contains(":role/aws-service-role/") {
+            "iam:DeleteServiceLinkedRole".to_owned()
+        } else {
+            format!("iam:Delete{}", self.kind.title())
+        };
+        let label = format!("Delete {}", self.kind.as_str());
+        let delete = Link::new(&label, self.kind.deletion_url(self.identifier()));
+        section.actions.extend(change.map(|form| form.into_html(self.ctx)));
+        section.actions.push(delete.requiring(self.ctx, &action, Some(self.arn())).into_html());
         section.into_html()
     }
 }

@@ -20,27 +20,6 @@ use crate::{
 
 const SERVICE: &str = "/tidegate.iam.v1.SignInService";
 
-/// The inline policy that lets a new user manage their own password and MFA devices. Its condition
-/// excludes access keys, so that a stolen key cannot be used to enroll a device.
-pub(crate) const SELF_SERVICE_POLICY: &str = r#"{
-  "Version": "2012-10-17",
-  "Statement": {
-    "Effect": "Allow",
-    "Action": [
-      "iam:ChangePassword",
-      "iam:CreateVirtualMFADevice",
-      "iam:EnableMFADevice",
-      "iam:DeactivateMFADevice"
-    ],
-    "Resource": [
-      "arn:*:iam::*:user/${aws:username}",
-      "arn:*:iam::*:mfa/${aws:username}",
-      "arn:*:iam::*:mfa/${aws:username}-?"
-    ],
-    "Condition": {"Null": {"aws:MultiFactorAuthPresent": "false"}}
-  }
-}"#;
-
 /// Lists the sessions of a user or role. An empty `name` means the signed-in user.
 pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn: &str) -> Html {
     let mut section = Section::new("Sessions");
@@ -245,6 +224,10 @@ fn sign_in_again_row(ctx: &PageContext<'_>) -> Option<Row> {
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
 /// that change MFA devices.
 pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
+    if ctx.viewer.switched_role.as_ref().is_some_and(|role| role.is_active) {
+        let note = "Switch back to manage your own password, MFA devices and sessions.";
+        return vec![Section::new("Sign-in credentials").into_html_or(note)];
+    }
     if !ctx.viewer.has_own_sign_in {
         return Vec::new();
     }

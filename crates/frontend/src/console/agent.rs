@@ -8,10 +8,10 @@ use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    AccessKey, ConsoleError, ExplainedDecision, IamResponse, Node, PermissionHint,
-    ReplicationState, Snapshot, TargetNode, Viewer,
+    AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, Permission,
+    PermissionHint, ReplicationState, Snapshot, TargetNode, Viewer,
 };
-use tidegate_model::Collection;
+use tidegate_model::{Collection, EntityKind};
 use tidegate_policy::UnixMillis;
 use tidegate_service::{AuthorizationRequest, is_operator};
 
@@ -62,11 +62,13 @@ impl Node for ConsoleAgent<'_> {
             services: caller.state.service_definitions().clone(),
             key_age_days_max: caller.state.controls().key_age_days_max,
             now,
+            switched_role: self.user.switched_role.clone(),
+            console_url: self.cluster.config.console.url.clone(),
         }
     }
 
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(None, form))
+        Box::pin(self.call_iam(None, "/", form))
     }
 
     fn iam_with_key<'a>(
@@ -74,7 +76,7 @@ impl Node for ConsoleAgent<'_> {
         key: AccessKey<'a>,
         form: String,
     ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>> {
-        Box::pin(self.call_iam(Some(key), form))
+        Box::pin(self.call_iam(Some(key), "/", form))
     }
 
     fn grpc<'a>(
@@ -88,6 +90,26 @@ impl Node for ConsoleAgent<'_> {
 
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint {
         self.predict(action, arn)
+    }
+
+    fn has_permission(&self, permission: &Permission) -> bool {
+        self.check(permission)
+    }
+
+    fn depends_on(&self, arn: &str, id: &str) -> bool {
+        super::permissions::depends_on(&self.user.caller, arn, id)
+    }
+
+    fn has_recent_sign_in(&self, margin: Duration) -> bool {
+        let (caller, now) = (&self.user.caller, self.cluster.platform.wall().0);
+        let then = now.saturating_add(margin.as_secs().saturating_mul(1_000));
+        tidegate_model::sign_in::sign_in_session_name(&caller.reference.lineage)
+            .and_then(|name| caller.state.sign_in_session(&name, now))
+            .is_none_or(|session| session.is_fresh(then))
+    }
+
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>> {
+        Box::pin(self.call_iam(None, "/strong", form))
     }
 
     fn snapshot(
@@ -119,6 +141,43 @@ impl Node for ConsoleAgent<'_> {
                 tracing::error!(%error, "console computation failed");
             }
         })
+    }
+
+    fn entity_arn(&self, collection: Collection, name: &str) -> Option<String> {
+        let view = self.cluster.views.load();
+        let account = view.account(self.user.caller.account).ok()?;
+        match collection {
+            Collection::Users => account
+                .user(name)
+                .map(|u| account.arn(EntityKind::User, &u.value.path, &u.value.name)),
+            Collection::Groups => account
+                .group(name)
+                .map(|g| account.arn(EntityKind::Group, &g.value.path, &g.value.name)),
+            Collection::Roles => account
+                .role(name)
+                .map(|r| account.arn(EntityKind::Role, &r.value.path, &r.value.name)),
+            Collection::Policies | Collection::InstanceProfiles => None,
+        }
+    }
+
+    fn endpoints(&self) -> Endpoints {
+        let (config, partition) = (&self.cluster.config, self.user.caller.state.partition());
+        let recipients = &config.federation.saml_recipients;
+        Endpoints {
+            aws: match config.federation.issuer_url.as_str() {
+                "" => format!("https://{}", config.listen.aws),
+                url => url.to_owned(),
+            },
+            saml_recipients: tidegate_authn::saml_recipients(recipients, partition),
+        }
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        self.cluster.platform.entropy(bytes);
+    }
+
+    fn password_violation(&self, user: &str, password: &str) -> Option<String> {
+        self.user.caller.state.password_violation(user, password)
     }
 
     fn system_time(&self) -> UnixMillis {
