@@ -53,7 +53,7 @@ impl Command {
         self.parts.push(Part {
             prefix: prefix.to_owned(),
             field,
-            value: shell_value(prefix, value),
+            value: shell_value(value),
             is_hidden: false,
         });
         self
@@ -85,10 +85,8 @@ pub(crate) fn option(parameter: &str) -> String {
 /// escape the quote.
 const UNSAFE_VALUE_PLACEHOLDER: &str = "\"${VALUE:?type it yourself}\"";
 
-fn shell_value(prefix: &str, value: &str) -> String {
-    // The only flag that is controlled by a field.
-    let is_flag = prefix.is_empty() && value == "--password-reset-required";
-    let is_unsafe = value.starts_with('-') && !is_flag
+fn shell_value(value: &str) -> String {
+    let is_unsafe = value.starts_with('-')
         || value.contains(|c: char| c.is_control() || c == '\\')
         || ["file://", "fileb://"].iter().any(|scheme| value.contains(scheme));
     if is_unsafe { UNSAFE_VALUE_PLACEHOLDER.to_owned() } else { quoted(value) }
@@ -114,7 +112,7 @@ mod tests {
             "x\u{3}id\n",
             "\\';id #",
         ] {
-            assert_eq!(shell_value("--description ", value), UNSAFE_VALUE_PLACEHOLDER);
+            assert_eq!(shell_value(value), UNSAFE_VALUE_PLACEHOLDER);
         }
         assert_eq!(quoted("$(id)"), "'$(id)'");
         assert_eq!(quoted("a';id"), r"'a'\'';id'");
