@@ -57,7 +57,7 @@ def console_operations() -> list[str]:
 
 
 def console_paths() -> list[str]:
-    paths = re.findall(r'^ +\("(/[\w/]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
+    paths = re.findall(r'^ +\("(/[\w/-]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
     assert "/users" in paths, "routes.rs was not parsed correctly"
     return paths
 
@@ -201,6 +201,10 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
             "tidegate:GetResource",
             "Concealed",
         ),
+        ("/who-can?resource=ledgers", "iam:GetAccountAuthorizationDetails", "s3:ListBucket"),
+        ("/who-can?resource=ledgers", "tidegate:GetResource", "can read ledgers"),
+        ("/who-can", "tidegate:ListResources", "ledgers"),
+        ("/audit/export?format=csv&incomplete=allow", "cloudtrail:LookupEvents", "PutUserPolicy"),
         ("/resources", "tidegate:ListResources", "ledgers"),
         (f"/resource?name={BUCKET}", "tidegate:GetResource", "Concealed"),
         ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),

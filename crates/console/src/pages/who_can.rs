@@ -235,7 +235,7 @@ fn limitations(findings: &Findings) -> impl Iterator<Item = String> {
         "The time limit was reached before all users and roles were analyzed. Filter by name, or \
          enter a single action.",
     );
-    let unknown = findings.has_unknown.then_some(
+    let unknown = (findings.unknown > 0).then_some(
         "The analysis could not decide the results that are marked Unknown. Assume that they are \
          allowed.",
     );

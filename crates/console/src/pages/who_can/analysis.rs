@@ -55,8 +55,8 @@ pub(super) struct Findings {
     pub(super) outside: usize,
     /// True if anonymous clients or all accounts have unconditional access.
     pub(super) is_public: bool,
-    /// True if some result is neither proved nor refuted.
-    pub(super) has_unknown: bool,
+    /// The number of results that are neither proved nor refuted.
+    pub(super) unknown: usize,
     /// True if the time limit left some of the account's principals unanalyzed.
     pub(super) is_timed_out: bool,
 }
@@ -238,7 +238,7 @@ impl Findings {
             self.is_public |= rank <= 1 && row.verdict == Verdict::Always;
             self.outside += usize::from(self.confirmed.insert(key.clone()) && !is_own);
         } else {
-            self.has_unknown = true;
+            self.unknown += 1;
         }
         if key.as_str() > after {
             self.page.entry(key).or_default().push((check.clone(), row));

@@ -149,3 +149,11 @@ fn omits_grants_that_allow_no_request() {
         assert_eq!(indexes, [1, 2], "{}", row.caller.name);
     }
 }
+
+#[test]
+fn stopped_analysis_reports_every_member_as_unknown() {
+    let (account, target) = (account(), Target::new("s3:GetObject", "arn:aws:s3:::photos/*"));
+    let rows = who_can_while(&account, &target, &|| false);
+    assert_eq!(rows.len(), account.members.len());
+    assert!(rows.iter().all(|row| row.outcome == Outcome::Unknown && row.grants.is_empty()));
+}

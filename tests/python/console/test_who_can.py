@@ -1,0 +1,275 @@
+"""The "Who can do this?" page, in an account of its own."""
+
+import html
+import re
+import urllib.parse
+
+import pytest
+
+from support.callers import Connection
+from support.cluster import ACCOUNT
+from support.console import Console
+from support.sign_in import PASSWORD, Browser, Page, policy
+from support.wait import wait_until
+
+OTHER = "210987654321"
+BUCKET = "arn:aws:s3:::who-photos"
+OBJECTS = {"Action": "s3:GetObject", "Resource": f"{BUCKET}/*"}
+EVERYTHING = {"Action": ["*", "tidegate:*"], "Resource": "*"}
+XSS = "<img src=x id=injected>"
+
+
+class Account:
+    def __init__(self, cluster):
+        self.cluster, self.connection = cluster, Connection(cluster)
+        self.id, keys = cluster.create_account("who-can")
+        self.iam = cluster.client("iam", path="/read-your-writes", keys=keys)
+        self.arn = f"arn:aws:iam::{self.id}"
+
+    def user(self, name: str, *statements: dict, **options) -> str:
+        arn = self.iam.create_user(UserName=name, **options)["User"]["Arn"]
+        if statements:
+            self.allow(name, *statements)
+        return arn
+
+    def allow(self, name: str, *statements: dict) -> None:
+        self.iam.put_user_policy(
+            UserName=name, PolicyName="own", PolicyDocument=policy(*statements)
+        )
+
+    def browser(self, name: str, *statements: dict) -> Browser:
+        self.user(name, *statements)
+        self.iam.create_login_profile(UserName=name, Password=PASSWORD)
+        return Browser(self.cluster).signed_in(name, account=self.id)
+
+    def role(self, name: str, *trust: dict, **options) -> None:
+        self.iam.create_role(RoleName=name, AssumeRolePolicyDocument=policy(*trust), **options)
+
+    def bucket(self, arn: str, *statements: dict, **block: bool) -> None:
+        call, bucket = self.connection.operator.call_ok, {"arn": arn, "account_id": self.id}
+        adopted = call("ResourceService/AdoptResource", **bucket)
+        claim = bucket | {"claim_id": adopted["resource"]["claim_id"]}
+        call("ResourceService/PutPublicAccessBlock", **claim)
+        call("ResourceService/PutResourcePolicy", **claim, policy=policy(*statements))
+        call("ResourceService/PutPublicAccessBlock", **claim, public_access_block=block)
+        self.connection.sync()
+
+
+@pytest.fixture(scope="module")
+def account(shared_cluster) -> Account:
+    account = Account(shared_cluster)
+    iam = account.iam
+    account.user("ada", Path="/eng/")
+    iam.create_group(GroupName="viewers")
+    iam.put_group_policy(
+        GroupName="viewers", PolicyName="view", PolicyDocument=policy(OBJECTS | {"Sid": "View"})
+    )
+    iam.add_user_to_group(GroupName="viewers", UserName="ada")
+    office = {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}
+    account.user("bob", OBJECTS | {"Resource": f"{BUCKET}/reports/*", "Condition": office})
+    account.user("writer", OBJECTS | {"Action": "s3:PutObject"})
+    account.user("bounded", OBJECTS, PermissionsBoundary="arn:aws:iam::aws:policy/IAMFullAccess")
+    denied, named = account.user("denied", OBJECTS), account.user("named")
+    ec2 = {"Action": "sts:AssumeRole", "Principal": {"Service": "ec2.amazonaws.com"}}
+    account.role("backup", ec2, Path="/jobs/")
+    iam.attach_role_policy(
+        RoleName="backup", PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
+    )
+    account.bucket(
+        BUCKET,
+        OBJECTS | {"Sid": "Partner", "Principal": {"AWS": [OTHER, named]}},
+        OBJECTS | {"Effect": "Deny", "Principal": {"AWS": denied}},
+    )
+    return account
+
+
+@pytest.fixture(scope="module")
+def mia(account) -> Browser:
+    return account.browser("mia", EVERYTHING)
+
+
+def ask(browser: Browser, resource: str, **fields: str) -> Page:
+    page = browser.send("/who-can?" + urllib.parse.urlencode({"resource": resource} | fields))
+    assert page.status == 200, page
+    return page
+
+
+def plain(markup: str) -> str:
+    return " ".join(html.unescape(re.sub("<[^>]*>", " ", markup)).split())
+
+
+def rows(page: Page) -> dict[str, str]:
+    """Returns the markup of each row, by the principal's name."""
+    found = re.findall(r"<tr>\s*<td>(.*?)</tr>", page.text, re.DOTALL)
+    return {plain(re.search("<b>(.*?)</b>", row)[1]): row for row in found}
+
+
+def links(markup: str, label: str) -> list[str]:
+    return [html.unescape(url) for url in re.findall(f'href="([^"]*)">{re.escape(label)}<', markup)]
+
+
+@pytest.mark.parametrize("resource", ["who-photos", "s3://who-photos/", BUCKET, f"{BUCKET}/*"])
+def test_lists_the_readers_of_a_bucket(mia, resource):
+    page = ask(mia, resource)
+    found = {name: plain(row) for name, row in rows(page).items()}
+    assert list(found) == [OTHER, "root", "ada", "bob", "mia", "named", "backup"]
+    assert page.heading.startswith("7 principals can read who-photos")
+    assert "Allowed s3:GetObject view (inline in group viewers), statement View" in found["ada"]
+    assert all(text in found["bob"] for text in ("Conditional", "reports/*", "10.0.0.0/8"))
+    assert "If its own account also allows it. Resource policy, statement Partner" in found[OTHER]
+    assert "s3:ListBucket" in found["backup"] and "s3:ListBucket" not in found["ada"]
+
+
+@pytest.mark.parametrize(
+    ("resource", "fields", "expected"),
+    [
+        ("who-photos", {"access": "write"}, ["root", "mia", "writer"]),
+        ("who-photos", {"action": "S3:putobject"}, ["root", "mia", "writer"]),
+        ("who-photos", {"access": "manage"}, ["root", "mia"]),
+        ("who-photos/cat.jpg", {"q": "B"}, ["backup"]),
+        ("who-photos/reports/", {"q": "B"}, ["bob", "backup"]),
+        ("", {"action": "iam:CreateUser"}, ["root", "mia"]),
+    ],
+)
+def test_narrows_the_question(mia, resource, fields, expected):
+    page = ask(mia, resource, **fields)
+    assert list(rows(page)) == expected
+    assert "banner-warning" not in page.text.partition("<h1")[2], page
+
+
+def test_why_links_lead_to_an_allowed_request(mia):
+    for name, row in rows(ask(mia, "who-photos")).items():
+        assert links(row, "Why?"), name
+        for url in links(row, "Why?"):
+            page = mia.send(url)
+            expected = "who-photos" if name == OTHER else f"{name} is allowed to"
+            assert page.heading.startswith(expected), (url, page)
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_public_access(account, mia, is_blocked):
+    name = f"who-public-{is_blocked}".lower()
+    arn = f"arn:aws:s3:::{name}"
+    public = OBJECTS | {"Principal": "*", "Resource": f"{arn}/*"}
+    account.bucket(arn, public, restrict_public_buckets=is_blocked)
+    page = ask(mia, name, q="nobody")
+    assert list(rows(page)) == ([] if is_blocked else ["Anyone", "Any account"])
+    assert page.heading.startswith("No one matching" if is_blocked else "Anyone can read")
+
+
+def test_organization_condition_includes_the_accounts_own_users(account, mia):
+    arn, member = "arn:aws:s3:::who-org", {"Null": {"aws:PrincipalOrgID": "false"}}
+    account.bucket(arn, OBJECTS | {"Principal": "*", "Resource": f"{arn}/*", "Condition": member})
+    assert "Allowed" in rows(ask(mia, "who-org"))["writer"]
+
+
+def test_trust_follows_unique_ids(account, mia):
+    renamed, replaced = account.user("before"), account.user("replaced")
+    url = "https://token.actions.githubusercontent.com"
+    github = account.iam.create_open_id_connect_provider(Url=url, ClientIDList=["sts"])
+    provider, subject = github["OpenIDConnectProviderArn"], {f"{url[8:]}:sub": "repo:acme/shop"}
+    account.role(
+        "deploy",
+        {"Action": "sts:AssumeRole", "Principal": {"AWS": [renamed, replaced]}},
+        {
+            "Action": "sts:AssumeRoleWithWebIdentity",
+            "Principal": {"Federated": provider},
+            "Condition": {"StringEquals": subject},
+        },
+        Path="/ci/",
+    )
+    account.iam.update_user(UserName="before", NewUserName="after")
+    account.iam.delete_user(UserName="replaced")
+    account.user("replaced")
+    page = ask(mia, "role/DEPLOY")
+    assert list(rows(page)) == [provider, "after"]
+    assert page.heading == "2 principals can assume deploy"
+    assert "repo:acme/shop" in rows(page)[provider]
+
+
+@pytest.mark.parametrize(
+    ("resource", "reason"),
+    [
+        ("who-missing", "is not among this account’s resources"),
+        ("who-*", "only if you enter one resource"),
+        (f"arn:aws:iam::{ACCOUNT}:role/any", f"belongs to account {ACCOUNT}"),
+        (f"arn:aws:sqs:us-east-1:{OTHER}:jobs", f"belongs to account {OTHER}"),
+    ],
+)
+def test_unknown_policy_is_never_reported_as_no_access(mia, resource, reason):
+    page = ask(mia, resource)
+    assert reason in page.text and "may be able to" in page.heading, page
+    assert "Possible" in rows(page)["mia"]
+    assert ask(mia, resource, q="nobody").heading.startswith("It is unknown who")
+
+
+@pytest.mark.parametrize(
+    ("resource", "action", "message"),
+    [
+        ("Who Photos", "", "not a valid bucket name"),
+        ("arn:aws", "", "not a valid ARN"),
+        ("role/missing", "", "does not exist"),
+        ("who-photos", "s3:GetObjct", "did you mean s3:GetObject?"),
+        ("jobs", "sqs:SendMessage", "Enter the ARN of jobs"),
+        ("*", "", "Enter an action"),
+        (XSS, "", "not a valid bucket name"),
+    ],
+)
+def test_bad_input_is_explained_and_kept(mia, resource, action, message):
+    page = ask(mia, resource, action=action)
+    assert message in plain(page.text) and XSS not in page.text
+    assert f'value="{resource}"' in html.unescape(page.text)
+
+
+def test_marks_quarantined_and_disabled_users(account, mia):
+    send = {"Action": "sqs:SendMessage", "Resource": "*"}
+    leaked, _ = account.user("leaked", send), account.user("left", send)
+    mia.send("/live", {"Action": "Quarantine", "arn": leaked, "reason": "test", "duration": "1h"})
+    assert mia.send("/live", {"Action": "DisableUser", "user": "left", "reason": "test"}).location
+
+    def marks() -> dict:
+        found = rows(ask(mia, "", action="sqs:SendMessage"))
+        return {name: re.findall('status-error">(.*?)<', row) for name, row in found.items()}
+
+    expected = {"root": [], "mia": [], "leaked": ["Quarantined"], "left": ["Disabled"]}
+    wait_until(lambda: marks() == expected, "both users are marked")
+
+
+def test_pages_through_all_principals(account, mia):
+    names = [f"many-{number:02}" for number in range(52)]
+    for name in names:
+        account.user(name)
+    arn = "arn:aws:s3:::who-many"
+    account.bucket(arn, OBJECTS | {"Principal": "*", "Resource": f"{arn}/*"})
+    first = ask(mia, "who-many", q="many")
+    second = mia.send(*links(first.text, "Next page"))
+    assert [*rows(first), *rows(second)] == ["Anyone", "Any account", *names]
+    assert len(rows(first)) == 50 and not links(second.text, "Next page")
+
+
+def test_reveals_only_what_the_user_may_read(account):
+    details = {"Action": "iam:GetAccountAuthorizationDetails", "Resource": "*"}
+    eve = account.browser("eve", details)
+    page = ask(eve, "who-photos")
+    assert "ada" in rows(page) and "tidegate:GetResource" in page.text
+    assert not any(text in page.text for text in (OTHER, "Partner", "Why?"))
+    assert "Quarantined principals are not marked" in page.text
+    audit = account.browser("auditor", {"Action": "cloudtrail:LookupEvents", "Resource": "*"})
+    assert audit.send("/who-can?resource=who-photos").status == 403
+    search = "/audit?principal=eve&action=GetAccountAuthorizationDetails&show=all"
+    wait_until(lambda: "/event?id=" in audit.send(search).text, "the analysis is audited")
+
+
+def test_in_a_browser(account, mia, chromium):
+    with Console(account.cluster, chromium, "mia", account.id) as console:
+        console.follow("Simulator", "Who can do this?")
+        console.check_page("who-can-empty")
+        console.submit("Find principals", fields={"Resource": "who-photos"})
+        console.expect_text("can read who-photos", "h1")
+        console.check_page("who-can")
+        console.follow("Who can assume it?")
+        console.expect_text("ec2.amazonaws.com")
+        console.follow("Resources", "who-photos", "Who has access?")
+        console.expect_text("can read who-photos", "h1")
+        console.follow("Home", "Find out who has access")
+        console.expect_text("Who can read who-photos?")
