@@ -78,7 +78,13 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let (view, cache) = (cluster.views.load(), &req.frontend.api.signing_keys);
     let credentials =
         sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
-    match caller(req, &credentials) {
+    let checked = caller(req, &credentials).and_then(|caller| {
+        if session.is_brokered() {
+            sign_in::check_brokered(&view, &caller, UnixMillis(req.now()))?;
+        }
+        Ok(caller)
+    });
+    match checked {
         Ok(caller) => Ok(SignedIn { caller, session, credentials, token }),
         Err(error) if error.reason == Reason::Quarantined => Err(error.into()),
         Err(_) => Err(ended()),
@@ -115,8 +121,7 @@ pub(super) async fn identify(req: &StepContext<'_>) -> Result<SignedIn, HandlerE
 
 /// Stores the page to show after the sign-in, if it is a path of this console.
 pub(super) fn remember_next(req: &Request<'_>) -> Result<(), ServiceError> {
-    let next = req.field("next");
-    if super::input::is_local_path(next) {
+    if let Some(next) = req.next_page() {
         req.set_cookie(Cookie::NEXT, &req.seal(NEXT_COOKIE, &next)?);
     }
     Ok(())
@@ -155,12 +160,29 @@ impl NewSession {
         let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
         session.sealed = req.encrypt(&handle.secret, &token)?;
         let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
+        let next = req.next_page().map(str::to_owned).or(next);
         let next: String = next.unwrap_or_else(|| "/".to_owned());
         let path = next.split('?').next().unwrap_or_default();
         audit::record_success(req, &mut caller, path, &session.factor)?;
         if !session.reason.is_empty() {
             req.cx.audit().note("signInReason", &session.reason);
         }
+        Ok(Self { session, account: caller.account, handle, next })
+    }
+
+    /// Like [`Self::prepare`], for a brokered session. It uses the session token `token` as it is.
+    pub(super) fn prepare_brokered(
+        req: &StepContext<'_>,
+        caller: &mut Caller,
+        token: &str,
+        mut session: SignInSession,
+        next: String,
+    ) -> Result<Self, ServiceError> {
+        let handle = Handle::new(req, caller.account.as_u64(), &session);
+        session.sealed = req.encrypt(&handle.secret, token)?;
+        let path = next.split(['?', '#']).next().unwrap_or_default();
+        audit::record_success(req, caller, path, &session.factor)?;
+        req.cx.audit().note("sessionId", &session.id);
         Ok(Self { session, account: caller.account, handle, next })
     }
 
@@ -181,7 +203,7 @@ impl NewSession {
         let mut reply = redirect(&self.next);
         let cookie = req.seal(SESSION_COOKIE, &Handle { token, ..self.handle })?;
         Cookie::SESSION.set(reply.headers_mut(), &cookie);
-        Cookie::NEXT.set(reply.headers_mut(), "");
+        req.set_cookie(Cookie::NEXT, "");
         Ok(reply)
     }
 }

@@ -120,7 +120,7 @@ pub(super) fn check_keeps_required_mfa(
         && account.factor_count(user) == 1
     {
         return Err(Rejection::invalid(
-            "This account requires MFA. Add another MFA device before you remove your last one.",
+            "Your sign-in requires MFA. Add another MFA device before you remove your last one.",
         ));
     }
     Ok(())
@@ -474,10 +474,14 @@ impl ApplyContext<'_> {
         self.end_sessions(|s| {
             let subject = QuarantineSubject {
                 account,
-                is_root: s.entity == ROOT_ENTITY,
+                is_root: s.entity == ROOT_ENTITY && !s.is_brokered(),
                 entity: &s.entity,
                 access_key: &s.id,
-                lineage: core::slice::from_ref(&s.parent),
+                lineage: if s.is_brokered() {
+                    &s.lineage
+                } else {
+                    core::slice::from_ref(&s.parent)
+                },
             };
             quarantines.iter().any(|q| {
                 s.authenticated <= q.until && !state.has_lifted(&q.id) && q.covers(&subject)

@@ -6,13 +6,21 @@
 
 use std::collections::BTreeSet;
 
-use super::{Control, Controls};
+use super::{Control, Controls, lineage_user};
 use crate::{
     AccountState, CallerRef, Rejection, RejectionKind,
     node_local::ROOT_ENTITY,
     record::AccessKey,
     sign_in::{DAY_MILLIS, SignInSession},
 };
+
+/// The key of the user tag that requires MFA for one user, whatever the account's controls are.
+pub const REQUIRE_MFA_TAG: &str = "tidegate:require-mfa";
+
+/// Returns `true` if a user tag requires MFA. Any value but `false` does, so a typo fails closed.
+pub fn tag_requires_mfa(key: &str, value: &str) -> bool {
+    key.eq_ignore_ascii_case(REQUIRE_MFA_TAG) && !value.eq_ignore_ascii_case("false")
+}
 
 impl Controls {
     /// Returns the time at which `key` reaches the maximum age, in milliseconds since the Unix
@@ -60,6 +68,9 @@ impl AccountState {
     /// ID or [`ROOT_ENTITY`].
     pub fn requires_mfa(&self, entity: &str, now: u64) -> bool {
         self.controls().require_mfa && !self.has_exception(Control::Mfa, entity, now)
+            || self.user_by_id(entity).is_some_and(|user| {
+                user.tags.iter().any(|tag| tag_requires_mfa(&tag.key, &tag.value))
+            })
     }
 
     /// Returns `true` if an entity must give a reason to sign in.
@@ -85,11 +96,12 @@ impl AccountState {
     }
 
     /// Returns `true` if a session used only a password, although its user must use MFA. Identity
-    /// providers are responsible for the factors of federated users.
+    /// providers are responsible for the factors of federated users. A brokered session has the
+    /// exception of the user who obtained its credentials.
     pub fn lacks_required_mfa(&self, session: &SignInSession, now: u64) -> bool {
         session.factor.is_empty()
             && session.provider.is_empty()
-            && self.requires_mfa(&session.entity, now)
+            && self.requires_mfa(lineage_user(&session.lineage).unwrap_or(&session.entity), now)
     }
 
     /// Returns `true` if the caller's access key has expired or its sign-in is no longer valid.
