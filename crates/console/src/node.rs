@@ -4,11 +4,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_model::{AccountState, Collection};
+use tidegate_model::{AccountState, Collection, EntityKind};
 use tidegate_policy::{
     AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
 };
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
+
+use crate::role_link::SwitchedRole;
 
 /// A node acting on behalf of the signed-in user. Every method is limited to that user's
 /// permissions.
@@ -18,6 +20,13 @@ pub trait Node: Sync {
 
     /// Signs a form-encoded IAM Query request and sends it to the AWS endpoint.
     fn iam(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
+
+    /// Like [`Self::iam`], but signs with an access key that the API has just returned to the user.
+    fn iam_with_key<'a>(
+        &'a self,
+        key: AccessKey<'a>,
+        form: String,
+    ) -> BoxFuture<'a, Result<IamResponse, ConsoleError>>;
 
     /// Signs a gRPC message and sends it to the gRPC endpoint. Returns the whole response body, so
     /// a streaming call must terminate on its own.
@@ -31,6 +40,20 @@ pub trait Node: Sync {
     /// Checks whether the user's policies allow `action`, without writing an audit event. Pass
     /// `None` for `arn` if a form field selects the resource.
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint;
+
+    /// Like [`Self::permission_hint`], for a request whose condition keys are all known.
+    fn has_permission(&self, permission: &Permission) -> bool;
+
+    /// Returns whether the user's session derives from the user or role, or gets permissions from
+    /// the group or policy, that has this ARN and unique ID.
+    fn depends_on(&self, arn: &str, id: &str) -> bool;
+
+    /// Returns whether the sign-in will still be recent enough to change MFA devices after
+    /// `margin`.
+    fn has_recent_sign_in(&self, margin: Duration) -> bool;
+
+    /// Like [`Self::iam`], for a read that must see every committed change.
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
 
     /// Returns a snapshot of the user's account if the user may call the IAM `operation` on
     /// `collection`, or on `*` if that is `None`. The page must not reveal more than that operation
@@ -83,6 +106,25 @@ pub struct Viewer {
     pub key_age_days_max: u32,
     /// The current time on the cluster clock.
     pub now: UnixMillis,
+    /// The role that the user has switched to. While it is active, the other fields describe it.
+    pub switched_role: Option<SwitchedRole>,
+    /// The console's origin, for links that users share.
+    pub console_url: String,
+}
+
+/// A long-term access key.
+#[derive(Clone, Copy)]
+pub struct AccessKey<'a> {
+    /// The access key ID.
+    pub id: &'a str,
+    /// The secret access key.
+    pub secret: &'a str,
+}
+
+impl core::fmt::Debug for AccessKey<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AccessKey").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// The node to send a request to.
@@ -147,6 +189,7 @@ impl ConsoleError {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {
             "accessdenied" | "quarantined" => 403,
             "nosuchentity" => 404,
+            "identitychanged" => 409,
             "validationerror" | "invalidinput" | "invalidtoken" => 400,
             _ => 503,
         }
@@ -168,6 +211,26 @@ pub enum PermissionHint {
     Depends,
     /// The action is denied.
     Denied,
+}
+
+/// The permission that a request requires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Permission {
+    /// The action, with its service prefix.
+    pub action: String,
+    /// The resource.
+    pub target: PermissionTarget,
+    /// The condition keys that the request adds or overrides.
+    pub keys: Vec<(&'static str, String)>,
+}
+
+/// A resource in the user's account.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PermissionTarget {
+    /// The resource with this ARN.
+    Arn(String),
+    /// The user, group or role with this name, whatever its path.
+    Entity(EntityKind, String),
 }
 
 /// A point-in-time snapshot of an account.

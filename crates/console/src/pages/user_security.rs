@@ -245,6 +245,10 @@ fn sign_in_again_row(ctx: &PageContext<'_>) -> Option<Row> {
 /// Returns the signed-in user's sections for the home page. The sign-in endpoint serves the pages
 /// that change MFA devices.
 pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
+    if ctx.viewer.switched_role.as_ref().is_some_and(|role| role.is_active) {
+        let note = "Switch back to manage your own password, MFA devices and sessions.";
+        return vec![Section::new("Sign-in credentials").into_html_or(note)];
+    }
     if !ctx.viewer.has_own_sign_in {
         return Vec::new();
     }
