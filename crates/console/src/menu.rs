@@ -43,7 +43,10 @@ const MENU: &[&[Entry]] = &[
     ],
     &[("/policies", "Policies", Requires::List("iam:ListPolicies", "policy"))],
     &[("/resources", "Resources", Requires::Action("tidegate:ListResources"))],
-    &[("/simulator", "Simulator", Requires::AnyResource("tidegate:Explain"))],
+    &[
+        ("/simulator", "Simulator", Requires::AnyResource("tidegate:Explain")),
+        ("/who-can", "Who can do this?", Requires::Action("iam:GetAccountAuthorizationDetails")),
+    ],
     &[("/audit", "Audit", Requires::Action("cloudtrail:LookupEvents"))],
     &[
         ("/compliance/reviews", "Access reviews", Requires::Action("tidegate:ListAccessReviews")),
@@ -77,6 +80,11 @@ impl Requires {
             Self::Operator(action) => ctx.viewer.is_operator && may(action, Some("*")),
         }
     }
+}
+
+/// Returns whether the menu lists the page at `path` for any user.
+pub(crate) fn has_entry(path: &str) -> bool {
+    MENU.iter().copied().flatten().any(|entry| entry.0 == path)
 }
 
 /// Returns whether the menu lists the page at `path` for this user.

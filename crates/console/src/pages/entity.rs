@@ -4,11 +4,11 @@ use tidegate_model::node_local::last_access_key;
 use tidegate_policy::catalog;
 
 use super::{
-    credentials, inherited, instance_profiles, listing::Manager, quarantine, switch_link,
-    user_security, user_status,
+    create::usage, credentials, inherited, instance_profiles, listing::Manager, quarantine,
+    switch_link, user_security, user_status,
 };
 use crate::{
-    audit_log, code,
+    access, audit_log, code,
     context::PageContext,
     form::{Field, Form, Input},
     html::Html,
@@ -156,6 +156,12 @@ impl<'a> Entity<'a> {
                 ),
                 ("#quarantine".to_owned(), quarantine_label),
             ];
+            if self.kind == Kind::Role {
+                page.links.insert(0, (usage::page_url(name), "How to use this role".to_owned()));
+                let url = link("/who-can", &[("resource", arn)]);
+                page.links.insert(1, (url, "Who can assume it?".to_owned()));
+            }
+            page.links.retain(|(url, _)| access::can_open(ctx, url));
         }
         page.into()
     }
@@ -182,7 +188,7 @@ impl<'a> Entity<'a> {
                 .dialog(format!("Detach {policy} from {name}?"), warning);
             section.rows.push(
                 Row::new(policy, "Attached")
-                    .linked(Kind::Policy.page_url(arn))
+                    .linked_if_open(self.ctx, Kind::Policy.page_url(arn))
                     .action(detach.into_html(ctx)),
             );
         }
@@ -196,7 +202,9 @@ impl<'a> Entity<'a> {
                 .hidden("PolicyName", policy)
                 .dialog(format!("Delete {policy}?"), warning);
             section.rows.push(
-                Row::new(policy, "Inline").linked(editor(policy)).action(delete.into_html(ctx)),
+                Row::new(policy, "Inline")
+                    .linked_if_open(self.ctx, editor(policy))
+                    .action(delete.into_html(ctx)),
             );
         }
         let attach = self
@@ -228,7 +236,7 @@ impl<'a> Entity<'a> {
             );
             section.rows.push(
                 Row::new(short_name(arn), "Permissions boundary")
-                    .linked(Kind::Policy.page_url(arn))
+                    .linked_if_open(self.ctx, Kind::Policy.page_url(arn))
                     .action(remove.into_html(self.ctx)),
             );
         }
@@ -261,7 +269,7 @@ impl<'a> Entity<'a> {
             let name = group.get("GroupName");
             section.rows.push(
                 Row::new(name, "The group’s policies apply")
-                    .linked(Kind::Group.page_url(name))
+                    .linked_if_open(self.ctx, Kind::Group.page_url(name))
                     .action(self.remove_from_group_form(self.name(), group)),
             );
         }
@@ -282,7 +290,7 @@ impl<'a> Entity<'a> {
             let name = user.get("UserName");
             section.rows.push(
                 Row::new(name, "")
-                    .linked(Kind::User.page_url(name))
+                    .linked_if_open(self.ctx, Kind::User.page_url(name))
                     .action(self.remove_from_group_form(name, self.details())),
             );
         }

@@ -8,14 +8,14 @@ use tidegate_policy::UnixMillis;
 
 use super::listing::{self, ListEntry, Manager};
 use crate::{
+    access,
     command::Command,
     context::PageContext,
-    form::{Field, Form, Input},
+    form::{Field, Form},
     html::Html,
     humanize,
     kind::Kind,
     layout::Page,
-    managed_policies::{STARTER_POLICIES, policy_arn},
     node::{ConsoleError, Snapshot},
     request::link,
     section::Link,
@@ -222,7 +222,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
     let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.principal_id).collect();
     let rows = found.iter().map(|entry| TableRow {
         name: entry.name,
-        url: kind.page_url(&entry.identifier(ctx, kind)),
+        url: access::link_if_open(ctx, kind.page_url(&entry.identifier(ctx, kind))),
         is_quarantined: quarantined.contains(entry.id),
         cells: cells(ctx, &snapshot, kind, entry, has_report),
     });
@@ -254,7 +254,7 @@ fn create_button(ctx: &PageContext<'_>, kind: Kind) -> Html {
         Link::new(label, url.to_owned()).requiring(ctx, action, None).into_html()
     };
     match kind {
-        Kind::User => create_user_form(ctx).into_html(ctx),
+        Kind::User => editor("Create user", "/users/new", "iam:CreateUser"),
         Kind::Group => Form::iam("CreateGroup", "Create group")
             .dialog(
                 "Create group",
@@ -262,35 +262,7 @@ fn create_button(ctx: &PageContext<'_>, kind: Kind) -> Html {
             )
             .field(Field::text("GroupName", "Name"))
             .into_html(ctx),
-        Kind::Role => editor("Create role", "/edit?kind=trust", "iam:CreateRole"),
+        Kind::Role => editor("Create role", "/roles/new", "iam:CreateRole"),
         Kind::Policy => editor("Create policy", "/edit?kind=policy", "iam:CreatePolicy"),
     }
-}
-
-fn create_user_form(ctx: &PageContext<'_>) -> Form {
-    let command = |operation| Command::iam(operation).field("--user-name ", "UserName", "");
-    let mut form = Form::iam("CreateUser", "Create user")
-        .dialog(
-            "Create user",
-            &format!("With a password, the user can sign in to account {}.", ctx.viewer.account),
-        )
-        .field(Field::text("UserName", "Name"))
-        .field(Field::new("password", "Initial password (optional)", Input::Password).optional())
-        .field(Field::checked("must_change", "Require a new password at first sign-in"))
-        .command(
-            command("CreateLoginProfile")
-                .literal("--password \"$PASSWORD\"")
-                .field("", "must_change", "--password-reset-required")
-                .only_with("password"),
-        );
-    for (field, policy, label) in STARTER_POLICIES {
-        let attach = command("AttachUserPolicy").value("--policy-arn ", &policy_arn(ctx, policy));
-        form = form.field(Field::checked(field, label)).command(attach.only_with(field));
-    }
-    let document: String = super::user_security::SELF_SERVICE_POLICY.split_whitespace().collect();
-    let put = command("PutUserPolicy")
-        .literal("--policy-name OwnSignIn")
-        .value("--policy-document ", &document);
-    form.field(Field::checked("allow_own_mfa", "Allow managing own password and MFA devices"))
-        .command(put.only_with("allow_own_mfa"))
 }

@@ -13,6 +13,7 @@ use tidegate_proto::{
 
 use super::plan::{Plan, Step, Subject};
 use crate::{
+    access,
     context::PageContext,
     humanize::{self, short_name},
     kind::Kind,
@@ -182,7 +183,9 @@ impl Inventory<'_> {
         for group in items(&listed, "Groups").map(|group| parse_subject(Kind::Group, group)) {
             let step = group.step("RemoveUserFromGroup").input("UserName", &user.name);
             let step = step.shown("Groups", &group.name, "Remove the user from the group");
-            plan.push(step.linked(Kind::Group.page_url(&group.name)));
+            plan.push(
+                step.linked(access::link_if_open(self.ctx, Kind::Group.page_url(&group.name))),
+            );
             owners.push(group);
         }
         self.policies(plan).await?;
@@ -248,7 +251,10 @@ impl Inventory<'_> {
             let arn = policy.get("PolicyArn");
             let step = subject.step("Detach*Policy").input("PolicyArn", arn);
             let step = step.shown("Policies", short_name(arn), "Detach the managed policy");
-            plan.push(step.key(POLICY_ARN_KEY, arn).linked(Kind::Policy.page_url(arn)));
+            plan.push(
+                step.key(POLICY_ARN_KEY, arn)
+                    .linked(access::link_if_open(self.ctx, Kind::Policy.page_url(arn))),
+            );
         }
         for policy in items(&self.list("List*Policies", None).await?, "PolicyNames") {
             let step = subject.step("Delete*Policy").input("PolicyName", &policy.text);
@@ -303,7 +309,7 @@ impl Inventory<'_> {
             let name = user.get("UserName");
             let step = group.step("RemoveUserFromGroup").input("UserName", name);
             let step = step.shown("Members", name, "Remove the user from the group");
-            plan.push(step.linked(Kind::User.page_url(name)));
+            plan.push(step.linked(access::link_if_open(self.ctx, Kind::User.page_url(name))));
         }
         if !plan.removals().is_empty() && has_deny(self.ctx, group).await.unwrap_or(true) {
             plan.warnings.push(
@@ -336,7 +342,7 @@ impl Inventory<'_> {
                         .input("PolicyArn", arn)
                         .key(POLICY_ARN_KEY, arn)
                         .shown("Attached to", name, effect)
-                        .linked(kind.page_url(name)),
+                        .linked(access::link_if_open(self.ctx, kind.page_url(name))),
                 );
             }
         }
