@@ -11,7 +11,7 @@ import urllib.parse
 import pytest
 
 from support.console import Console
-from support.sign_in import PASSWORD, Browser, Page, policy
+from support.sign_in import PASSWORD, Browser, Page, concurrently, policy
 from support.wait import wait_until
 
 GROUPS = [f"group-{number:02}" for number in range(52)]
@@ -48,8 +48,7 @@ def account(shared_cluster) -> str:
         document = policy({"Action": actions, "Resource": "*"})
         iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document)
         iam.create_login_profile(UserName=name, Password=PASSWORD)
-    for name in GROUPS[:-1]:
-        iam.create_group(GroupName=name)
+    concurrently(4, lambda worker: [iam.create_group(GroupName=g) for g in GROUPS[worker:-1:4]])
     return account
 
 

@@ -9,7 +9,7 @@ import pytest
 from support.callers import Connection
 from support.cluster import ACCOUNT
 from support.console import Console
-from support.sign_in import PASSWORD, Browser, Page, policy
+from support.sign_in import PASSWORD, Browser, Page, concurrently, policy
 from support.wait import wait_until
 
 OTHER = "210987654321"
@@ -128,6 +128,7 @@ def test_lists_the_readers_of_a_bucket(mia, resource):
         ("who-photos", {"access": "manage"}, ["root", "mia"]),
         ("who-photos/cat.jpg", {"q": "B"}, ["backup"]),
         ("who-photos/reports/", {"q": "B"}, ["bob", "backup"]),
+        ("who-photos", {"action": "*", "q": "er"}, ["writer"]),
         ("", {"action": "iam:CreateUser"}, ["root", "mia"]),
     ],
 )
@@ -208,6 +209,7 @@ def test_unknown_policy_is_never_reported_as_no_access(mia, resource, reason):
     [
         ("Who Photos", "", "not a valid bucket name"),
         ("arn:aws", "", "not a valid ARN"),
+        ("arn:aws-cn:s3:::who-photos", "", "must start with arn:aws:"),
         ("role/missing", "", "does not exist"),
         ("who-photos", "s3:GetObjct", "did you mean s3:GetObject?"),
         ("jobs", "sqs:SendMessage", "Enter the ARN of jobs"),
@@ -237,8 +239,7 @@ def test_marks_quarantined_and_disabled_users(account, mia):
 
 def test_pages_through_all_principals(account, mia):
     names = [f"many-{number:02}" for number in range(52)]
-    for name in names:
-        account.user(name)
+    concurrently(4, lambda worker: [account.user(name) for name in names[worker::4]])
     arn = "arn:aws:s3:::who-many"
     account.bucket(arn, OBJECTS | {"Principal": "*", "Resource": f"{arn}/*"})
     first = ask(mia, "who-many", q="many")
@@ -267,7 +268,7 @@ def test_in_a_browser(account, mia, chromium):
         console.submit("Find principals", fields={"Resource": "who-photos"})
         console.expect_text("can read who-photos", "h1")
         console.check_page("who-can")
-        console.follow("Who can assume it?")
+        console.follow("backup", "Who can assume it?")
         console.expect_text("ec2.amazonaws.com")
         console.follow("Resources", "who-photos", "Who has access?")
         console.expect_text("can read who-photos", "h1")

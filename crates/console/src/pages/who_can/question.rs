@@ -134,7 +134,7 @@ pub(super) fn is_pattern(text: &str) -> bool {
 fn role_name(arn: &str) -> Option<&str> {
     let fields: Vec<&str> = arn.splitn(6, ':').collect();
     let is_role = matches!(fields[..], ["arn", _, "iam", _, _, name] if name.starts_with("role/"));
-    (is_role && !is_pattern(arn)).then(|| short_name(arn))
+    (is_role && !is_pattern(arn) && owner_in(arn).is_some()).then(|| short_name(arn))
 }
 
 impl Question {
@@ -155,7 +155,10 @@ impl Question {
             validate_action(input.action, catalog)
                 .map_err(|error| ConsoleError::invalid(error.to_string().replace('`', "")))?;
             let known = catalog.action(input.action).map(ToString::to_string);
-            let action = known.unwrap_or_else(|| input.action.to_owned());
+            // Policies can allow another service's actions on any ARN, but they have no effect.
+            let container = ResourceArn::containing(&resource).filter(|_| input.action == "*");
+            let of_service = container.map(|found| format!("{}:*", found.service()));
+            let action = known.or(of_service).unwrap_or_else(|| input.action.to_owned());
             (format!("perform {action} on"), vec![action])
         };
         let name = role_name(&resource).or_else(|| resource.splitn(6, ':').nth(5));
@@ -202,6 +205,10 @@ fn expand_resource(input: Input<'_>, account: &AccountState) -> Result<String, C
         return Err(ConsoleError::invalid(format!(
             "{text} is not a valid ARN. The format is arn:partition:service:region:account:name."
         )));
+    }
+    let partition = account.partition();
+    if arn.split(':').nth(1) != Some(partition) {
+        return Err(ConsoleError::invalid(format!("The ARN must start with arn:{partition}:.")));
     }
     match ResourceArn::containing(&arn).filter(ResourceArn::is_bucket).map(|found| found.as_str()) {
         Some(bucket) if !is_pattern(bucket) && ResourceArn::parse(bucket).is_err() => {

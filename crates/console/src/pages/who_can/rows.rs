@@ -11,7 +11,7 @@ use tidegate_service::ANONYMOUS;
 
 use super::question::{Check, is_pattern};
 use crate::{
-    context::PageContext, humanize::short_name, kind::Kind, node::PermissionHint, pages::resources,
+    access::link_if_open, context::PageContext, humanize::short_name, kind::Kind, pages::resources,
     request::link,
 };
 
@@ -109,9 +109,7 @@ impl RowBuilder<'_> {
         }
         if self.exists(caller) {
             let kind = if caller.kind == CallerKind::User { Kind::User } else { Kind::Role };
-            if self.ctx.is_allowed(&format!("iam:Get{}", kind.title()), entity) {
-                row.url = kind.page_url(short_name(entity));
-            }
+            row.url = link_if_open(self.ctx, kind.page_url(short_name(entity)));
             if kind == Kind::Role {
                 row.assume_url = link("/who-can", &[("resource", entity)]);
             }
@@ -171,29 +169,22 @@ impl RowBuilder<'_> {
         let inline = |kind: Kind, owner: &str, name: &str| {
             let text = format!("{name} (inline in {} {owner})", kind.as_str());
             let url = link("/edit", &[("kind", kind.as_str()), ("name", owner), ("inline", name)]);
-            (text, url, format!("iam:Get{}Policy", kind.title()))
+            (text, url)
         };
-        let (policy, url, action) = match statement.policy.source() {
+        let (policy, url) = match statement.policy.source() {
             PolicySource::Managed(arn) => {
                 let arn = arn.as_str();
-                (short_name(arn).to_owned(), Kind::Policy.page_url(arn), "iam:GetPolicy".to_owned())
+                (short_name(arn).to_owned(), Kind::Policy.page_url(arn))
             }
             PolicySource::UserInline { user, name } => inline(Kind::User, user, name),
             PolicySource::GroupInline { group, name } => inline(Kind::Group, group, name),
             PolicySource::RoleInline { role, name } => inline(Kind::Role, role, name),
-            PolicySource::Trust(role) => {
-                ("Trust policy".to_owned(), Kind::Role.page_url(role), "iam:GetRole".to_owned())
-            }
-            PolicySource::Resource(arn) => (
-                "Resource policy".to_owned(),
-                resources::page_url(arn),
-                "tidegate:GetResource".to_owned(),
-            ),
+            PolicySource::Trust(role) => ("Trust policy".to_owned(), Kind::Role.page_url(role)),
+            PolicySource::Resource(arn) => ("Resource policy".to_owned(), resources::page_url(arn)),
             other => return (other.to_string(), String::new()),
         };
         let name = statement.sid().map_or_else(|| (statement.index + 1).to_string(), str::to_owned);
-        let is_denied = self.ctx.node.permission_hint(&action, None) == PermissionHint::Denied;
-        (format!("{policy}, statement {name}"), if is_denied { String::new() } else { url })
+        (format!("{policy}, statement {name}"), link_if_open(self.ctx, url))
     }
 
     /// Returns the simulator's URL for an allowed request, or `None` if it cannot explain one.
