@@ -46,10 +46,34 @@ def test_refresh_token_reuse_revokes_derived_sessions(cluster):
         cluster, attacker.client("sts").assume_role(RoleArn=role, RoleSessionName="attacker")
     )
     loot.get_caller_identity()
-    cluster.advance_clock(31)
+    assert attacker.refresh() == "ok"
     assert owner.refresh() == attacker.refresh() == "TOKEN_EXPIRED"
     assert_error("InvalidClientTokenId", 403, loot.get_caller_identity)
     cluster.wait_for_record("Alarm", "TokenReused", "quin")
+
+
+def test_lost_refresh_responses_can_be_retried(cluster):
+    browser = Browser(cluster).signed_in(cluster.create_user("lou", "signin:*"))
+    cli, robbed = LoginClient(browser).login(), LoginClient(browser).login()
+    thief = copy.copy(robbed)
+    assert thief.refresh() == "ok"
+    issued = set()
+    for _ in range(3):
+        # Processes that share a cache file retry at the same time, and none saves the response.
+        copies = [copy.copy(cli) for _ in NODES]
+        assert set(concurrently(5, lambda n: copies[n].refresh(NODES[n]))) == {"ok"}
+        issued |= {other.tokens["refreshToken"] for other in copies}
+        cluster.advance_clock(35)
+    assert len(issued) == 3
+    assert cli.refresh() == cli.refresh() == "ok"
+    cli.client("sts").get_caller_identity()
+    cluster.wait_for_record("CreateOAuth2Token", "replacedUnusedToken", "user/lou")
+
+    # The owner's retry invalidates the token that the thief received.
+    assert robbed.refresh() == "ok"
+    assert thief.refresh() == robbed.refresh() == "TOKEN_EXPIRED"
+    cluster.wait_for_record("Alarm", "TokenReused", robbed.tokens["accessToken"]["accessKeyId"])
+    assert cli.refresh() == "ok"
 
 
 def test_old_session_cannot_create_or_reactivate_credentials(cluster):

@@ -4,6 +4,7 @@ The tests share one window, and each leaves ada signed in, except for the last.
 """
 
 import base64
+import copy
 import json
 import os
 import pathlib
@@ -14,7 +15,8 @@ import pytest
 
 from support.chromium import launch_chromium
 from support.cluster import dev_cluster
-from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, ConsoleCluster, totp
+from support.login_client import LoginClient
+from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, ConsoleCluster, concurrently, totp
 from support.sign_in_window import SignInWindow
 from support.tools import require
 
@@ -189,8 +191,12 @@ def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
         "user/ada" in get_user().stdout
         and json.loads(stolen)["refreshToken"] not in cache.read_text()
     )
-    cluster.advance_clock(31)
-    for text in (stolen, cache.read_text()):
+    # Restoring the old file is the same as losing the response.
+    invalidated = re.sub(r'("expiresAt": ")\d+', r"\g<1>2020", cache.read_text())
+    cluster.advance_clock(35)
+    cache.write_text(stolen)
+    assert "user/ada" in get_user().stdout
+    for text in (invalidated, cache.read_text()):
         cache.write_text(text)
         assert get_user().returncode != 0
     for more in ([], ["--remote"]):
@@ -210,8 +216,16 @@ def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
         )
     tokens = cluster.data / "login.tokens"
     own = {"env": {"TIDEGATE_PROFILE": str(cluster.data / "login.toml")}}
-    tokens.write_text(json.dumps(json.loads(tokens.read_text()) | {"expires": 0}))
-    assert len(cluster.tidegate_json("sign-in", "sessions", **own)["sessions"]) == 4
+    expired = json.dumps(json.loads(tokens.read_text()) | {"expires": 0})
+
+    def count_sessions(_=None) -> int:
+        return len(cluster.tidegate_json("sign-in", "sessions", **own)["sessions"])
+
+    tokens.write_text(expired)
+    assert count_sessions() == 4
+    cluster.advance_clock(35)
+    tokens.write_text(expired)
+    assert concurrently(3, count_sessions) == [4, 4, 4]
     window.page.goto(cluster.console_url("n1"))
     window.expect_heading("Signed in as ada", "home")
     for _ in range(3):
@@ -222,6 +236,9 @@ def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
 def test_node_rejects_a_console_url_that_would_orphan_passkeys(cluster, window):
     last = window.page.url
     window.page.goto("about:blank")
+    cli = LoginClient(Browser(cluster).signed_in(cluster.create_user("lou", "signin:*"))).login()
+    assert copy.copy(cli).refresh() == "ok"
+    cluster.advance_clock(35)
     cluster.stop()
     args = (
         "node",
@@ -233,6 +250,7 @@ def test_node_rejects_a_console_url_that_would_orphan_passkeys(cluster, window):
     assert "users have passkeys for `localhost`" in cluster.tidegate(*args, code=1).stderr
     cluster.start(log="error,openraft=off")
     cluster.wait_until_serving()
+    assert cli.refresh() == cli.refresh() == "ok", "a lost response is retried after a restart"
     window.page.goto(last)
 
 

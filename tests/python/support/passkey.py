@@ -9,7 +9,7 @@ import secrets
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from support.sign_in import Browser
+from support.sign_in import Browser, Page
 
 # User present, user verified, and attested credential data included (WebAuthn, section 6.1).
 FLAGS = b"\x45"
@@ -30,9 +30,8 @@ def attestation_object(relying_party: str, credential_id: bytes) -> bytes:
     return b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x58" + bytes([len(data)]) + data
 
 
-def add_passkey(browser: Browser) -> None:
-    """Adds a passkey for the signed-in user. Its private key is discarded."""
-    page = browser.send("/me/passkey")
+def passkey_form(browser: Browser, page: Page) -> dict:
+    """Fills in the passkey registration form of `page`. The private key is discarded."""
     options = json.loads(html.unescape(re.search('data-options="(.*?)"', page.text)[1]))
     client = {"type": "webauthn.create", "challenge": options["challenge"], "origin": browser.url}
     credential_id = secrets.token_bytes(16)
@@ -45,6 +44,10 @@ def add_passkey(browser: Browser) -> None:
             "clientDataJSON": base64url(json.dumps(client).encode()),
         },
     }
-    form = page.hidden | {"label": "blue key", "credential": json.dumps(credential)}
-    page = browser.send("/me/passkey", form)
+    return page.hidden | {"label": "blue key", "credential": json.dumps(credential)}
+
+
+def add_passkey(browser: Browser) -> None:
+    """Adds a passkey for the signed-in user."""
+    page = browser.send("/me/passkey", passkey_form(browser, browser.send("/me/passkey")))
     assert page.status == 303, page
