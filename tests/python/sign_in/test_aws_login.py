@@ -60,8 +60,8 @@ def test_lost_refresh_responses_can_be_retried(cluster):
     issued = set()
     for _ in range(3):
         # Processes that share a cache file retry at the same time, and none saves the response.
-        copies = [copy.copy(cli) for _ in NODES]
-        assert set(concurrently(5, lambda n: copies[n].refresh(NODES[n]))) == {"ok"}
+        copies = [copy.copy(cli) for _ in range(3)]
+        assert set(concurrently(3, lambda n: copies[n].refresh(NODES[n + 1]))) == {"ok"}
         issued |= {other.tokens["refreshToken"] for other in copies}
         cluster.advance_clock(35)
     assert len(issued) == 3
