@@ -5,31 +5,12 @@ use askama::Template;
 use crate::{
     Reply, asset_path,
     context::PageContext,
-    html::Html,
+    html::{Html, IDENTITY_FIELD, bind_forms},
     humanize::join_names,
+    menu::Menu,
     node::{ConsoleError, ReplicationState},
     request::link,
 };
-
-const MENU: [(&str, &str); 10] = [
-    ("/", "Home"),
-    ("/propagation", "Propagation"),
-    ("/users", "Users"),
-    ("/groups", "Groups"),
-    ("/roles", "Roles"),
-    ("/policies", "Policies"),
-    ("/resources", "Resources"),
-    ("/simulator", "Simulator"),
-    ("/audit", "Audit"),
-    ("/compliance", "Compliance"),
-];
-
-/// The path, label and description of each entry in the submenu of the compliance pages.
-pub(crate) const COMPLIANCE_MENU: [(&str, &str, &str); 3] = [
-    ("/compliance/reviews", "Access reviews", "Decide who keeps their access, and sign off."),
-    ("/compliance/controls", "Controls", "Inactivity, MFA, access key age and exceptions."),
-    ("/compliance/report", "Report", "The status of each PCI DSS requirement, with evidence."),
-];
 
 /// A page's title and body, without the layout.
 pub(crate) struct Page {
@@ -82,12 +63,18 @@ struct Toast {
 struct Layout<'a> {
     ctx: &'a PageContext<'a>,
     page: Page,
-    /// Path, label and whether it is the current page.
-    menu: Vec<(&'a str, &'a str, bool)>,
-    /// Like `menu`. Empty outside the compliance pages.
-    submenu: Vec<(&'a str, &'a str, bool)>,
+    menu: Menu,
     indicators: Html,
     toast: Option<Toast>,
+    /// Tells the script whether to keep the draft of the submitted form.
+    submission: &'static str,
+}
+
+impl Layout<'_> {
+    fn role_bar(&self) -> Html {
+        let (role, url) = (&self.ctx.viewer.switched_role, self.ctx.request.url_with("saved", ""));
+        role.as_ref().map(|role| role.bar(&url, false)).unwrap_or_default()
+    }
 }
 
 #[derive(Template)]
@@ -125,11 +112,29 @@ fn toast(ctx: &PageContext<'_>) -> Option<Toast> {
     })
 }
 
+/// Rejects a form that was rendered for another identity than the current one. A form that names
+/// none is accepted only from a browser that has not switched roles.
+pub(crate) fn check_form_identity(ctx: &PageContext<'_>) -> Result<(), ConsoleError> {
+    let (current, rendered_for) = (&*ctx.viewer.principal.arn, ctx.posted(IDENTITY_FIELD));
+    let is_current =
+        rendered_for == current || (rendered_for.is_empty() && ctx.viewer.switched_role.is_none());
+    if is_current || ctx.request.form.iter().next().is_none() {
+        return Ok(());
+    }
+    let previous = if rendered_for.is_empty() { "another identity" } else { rendered_for };
+    let message = format!(
+        "The form was opened as {previous}, but you are now {current}. Nothing was changed. To \
+         submit it, switch to that identity again and return to the form."
+    );
+    Err(ConsoleError::new("IdentityChanged", message))
+}
+
 fn error_page(error: ConsoleError) -> Page {
     let heading = match error.status() {
         400 => "Invalid request",
         403 => "Access denied",
         404 => "Not found",
+        409 => "Your identity has changed",
         _ => "This page is temporarily unavailable",
     };
     DetailPage { heading: heading.to_owned(), lead: error.message, ..DetailPage::default() }.into()
@@ -144,20 +149,20 @@ pub(crate) fn render_page(
         return download;
     }
     let status = page.as_ref().map_or_else(ConsoleError::status, |_| 200);
-    let is_operator = ctx.viewer.is_operator && ctx.is_allowed("tidegate:DescribeCluster", "*");
-    let menu = MENU.into_iter().chain(is_operator.then_some(("/cluster", "Cluster")));
-    let submenu = COMPLIANCE_MENU.into_iter().filter(|_| current == "/compliance");
     let frame = Layout {
         ctx,
         page: page.unwrap_or_else(error_page),
-        menu: menu.map(|(path, label)| (path, label, path == current)).collect(),
-        submenu: submenu
-            .map(|(path, label, _)| (path, label, ctx.request.path.starts_with(path)))
-            .collect(),
+        menu: Menu::new(ctx, current),
         indicators: ctx
             .replication
             .indicators(|member| member.unreachable_for.is_none() && member.lag.is_none()),
         toast: toast(ctx),
+        submission: match ctx.request.form.iter().next() {
+            None => "none",
+            _ if ctx.request.form.has("Action") && ctx.failure.is_none() && status == 200 => "done",
+            _ => "unsaved",
+        },
     };
-    Reply::Page { status, html: Html::render(&frame).to_string() }
+    let html = bind_forms(&Html::render(&frame).to_string(), &ctx.viewer.principal.arn);
+    Reply::Page { status, html }
 }

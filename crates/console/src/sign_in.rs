@@ -39,6 +39,15 @@ pub struct PasswordStep<'a> {
     pub error: &'a str,
     /// The passkey authentication ceremony.
     pub ceremony: Ceremony,
+    /// The page to show after the sign-in, or empty. The form carries it because the cookie that
+    /// holds it expires and is shared by all tabs.
+    pub next: &'a str,
+}
+
+impl PasswordStep<'_> {
+    fn keeping_next(&self, url: &str) -> String {
+        crate::request::link(url, &[("next", self.next)])
+    }
 }
 
 /// The MFA step. Also shown after a wrong password, so that it reveals nothing.
@@ -142,6 +151,18 @@ pub struct Confirm<'a> {
     pub button_label: &'a str,
     /// Error from the previous attempt, or empty.
     pub error: &'a str,
+}
+
+/// Confirms a sign-in or sign-out that a link to the federation endpoint requests.
+#[derive(Template)]
+#[template(path = "sign_in/broker.html")]
+pub struct ConfirmBrokered<'a> {
+    /// The ARN that the browser is signed in as, if it is known.
+    pub current: Option<&'a str>,
+    /// The ARN to sign in as, or `None` to sign out.
+    pub new: Option<&'a str>,
+    /// The link's parameters, which the form posts again.
+    pub fields: &'a [(&'a str, &'a str)],
 }
 
 /// An informational page.

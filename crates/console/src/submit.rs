@@ -6,12 +6,13 @@ use crate::{
     context::PageContext,
     form::is_parameter,
     kind::Kind,
-    managed_policies::{STARTER_POLICIES, policy_arn},
+    managed_policies::policy_arn,
     node::ConsoleError,
     outcome::Outcome,
     pages::{
-        controls, credentials, development, editor, exceptions, quarantine, reviews, user_security,
-        user_status,
+        accounts, controls, create, credentials, deletion, development, editor, exceptions,
+        instance_profiles, password_policy, providers, quarantine, reviews, sign_in_settings,
+        user_security, user_status,
     },
     request::link,
     xml::Xml,
@@ -44,10 +45,34 @@ const OPERATIONS: &[&str] = &[
     "SetDefaultPolicyVersion",
     "DeletePolicyVersion",
     "UpdateAssumeRolePolicy",
+    "CreateInstanceProfile",
+    "DeleteInstanceProfile",
+    "AddRoleToInstanceProfile",
+    "RemoveRoleFromInstanceProfile",
+    "CreateOpenIDConnectProvider",
+    "DeleteOpenIDConnectProvider",
+    "AddClientIDToOpenIDConnectProvider",
+    "RemoveClientIDFromOpenIDConnectProvider",
+    "UpdateOpenIDConnectProviderThumbprint",
+    "CreateSAMLProvider",
+    "UpdateSAMLProvider",
+    "DeleteSAMLProvider",
+    "UpdateAccountPasswordPolicy",
+    "DeleteAccountPasswordPolicy",
 ];
+
+/// Optional parameters for which IAM rejects an empty value.
+const OMITTED_IF_EMPTY: [&str; 3] =
+    ["MaxPasswordAge", "PasswordReusePrevention", "ThumbprintList.member.1"];
 
 pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     match ctx.posted("Action") {
+        "SetUpUser" => create::user::submit(ctx).await,
+        "CreateLoginProfile" | "UpdateLoginProfile" if ctx.request.form.has("shows_link") => {
+            create::password::submit(ctx).await
+        }
+        "PreviewRole" => create::role::preview(ctx).await,
+        "SetUpRole" => create::role::submit(ctx).await,
         "StartAccessReview" => reviews::list::start(ctx).await,
         "PutAccessReviewSchedule" => reviews::list::schedule(ctx).await,
         "DecideAccessReviewItems" | "AssignAccessReviewItems" => {
@@ -55,11 +80,18 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         }
         "SignOffAccessReview" => reviews::campaign::sign_off(ctx).await,
         "CancelAccessReview" => reviews::campaign::cancel(ctx).await,
+        "DeleteEntity" => deletion::submit(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
         operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {
             user_status::handle_form(ctx, operation).await
         }
+        "CreateAccount" => accounts::create::submit(ctx).await,
+        "SetQuota" => accounts::detail::set_quota(ctx).await,
+        "DeleteAccount" => accounts::detail::delete(ctx).await,
+        "SetSignInRules" => password_policy::set_rules(ctx).await,
+        "PutSignInProvider" => sign_in_settings::put_provider(ctx).await,
+        "DeleteSignInProvider" => sign_in_settings::delete_provider(ctx).await,
         "PreviewControls" => controls::preview(ctx).await,
         "SetControls" => controls::set(ctx).await,
         "CreateControlException" => exceptions::create(ctx).await,
@@ -86,13 +118,9 @@ async fn handle_iam_form(ctx: &PageContext<'_>, operation: &str) -> Result<Outco
     let input = parameters(ctx)?;
     let input: Vec<(&str, &str)> =
         input.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let (result, mut token) = ctx.iam_write(operation, &input).await?;
-    match operation {
-        "CreateAccessKey" => {
-            return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
-        }
-        "CreateUser" => token = set_up_new_user(ctx, token).await?,
-        _ => {}
+    let (result, token) = ctx.iam_write(operation, &input).await?;
+    if operation == "CreateAccessKey" {
+        return Ok(Outcome::Show(credentials::new_key_page(ctx, &result, &token)));
     }
     Ok(match next_page(ctx, pattern, kind, &result) {
         Some(page) => Outcome::Redirect(link(&page, &[("saved", &token)])),
@@ -104,6 +132,9 @@ fn parameters<'a>(ctx: &PageContext<'a>) -> Result<Vec<(&'a str, String)>, Conso
     let form = &ctx.request.form;
     let mut input = Vec::new();
     for (name, value) in form.iter().filter(|(name, _)| is_parameter(name)) {
+        if value.is_empty() && OMITTED_IF_EMPTY.contains(&name) {
+            continue;
+        }
         let is_policy = matches!(name, "PolicyArn" | "PermissionsBoundary");
         // Require an ARN: the account may have a narrow policy with the same name as a broad AWS
         // managed policy.
@@ -122,53 +153,6 @@ fn parameters<'a>(ctx: &PageContext<'a>) -> Result<Vec<(&'a str, String)>, Conso
     Ok(input)
 }
 
-/// Sets a new user's password and policies as selected in the form. Returns the last consistency
-/// token.
-async fn set_up_new_user(ctx: &PageContext<'_>, mut token: String) -> Result<String, ConsoleError> {
-    let (form, name) = (&ctx.request.form, ctx.posted("UserName"));
-    let mut steps = Vec::new();
-    if form.has("password") {
-        let must_change = if form.has("must_change") { "true" } else { "false" };
-        let input = [
-            ("UserName", name),
-            ("Password", form.get("password")),
-            ("PasswordResetRequired", must_change),
-        ];
-        steps.push(("a password", ctx.iam_write("CreateLoginProfile", &input).await));
-    }
-    for (field, policy, _) in STARTER_POLICIES {
-        if form.has(field) {
-            let arn = policy_arn(ctx, policy);
-            steps.push((
-                policy,
-                ctx.iam_write("AttachUserPolicy", &[("UserName", name), ("PolicyArn", &arn)]).await,
-            ));
-        }
-    }
-    if form.has("allow_own_mfa") {
-        let input = [
-            ("UserName", name),
-            ("PolicyName", "OwnSignIn"),
-            ("PolicyDocument", user_security::SELF_SERVICE_POLICY),
-        ];
-        steps.push(("OwnSignIn", ctx.iam_write("PutUserPolicy", &input).await));
-    }
-    let mut failures = Vec::new();
-    for (label, step) in steps {
-        match step {
-            Ok((_, new_token)) => token = new_token,
-            Err(error) => failures.push(format!("{label} ({})", error.message)),
-        }
-    }
-    if failures.is_empty() {
-        return Ok(token);
-    }
-    Err(ConsoleError::invalid(format!(
-        "User {name} was created without {}. Complete the setup on the page for {name}.",
-        failures.join(" and ")
-    )))
-}
-
 /// Returns the page to show after a change, or `None` to return to the form's page.
 fn next_page(ctx: &PageContext<'_>, pattern: &str, kind: Kind, result: &Xml) -> Option<String> {
     let entity_page = |kind: Kind| kind.page_url(ctx.posted(kind.parameter()));
@@ -181,6 +165,15 @@ fn next_page(ctx: &PageContext<'_>, pattern: &str, kind: Kind, result: &Xml) -> 
         ("Delete*", _) => kind.list_path().to_owned(),
         ("CreatePolicyVersion", _) => entity_page(Kind::Policy),
         ("UpdateAssumeRolePolicy", _) => entity_page(Kind::Role),
+        ("CreateInstanceProfile", _) => {
+            instance_profiles::page_url(ctx.posted("InstanceProfileName"))
+        }
+        ("DeleteInstanceProfile", _) => "/instance-profiles".to_owned(),
+        ("CreateOpenIDConnectProvider", _) => {
+            providers::page_url(result.get("OpenIDConnectProviderArn"))
+        }
+        ("CreateSAMLProvider", _) => providers::page_url(result.get("SAMLProviderArn")),
+        ("DeleteOpenIDConnectProvider" | "DeleteSAMLProvider", _) => "/providers".to_owned(),
         _ => return None,
     })
 }

@@ -26,9 +26,30 @@ PAGES = {f"iam Get{kind}": f"/{kind.lower()}" for kind in KINDS} | {
     f"iam List{kinds}": f"/{kinds.lower()}" for kinds in ("Users", "Groups", "Roles", "Policies")
 }
 PAGES |= {"ResourceService/GetResource": "/resource", "ResourceService/ListResources": "/resources"}
+PAGES |= {
+    "AccountService/GetAccount": "/account",
+    "AccountService/ListAccounts": "/accounts",
+    "iam GetAccountPasswordPolicy": "/password-policy",
+    "iam GetInstanceProfile": "/instance-profile",
+    "iam GetOpenIDConnectProvider": "/provider",
+    "iam GetSAMLProvider": "/provider",
+    "iam ListInstanceProfiles": "/instance-profiles",
+}
+# Operations that need the result of another one.
+PREREQUISITES = {
+    "SignInService/DeleteSignInProvider": "SignInService/PutSignInProvider",
+    "iam DeleteAccountPasswordPolicy": "iam UpdateAccountPasswordPolicy",
+}
 BUCKET = "arn:aws:s3:::ledgers"
+SAML = f"arn:aws:iam::{ACCOUNT}:saml-provider/Idp"
 # Maps the parameters of Tidegate's own operations to the fields of their forms.
 TIDEGATE_FORMS = {
+    "AccountService/CreateAccount": lambda p: p,
+    "AccountService/DeleteAccount": lambda p: {"id": p["account_id"], "confirm": p["account_id"]},
+    "AccountService/SetQuota": lambda p: p | {"id": p["account_id"]},
+    "SignInService/DeleteSignInProvider": lambda p: p,
+    "SignInService/PutSignInProvider": lambda p: p | {"arn": p["provider_arn"], "unsolicited": "1"},
+    "SignInService/SetSignInRules": lambda p: p,
     "QuarantineService/Quarantine": lambda p: {
         "arn": p["target"]["principal_arn"],
         "reason": "a test",
@@ -57,7 +78,7 @@ def console_operations() -> list[str]:
 
 
 def console_paths() -> list[str]:
-    paths = re.findall(r'^ +\("(/[\w/]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
+    paths = re.findall(r'^ +\("(/[\w/-]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
     assert "/users" in paths, "routes.rs was not parsed correctly"
     return paths
 
@@ -179,6 +200,8 @@ def mia(cluster) -> Browser:
     ],
 )
 def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, node):
+    if first := PREREQUISITES.get(operation):
+        matrix.operator.call_ok(first, **matrix.parameters(first))
     assert matrix.discover(operation, testers[node]) == golden_rows()[operation]
 
 
@@ -187,6 +210,11 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
     [
         ("/users?q=ada", "iam:ListGroupsForUser", "secret-club"),
         ("/users?q=ada", "iam:GetCredentialReport", "Oldest access key"),
+        ("/users/new", "iam:CreateUser", "Initial password"),
+        ("/users/new", "iam:CreateLoginProfile", "Initial password"),
+        ("/users/new", "iam:AttachUserPolicy", "Additional policy"),
+        ("/roles/new", "iam:CreateRole", "Review role"),
+        ("/roles/new?template=github", "iam:CreateOpenIDConnectProvider", "Add GitHub"),
         ("/roles", "iam:GetRole", ">not recorded<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
         ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
@@ -201,6 +229,15 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
             "tidegate:GetResource",
             "Concealed",
         ),
+        ("/providers", "iam:ListOpenIDConnectProviders", "oidc-provider%2F"),
+        ("/providers", "iam:ListSAMLProviders", "saml-provider%2FIdp"),
+        (f"/provider?name={SAML}", "iam:ListRoles", "/role?name="),
+        ("/password-policy", "tidegate:GetSignInSettings", "most common passwords"),
+        ("/role?name=Ci", "iam:ListInstanceProfilesForRole", "Not in any instance profile"),
+        ("/who-can?resource=ledgers", "iam:GetAccountAuthorizationDetails", "s3:ListBucket"),
+        ("/who-can?resource=ledgers", "tidegate:GetResource", "can read ledgers"),
+        ("/who-can", "tidegate:ListResources", "ledgers"),
+        ("/audit/export?format=csv&incomplete=allow", "cloudtrail:LookupEvents", "PutUserPolicy"),
         ("/resources", "tidegate:ListResources", "ledgers"),
         (f"/resource?name={BUCKET}", "tidegate:GetResource", "Concealed"),
         ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),
@@ -295,8 +332,8 @@ def test_oversized_form_is_rejected(mia):
 
 
 def test_failed_form_does_not_echo_the_password(mia):
-    form = {"Action": "CreateUser", "UserName": "mia", "password": PASSWORD}
-    assert PASSWORD not in mia.send("/users", form).text
+    form = {"Action": "SetUpUser", "UserName": "mia", "console": "true", "Password": PASSWORD}
+    assert PASSWORD not in mia.send("/users/new", form).text
 
 
 def test_session_fixation_grants_no_access(cluster, mia):

@@ -2,9 +2,10 @@
 
 use askama::Template;
 use serde_json::Value;
-use tidegate_proto::audit::v1::LookupEventsRequest;
 
+use self::filter::{FIELDS, Filter, KINDS};
 use crate::{
+    access,
     audit_log::{self, Event, EventPage, text},
     code,
     command::Command,
@@ -18,55 +19,43 @@ use crate::{
     section::{Link, Row, Section},
 };
 
-/// Search fields: name, label, placeholder and lookup attribute.
-const FIELDS: [(&str, &str, &str, &str); 4] = [
-    ("principal", "Principal", "Exact name", "Principal"),
-    ("action", "Action", "CreateAccessKey", "EventName"),
-    ("resource", "Resource", "Exact name or ARN", "ResourceName"),
-    ("source_ip", "Source IP", "IP address", "SourceIPAddress"),
-];
-/// Event filters: value, label and lookup attribute. The first is the default.
-const KINDS: [(&str, &str, (&str, &str)); 6] = [
-    ("", "Changes", ("ReadOnly", "false")),
-    ("denied", "Denied requests", ("ErrorCode", "AccessDenied")),
-    ("sign-ins", "Sign-in attempts", ("EventName", "ConsoleLogin")),
-    ("auth-failures", "Authentication failures", ("EventName", "AuthenticationFailed")),
-    ("all", "All requests", ("", "")),
-    ("decisions", "Authorization decisions", ("Category", "Data")),
-];
+pub(crate) mod export;
+mod filter;
+
+/// Events per page.
+const ROWS_MAX: u32 = 50;
 
 #[derive(Template)]
 #[template(path = "audit.html")]
 struct SearchPage<'a> {
     ctx: &'a PageContext<'a>,
-    results: EventPage,
-    command: Command,
+    /// The results and the equivalent command, or the reason that the filter is invalid.
+    found: Result<(EventPage, Command), String>,
+}
+
+impl SearchPage<'_> {
+    fn heading(&self) -> &'static str {
+        match &self.found {
+            Ok((page, _)) if page.events.is_empty() && page.is_complete() => "No matching events",
+            _ => "Audit log",
+        }
+    }
+
+    fn export_url(&self, format: &str) -> String {
+        link(&filter::url(self.ctx, "/audit/export"), &[("format", format)])
+    }
 }
 
 pub(crate) async fn search(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    let mut attributes = FIELDS.map(|(name, .., key)| (key, ctx.query(name))).to_vec();
-    attributes.extend(KINDS.iter().find(|kind| kind.0 == ctx.query("show")).map(|kind| kind.2));
-    attributes.retain(|(_, value)| !value.is_empty());
-    let mut command = Command::new("aws cloudtrail lookup-events");
-    for (index, (key, value)) in attributes.iter().enumerate() {
-        let option = if index == 0 { "--lookup-attributes " } else { "" };
-        command = command.value(option, &format!("AttributeKey={key},AttributeValue={value}"));
-    }
-    let day = humanize::parse_time(&format!("{}T23:59:59Z", ctx.query("until")));
-    let end_time = day.map(|end| prost_types::Timestamp {
-        seconds: (end.0 / 1_000).cast_signed(),
-        nanos: 999_000_000,
-    });
-    command = command.value("--end-time ", &day.map(|end| end.to_string()).unwrap_or_default());
-    let request = LookupEventsRequest {
-        page_token: ctx.query("after").to_owned(),
-        end_time,
-        ..audit_log::lookup_request(&attributes, 50)
+    ctx.require("cloudtrail:LookupEvents", "*")?;
+    let found = match Filter::parse(ctx) {
+        Ok(filter) => {
+            let page = filter.search(ctx, ROWS_MAX, ctx.query("after")).await?;
+            Ok((page, filter.command()))
+        }
+        Err(error) => Err(error.message),
     };
-    Ok(Page::new(
-        "Audit",
-        &SearchPage { ctx, results: audit_log::search(ctx, request).await?, command },
-    ))
+    Ok(Page::new("Audit", &SearchPage { ctx, found }))
 }
 
 pub(crate) async fn event(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -75,11 +64,11 @@ pub(crate) async fn event(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     decisions.rows = event
         .list("/additionalEventData/decisions")
         .iter()
-        .map(|d| decision_row(&event, d))
+        .map(|d| decision_row(ctx, &event, d))
         .collect();
     let mut record = Section::new("Event record");
     record.body = code::listing(&format!("{:#}", event.record), |_| false);
-    let propagation_link = (!event.token().is_empty())
+    let propagation_link = (!event.token().is_empty() && access::can_open(ctx, "/propagation"))
         .then(|| (event.propagation_url(), "View propagation".to_owned()));
     Ok(DetailPage {
         heading: event.summary(),
@@ -99,13 +88,13 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
     let (account, mut section) = (ctx.viewer.account.as_str(), Section::new("Request"));
     section.rows.push(
         Row::new(format!("Principal: {}", event.caller_name()), event.get("/userIdentity/arn"))
-            .linked(page_url_for_arn(event.principal(), account)),
+            .linked_if_open(ctx, page_url_for_arn(event.principal(), account)),
     );
     for resource in event.list("/resources") {
         let arn = text(resource, "/ARN");
         section.rows.push(
             Row::new(format!("Resource: {}", humanize::short_name(arn)), arn)
-                .linked(page_url_for_arn(arn, account)),
+                .linked_if_open(ctx, page_url_for_arn(arn, account)),
         );
     }
     let texts = [
@@ -124,7 +113,7 @@ fn request_details(ctx: &PageContext<'_>, event: &Event) -> Html {
 }
 
 /// Shows a recorded decision, with a link that evaluates the same request now.
-fn decision_row(event: &Event, record: &Value) -> Row {
+fn decision_row(ctx: &PageContext<'_>, event: &Event, record: &Value) -> Row {
     let (action, resource) = (text(record, "/action"), text(record, "/resource"));
     let outcome = match (text(record, "/effect"), text(record, "/statements/0")) {
         ("Allow", "") => "Allowed.".to_owned(),
@@ -149,5 +138,5 @@ fn decision_row(event: &Event, record: &Value) -> Row {
     let context = context.join(" ");
     params.extend((!context.is_empty()).then_some(("context", &*context)));
     Row::new(action, outcome)
-        .action(Link::new("Open in simulator", link("/simulator", &params)).into_html())
+        .action(Link::new("Open in simulator", link("/simulator", &params)).into_html_if_open(ctx))
 }

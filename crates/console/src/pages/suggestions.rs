@@ -3,7 +3,7 @@
 use askama::Template;
 use tidegate_policy::catalog::{Catalog, Service};
 
-use super::list;
+use super::listing;
 use crate::{
     context::PageContext, humanize::short_name, kind::Kind, layout::Page, node::ConsoleError,
 };
@@ -23,11 +23,12 @@ async fn entities(ctx: &PageContext<'_>, kind: Kind) -> Result<Vec<String>, Cons
         return Ok(Vec::new());
     }
     let snapshot = ctx.node.snapshot(operation, Some(kind.collection())).await?;
-    let found = list::find(&snapshot.account, kind, short_name(ctx.query("q")));
-    Ok(found.iter().take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
+    let found = listing::find(&snapshot.account, kind, short_name(ctx.query("q")));
+    Ok(found.take(SUGGESTIONS_MAX).map(|entry| entry.identifier(ctx, kind)).collect())
 }
 
-/// Suggests service prefixes before the colon, and that service's actions after it.
+/// Suggests service prefixes before the colon, and that service's actions after it. Actions that
+/// start with the input come before those that only contain it.
 fn actions(catalog: &Catalog<'_>, input: &str) -> Vec<String> {
     let input = input.to_ascii_lowercase();
     let Some((prefix, part)) = input.split_once(':') else {
@@ -37,8 +38,11 @@ fn actions(catalog: &Catalog<'_>, input: &str) -> Vec<String> {
         return services.iter().take(SUGGESTIONS_MAX).map(|s| format!("{}:", s.prefix)).collect();
     };
     let all = catalog.service(prefix).into_iter().flat_map(Service::actions);
-    let found = all.filter(|action| action.name.to_ascii_lowercase().starts_with(part));
-    found.take(SUGGESTIONS_MAX).map(|action| format!("{prefix}:{}", action.name)).collect()
+    let mut found: Vec<_> = all
+        .filter_map(|action| Some((action.name.to_ascii_lowercase().find(part)? > 0, action.name)))
+        .collect();
+    found.sort_unstable();
+    found.iter().take(SUGGESTIONS_MAX).map(|(_, name)| format!("{prefix}:{name}")).collect()
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {

@@ -142,10 +142,11 @@ impl HandlerError {
             Self::SignIn(reason) => {
                 let current_url =
                     req.parts.uri.path_and_query().map_or("/", |current_url| current_url.as_str());
-                // These forms post to the page that shows them.
+                // All other forms post to the page that shows them.
                 let can_return = !req.is_post()
-                    || current_url.starts_with("/me/")
-                    || current_url.starts_with("/v1/");
+                    || !["/signin", "/signout", "/switchrole/exit", "/saml", "/federation"]
+                        .iter()
+                        .any(|path| current_url.starts_with(path));
                 let next = if can_return { current_url } else { "/" };
                 let url = with_query("/signin", &[("why", reason.parameter()), ("next", next)]);
                 (reason.error(), Some(redirect(&url)))
@@ -190,6 +191,12 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
         let explanation = "Your account's home region is unreachable. The session will expire \
              after 15 minutes of inactivity.";
         explanation.clone_into(&mut text);
+    } else if path == "/switchrole/exit" {
+        heading = "You have switched back in this browser only";
+        text = format!("The role session ends when you sign out, or when it expires. ({text})");
+    } else if path == "/switchrole" && error.reason == Reason::NoQuorum {
+        heading = "You cannot switch roles in this region";
+        text = format!("{region} cannot reach your account's home region. Try again later.");
     } else if error.reason == Reason::NoQuorum {
         heading = "Sign-in is unavailable in this region";
         text = format!(
@@ -197,7 +204,9 @@ pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Repl
              Existing sessions are not affected."
         );
     }
-    let mut reply = if matches!(path, "/v1/token" | "/v1/root-recovery") {
+    let is_json =
+        matches!(path, "/v1/token" | "/v1/root-recovery" | "/federation?Action=getSigninToken");
+    let mut reply = if is_json {
         if !error.hint.is_empty() {
             text.clone_from(&error.message);
         }

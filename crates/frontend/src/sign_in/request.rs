@@ -26,6 +26,11 @@ pub(super) struct Cookie(&'static str, &'static str);
 
 impl Cookie {
     pub(super) const SESSION: Self = Self("__Host-tidegate-session", "SameSite=Lax");
+    /// Unlocks the role that the session has switched to.
+    pub(super) const ROLE: Self = Self("__Host-tidegate-role", "SameSite=Lax");
+    /// The roles that the user has switched to recently.
+    pub(super) const RECENT_ROLES: Self =
+        Self("__Host-tidegate-recent-roles", "SameSite=Lax; Max-Age=31536000");
     /// Marks a browser that a user has signed in from.
     pub(super) const DEVICE: Self =
         Self("__Host-tidegate-device", "SameSite=Strict; Max-Age=31536000");
@@ -133,6 +138,11 @@ impl<'a> Request<'a> {
     /// Returns a field of the form or the query; empty if it is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         self.fields.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns the `next` field if it is a path of this console.
+    pub(super) fn next_page(&self) -> Option<&str> {
+        Some(self.field("next")).filter(|next| input::is_local_path(next))
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&str> {

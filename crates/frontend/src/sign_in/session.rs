@@ -6,13 +6,14 @@
 use serde::{Deserialize, Serialize};
 use tidegate_authn::Session as Credentials;
 use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_console::IDENTITY_FIELD;
 use tidegate_model::sign_in::{SignInSession, SignInStep};
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{
     audit,
-    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, redirect},
+    reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, invalid, redirect},
     request::{Cookie, Request, decrypt},
     step::StepContext,
 };
@@ -58,6 +59,13 @@ pub(super) struct SignedIn {
     pub(super) token: String,
 }
 
+impl SignedIn {
+    /// Returns the ARN of the principal that signed in.
+    pub(super) fn arn(&self) -> &str {
+        &self.caller.resolved.principal.arn
+    }
+}
+
 /// Returns the caller that `credentials` represent in IAM requests.
 pub(super) fn caller(req: &Request<'_>, credentials: &Credentials) -> Result<Caller, ServiceError> {
     let keys = req.condition_keys(GLOBAL_REGION);
@@ -78,7 +86,13 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let (view, cache) = (cluster.views.load(), &req.frontend.api.signing_keys);
     let credentials =
         sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
-    match caller(req, &credentials) {
+    let checked = caller(req, &credentials).and_then(|caller| {
+        if session.is_brokered() {
+            sign_in::check_brokered(&view, &caller, UnixMillis(req.now()))?;
+        }
+        Ok(caller)
+    });
+    match checked {
         Ok(caller) => Ok(SignedIn { caller, session, credentials, token }),
         Err(error) if error.reason == Reason::Quarantined => Err(error.into()),
         Err(_) => Err(ended()),
@@ -100,6 +114,21 @@ pub(super) async fn authenticate(req: &Request<'_>) -> Result<SignedIn, HandlerE
     Ok(signed_in)
 }
 
+/// Like [`authenticate`], without renewing the cookie.
+pub(super) async fn peek(req: &Request<'_>) -> Option<SignedIn> {
+    let is_recent = |handle: &Handle| req.now().abs_diff(handle.time) <= IDLE_TIMEOUT_MS;
+    open(req, &Handle::from_cookie(req).filter(is_recent)?).await.ok()
+}
+
+/// Rejects a form that was rendered for another user, who has been replaced in another tab.
+pub(super) fn check_form_identity(req: &Request<'_>, caller: &Caller) -> Result<(), ServiceError> {
+    let rendered_for = req.field(IDENTITY_FIELD);
+    if rendered_for.is_empty() || *rendered_for == *caller.resolved.principal.arn {
+        return Ok(());
+    }
+    Err(invalid("Another user has signed in since this form was opened. Nothing was changed."))
+}
+
 /// Like [`authenticate`], and attributes a POST's audit record to the user.
 pub(super) async fn identify(req: &StepContext<'_>) -> Result<SignedIn, HandlerError> {
     if !req.is_post() {
@@ -115,8 +144,7 @@ pub(super) async fn identify(req: &StepContext<'_>) -> Result<SignedIn, HandlerE
 
 /// Stores the page to show after the sign-in, if it is a path of this console.
 pub(super) fn remember_next(req: &Request<'_>) -> Result<(), ServiceError> {
-    let next = req.field("next");
-    if super::input::is_local_path(next) {
+    if let Some(next) = req.next_page() {
         req.set_cookie(Cookie::NEXT, &req.seal(NEXT_COOKIE, &next)?);
     }
     Ok(())
@@ -155,12 +183,29 @@ impl NewSession {
         let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
         session.sealed = req.encrypt(&handle.secret, &token)?;
         let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
+        let next = req.next_page().map(str::to_owned).or(next);
         let next: String = next.unwrap_or_else(|| "/".to_owned());
         let path = next.split('?').next().unwrap_or_default();
         audit::record_success(req, &mut caller, path, &session.factor)?;
         if !session.reason.is_empty() {
             req.cx.audit().note("signInReason", &session.reason);
         }
+        Ok(Self { session, account: caller.account, handle, next })
+    }
+
+    /// Like [`Self::prepare`], for a brokered session. It uses the session token `token` as it is.
+    pub(super) fn prepare_brokered(
+        req: &StepContext<'_>,
+        caller: &mut Caller,
+        token: &str,
+        mut session: SignInSession,
+        next: String,
+    ) -> Result<Self, ServiceError> {
+        let handle = Handle::new(req, caller.account.as_u64(), &session);
+        session.sealed = req.encrypt(&handle.secret, token)?;
+        let path = next.split(['?', '#']).next().unwrap_or_default();
+        audit::record_success(req, caller, path, &session.factor)?;
+        req.cx.audit().note("sessionId", &session.id);
         Ok(Self { session, account: caller.account, handle, next })
     }
 
@@ -181,13 +226,16 @@ impl NewSession {
         let mut reply = redirect(&self.next);
         let cookie = req.seal(SESSION_COOKIE, &Handle { token, ..self.handle })?;
         Cookie::SESSION.set(reply.headers_mut(), &cookie);
-        Cookie::NEXT.set(reply.headers_mut(), "");
+        req.set_cookie(Cookie::NEXT, "");
         Ok(reply)
     }
 }
 
 pub(super) async fn sign_out(req: &StepContext<'_>) -> HandlerResult {
     req.set_cookie(Cookie::SESSION, "");
+    if req.cookie(Cookie::ROLE).is_some() {
+        req.set_cookie(Cookie::ROLE, "");
+    }
     let signed_out = || Ok(redirect("/signin?why=out"));
     let Some(handle) = Handle::from_cookie(req) else {
         return fail_with(SignInReason::NoSession.error(), signed_out());
