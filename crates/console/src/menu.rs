@@ -43,7 +43,10 @@ const MENU: &[&[Entry]] = &[
     ],
     &[("/policies", "Policies", Requires::List("iam:ListPolicies", "policy"))],
     &[("/resources", "Resources", Requires::Action("tidegate:ListResources"))],
-    &[("/simulator", "Simulator", Requires::AnyResource("tidegate:Explain"))],
+    &[
+        ("/simulator", "Simulator", Requires::AnyResource("tidegate:Explain")),
+        ("/who-can", "Who can do this?", Requires::Action("iam:GetAccountAuthorizationDetails")),
+    ],
     &[("/audit", "Audit", Requires::Action("cloudtrail:LookupEvents"))],
     &[
         ("/compliance/reviews", "Access reviews", Requires::Action("tidegate:ListAccessReviews")),

@@ -12,7 +12,7 @@ use crate::{
     pages::{
         accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
         entity, home, instance_profiles, list, password_policy, policy, propagation, providers,
-        report, resources, reviews, services, simulator, suggestions,
+        report, resources, reviews, services, simulator, suggestions, who_can,
     },
     submit,
 };
@@ -50,7 +50,7 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/services", "/resources", |v| Box::pin(services::list(v))),
     ("/service", "/resources", |v| Box::pin(services::page(v))),
     ("/simulator", "/simulator", |v| Box::pin(simulator::page(v))),
-    ("/who-can", "/simulator", |v| Box::pin(super::pages::who_can::page(v))),
+    ("/who-can", "/who-can", |v| Box::pin(who_can::page(v))),
     ("/audit", "/audit", |v| Box::pin(audit::search(v))),
     ("/audit/export", "/audit", |v| Box::pin(audit::export::download(v))),
     ("/event", "/audit", |v| Box::pin(audit::event(v))),
