@@ -274,6 +274,7 @@ def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
     console.follow("Back to deploy")
     console.submit("Remove", "Policies")
     console.submit("Delete", "Policies")
+    console.follow("Delete role")
     console.submit("Delete role")
     console.expect_text("No role found", "h1")
 
@@ -447,10 +448,10 @@ def test_group_can_be_created_with_the_keyboard_alone(console):
         console.page.keyboard.press(key)
     console.expect_text("keys", "h1")
     console.page.wait_for_load_state()
-    console.page.get_by_role("button", name="Delete group").press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Cancel")
-    console.page.keyboard.press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Delete group")
+    console.page.get_by_role("button", name="Rename").press("Enter")
+    expect(console.page.locator(":focus")).to_have_value("keys")
+    console.page.keyboard.press("Escape")
+    expect(console.page.locator(":focus")).to_have_text("Rename")
 
 
 def test_console_works_without_javascript(chromium, cluster, ada):
