@@ -30,12 +30,14 @@ pub(super) async fn add_rows(
         let inline = ctx.iam_if_permitted("ListGroupPolicies", arn, &input).await;
         for policy in attached.iter().flat_map(|response| response.list("AttachedPolicies")) {
             let row = Row::new(policy.get("PolicyName"), format!("Inherited from group {name}"));
-            section.rows.push(row.linked(Kind::Policy.page_url(policy.get("PolicyArn"))));
+            section
+                .rows
+                .push(row.linked_if_open(ctx, Kind::Policy.page_url(policy.get("PolicyArn"))));
         }
         for policy in inline.iter().flat_map(|response| response.list("PolicyNames")) {
             let url = link("/edit", &[("kind", "group"), ("name", name), ("inline", &policy.text)]);
             let row = Row::new(&policy.text, format!("Inherited from group {name} (inline)"));
-            section.rows.push(row.linked(url));
+            section.rows.push(row.linked_if_open(ctx, url));
         }
         if let Some(error) = attached.err().or(inline.err()) {
             let reason = error.message;
