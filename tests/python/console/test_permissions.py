@@ -40,6 +40,7 @@ PREREQUISITES = {
     "SignInService/DeleteSignInProvider": "SignInService/PutSignInProvider",
     "iam DeleteAccountPasswordPolicy": "iam UpdateAccountPasswordPolicy",
 }
+KEPT = f"arn:aws:iam::{ACCOUNT}:policy/kept"
 BUCKET = "arn:aws:s3:::ledgers"
 SAML = f"arn:aws:iam::{ACCOUNT}:saml-provider/Idp"
 # Maps the parameters of Tidegate's own operations to the fields of their forms.
@@ -218,6 +219,11 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
         ("/roles", "iam:GetRole", ">not recorded<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
         ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
+        ("/user/delete?name=ada", "iam:ListAccessKeys", "{key}"),
+        ("/user/delete?name=ada", "iam:DeleteUserPolicy", "DeleteEntity"),
+        ("/group/delete?name=secret-club", "iam:RemoveUserFromGroup", "DeleteEntity"),
+        ("/role/delete?name=Ci", "iam:DeleteRole", "DeleteEntity"),
+        (f"/policy/delete?name={KEPT}", "iam:DetachUserPolicy", "DeleteEntity"),
         ("/user?name=ada", "cloudtrail:LookupEvents", "by root"),
         ("/user?name=ada", "iam:GenerateServiceLastAccessedDetails", "No recorded activity"),
         ("/audit?resource=ada", "cloudtrail:LookupEvents", "PutUserPolicy"),
