@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_model::{AccountState, Collection};
+use tidegate_model::{AccountState, Collection, EntityKind};
 use tidegate_policy::{
     AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
 };
@@ -41,6 +41,20 @@ pub trait Node: Sync {
     /// `None` for `arn` if a form field selects the resource.
     fn permission_hint(&self, action: &str, arn: Option<&str>) -> PermissionHint;
 
+    /// Like [`Self::permission_hint`], for a request whose condition keys are all known.
+    fn has_permission(&self, permission: &Permission) -> bool;
+
+    /// Returns whether the user's session derives from the user or role, or gets permissions from
+    /// the group or policy, that has this ARN and unique ID.
+    fn depends_on(&self, arn: &str, id: &str) -> bool;
+
+    /// Returns whether the sign-in will still be recent enough to change MFA devices after
+    /// `margin`.
+    fn has_recent_sign_in(&self, margin: Duration) -> bool;
+
+    /// Like [`Self::iam`], for a read that must see every committed change.
+    fn iam_strong(&self, form: String) -> BoxFuture<'_, Result<IamResponse, ConsoleError>>;
+
     /// Returns a snapshot of the user's account if the user may call the IAM `operation` on
     /// `collection`, or on `*` if that is `None`. The page must not reveal more than that operation
     /// would.
@@ -63,6 +77,19 @@ pub trait Node: Sync {
 
     /// Runs CPU-bound work off the request threads, subject to the account's fair share.
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()>;
+
+    /// Returns the ARN of a user, group or role, for use with [`Self::permission_hint`] only. Pages
+    /// must not show it, because the user may not be allowed to read it.
+    fn entity_arn(&self, collection: Collection, name: &str) -> Option<String>;
+
+    /// Returns the addresses that other systems use to reach the cluster.
+    fn endpoints(&self) -> Endpoints;
+
+    /// Fills `bytes` from the operating system's secure random source.
+    fn fill_random(&self, bytes: &mut [u8]);
+
+    /// Returns the reason that the account's rules reject `password` for `user`, if any.
+    fn password_violation(&self, user: &str, password: &str) -> Option<String>;
 
     /// Returns the system time, which is unaffected by the development mode clock.
     fn system_time(&self) -> UnixMillis;
@@ -121,6 +148,15 @@ pub enum TargetNode {
     /// A voter of the account's Raft group. In development mode, any node can be queried about
     /// itself.
     Node(u64),
+}
+
+/// The addresses that other systems use to reach the cluster.
+#[derive(Debug)]
+pub struct Endpoints {
+    /// The URL of the AWS API.
+    pub aws: String,
+    /// The recipients that a response for `AssumeRoleWithSAML` can name.
+    pub saml_recipients: Vec<String>,
 }
 
 /// An IAM response, successful or not.
@@ -197,6 +233,26 @@ pub enum PermissionHint {
     Depends,
     /// The action is denied.
     Denied,
+}
+
+/// The permission that a request requires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Permission {
+    /// The action, with its service prefix.
+    pub action: String,
+    /// The resource.
+    pub target: PermissionTarget,
+    /// The condition keys that the request adds or overrides.
+    pub keys: Vec<(&'static str, String)>,
+}
+
+/// A resource in the user's account.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PermissionTarget {
+    /// The resource with this ARN.
+    Arn(String),
+    /// The user, group or role with this name, whatever its path.
+    Entity(EntityKind, String),
 }
 
 /// A point-in-time snapshot of an account.

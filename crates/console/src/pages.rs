@@ -4,9 +4,13 @@ pub(crate) mod home;
 
 pub(crate) mod propagation;
 
+pub(crate) mod create;
 pub(crate) mod credentials;
+pub(crate) mod deletion;
 pub(crate) mod entity;
+mod inherited;
 pub(crate) mod list;
+mod listing;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 pub(crate) mod switch_link;

@@ -79,7 +79,8 @@ impl SwitchRolePage<'_> {
     }
 
     fn command(&self) -> Command {
-        Command::new("aws sts assume-role --role-arn \"$ROLE_ARN\"")
+        Command::new("aws sts assume-role")
+            .literal("--role-arn \"$ROLE_ARN\"")
             .value("--role-session-name ", self.session_name)
     }
 }

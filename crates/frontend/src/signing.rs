@@ -69,15 +69,17 @@ impl Signer<'_> {
         Ok(request.body(())?.into_parts().0)
     }
 
-    /// Sends a Query protocol request to `service`, which is `iam` or `sts`.
+    /// Sends a Query protocol request to `service`, which is `iam` or `sts`. `path` selects the
+    /// consistency mode.
     pub(crate) async fn query(
         &self,
         service: &str,
+        path: &str,
         form: String,
         source: Source,
     ) -> Result<IamResponse, http::Error> {
         let (body, content_type) = (Bytes::from(form), "application/x-www-form-urlencoded");
-        let parts = self.signed_head((GLOBAL_REGION, service), "/", content_type, &body)?;
+        let parts = self.signed_head((GLOBAL_REGION, service), path, content_type, &body)?;
         let response = aws::handle(self.api, parts, body, source, Some(self.timeout));
         let (parts, body) = Box::pin(response).await.into_parts();
         let Ok(body) = body.collect().await;

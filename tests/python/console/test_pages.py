@@ -58,8 +58,9 @@ def heal(cluster):
 def ada(chromium, cluster) -> tuple[str, str]:
     """Creates the user ada in the console, and returns the access key."""
     with Console(cluster, chromium, "mia") as console:
-        console.follow("Users")
+        console.follow("Users", "Create user")
         console.submit("Create user", fields={"Name": "ada", "Initial password": PASSWORD})
+        console.follow("View ada")
         console.expect_text("Saved. Propagated to all 5 nodes.", "#toast")
         console.submit("Create access key")
         keys = tuple(console.page.locator(".rows span").all_inner_texts())
@@ -103,7 +104,7 @@ def test_user_list_is_paged_and_filtered(console):
 
 
 def test_rejected_form_keeps_its_input(console):
-    console.follow("Users")
+    console.follow("Users", "Create user")
     console.submit("Create user", fields={"Name": "MIA"}, fails=True)
     expect(console.page.get_by_label("Name", exact=True)).to_have_value("MIA")
     console.check_page("failed-form")
@@ -225,8 +226,9 @@ def test_policy_editor_shows_findings_gains_and_losses(cluster, console, enginee
 
 def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
     console.follow("Roles", "Create role")
-    console.submit("Save", fields={"Name": "deploy"})
-    console.follow("Edit trust policy")
+    console.submit("Review role", fields={"Name": "deploy"})
+    console.submit("Create role")
+    console.follow("View deploy", "Edit trust policy")
     console.page.get_by_label("Policy document").fill(
         policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/ada"}})
     )
@@ -274,6 +276,7 @@ def test_role_lifecycle_and_edit_conflicts(cluster, console, ada, engineers):
     console.follow("Back to deploy")
     console.submit("Remove", "Policies")
     console.submit("Delete", "Policies")
+    console.follow("Delete role")
     console.submit("Delete role")
     console.expect_text("No role found", "h1")
 
@@ -447,10 +450,10 @@ def test_group_can_be_created_with_the_keyboard_alone(console):
         console.page.keyboard.press(key)
     console.expect_text("keys", "h1")
     console.page.wait_for_load_state()
-    console.page.get_by_role("button", name="Delete group").press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Cancel")
-    console.page.keyboard.press("Enter")
-    expect(console.page.locator(":focus")).to_have_text("Delete group")
+    console.page.get_by_role("button", name="Rename").press("Enter")
+    expect(console.page.locator(":focus")).to_have_value("keys")
+    console.page.keyboard.press("Escape")
+    expect(console.page.locator(":focus")).to_have_text("Rename")
 
 
 def test_console_works_without_javascript(chromium, cluster, ada):

@@ -40,6 +40,7 @@ PREREQUISITES = {
     "SignInService/DeleteSignInProvider": "SignInService/PutSignInProvider",
     "iam DeleteAccountPasswordPolicy": "iam UpdateAccountPasswordPolicy",
 }
+KEPT = f"arn:aws:iam::{ACCOUNT}:policy/kept"
 BUCKET = "arn:aws:s3:::ledgers"
 SAML = f"arn:aws:iam::{ACCOUNT}:saml-provider/Idp"
 # Maps the parameters of Tidegate's own operations to the fields of their forms.
@@ -78,7 +79,7 @@ def console_operations() -> list[str]:
 
 
 def console_paths() -> list[str]:
-    paths = re.findall(r'^ +\("(/[\w/]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
+    paths = re.findall(r'^ +\("(/[\w/-]*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
     assert "/users" in paths, "routes.rs was not parsed correctly"
     return paths
 
@@ -210,9 +211,19 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
     [
         ("/users?q=ada", "iam:ListGroupsForUser", "secret-club"),
         ("/users?q=ada", "iam:GetCredentialReport", "Oldest access key"),
+        ("/users/new", "iam:CreateUser", "Initial password"),
+        ("/users/new", "iam:CreateLoginProfile", "Initial password"),
+        ("/users/new", "iam:AttachUserPolicy", "Additional policy"),
+        ("/roles/new", "iam:CreateRole", "Review role"),
+        ("/roles/new?template=github", "iam:CreateOpenIDConnectProvider", "Add GitHub"),
         ("/roles", "iam:GetRole", ">not recorded<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
         ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
+        ("/user/delete?name=ada", "iam:ListAccessKeys", "{key}"),
+        ("/user/delete?name=ada", "iam:DeleteUserPolicy", "DeleteEntity"),
+        ("/group/delete?name=secret-club", "iam:RemoveUserFromGroup", "DeleteEntity"),
+        ("/role/delete?name=Ci", "iam:DeleteRole", "DeleteEntity"),
+        (f"/policy/delete?name={KEPT}", "iam:DetachUserPolicy", "DeleteEntity"),
         ("/user?name=ada", "cloudtrail:LookupEvents", "by root"),
         ("/user?name=ada", "iam:GenerateServiceLastAccessedDetails", "No recorded activity"),
         ("/audit?resource=ada", "cloudtrail:LookupEvents", "PutUserPolicy"),
@@ -229,6 +240,10 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
         (f"/provider?name={SAML}", "iam:ListRoles", "/role?name="),
         ("/password-policy", "tidegate:GetSignInSettings", "most common passwords"),
         ("/role?name=Ci", "iam:ListInstanceProfilesForRole", "Not in any instance profile"),
+        ("/who-can?resource=ledgers", "iam:GetAccountAuthorizationDetails", "s3:ListBucket"),
+        ("/who-can?resource=ledgers", "tidegate:GetResource", "can read ledgers"),
+        ("/who-can", "tidegate:ListResources", "ledgers"),
+        ("/audit/export?format=csv&incomplete=allow", "cloudtrail:LookupEvents", "PutUserPolicy"),
         ("/resources", "tidegate:ListResources", "ledgers"),
         (f"/resource?name={BUCKET}", "tidegate:GetResource", "Concealed"),
         ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),
@@ -323,8 +338,8 @@ def test_oversized_form_is_rejected(mia):
 
 
 def test_failed_form_does_not_echo_the_password(mia):
-    form = {"Action": "CreateUser", "UserName": "mia", "password": PASSWORD}
-    assert PASSWORD not in mia.send("/users", form).text
+    form = {"Action": "SetUpUser", "UserName": "mia", "console": "true", "Password": PASSWORD}
+    assert PASSWORD not in mia.send("/users/new", form).text
 
 
 def test_session_fixation_grants_no_access(cluster, mia):

@@ -51,6 +51,7 @@ impl ConsoleAgent<'_> {
     pub(super) async fn call_iam(
         &self,
         key: Option<AccessKey<'_>>,
+        path: &str,
         form: String,
     ) -> Result<IamResponse, ConsoleError> {
         let key = key.map(|key| (key.id, Secret::new(key.secret.to_owned())));
@@ -58,7 +59,7 @@ impl ConsoleAgent<'_> {
             Some((id, secret)) => Signer { access_key_id: id, secret, token: "", ..self.signer() },
             None => self.signer(),
         };
-        signer.query("iam", form, self.source()).await.map_err(unavailable)
+        signer.query("iam", path, form, self.source()).await.map_err(unavailable)
     }
 
     pub(super) async fn call_grpc(

@@ -225,7 +225,7 @@ async fn assume(
     };
     // This is a new request, which may itself be forwarded to the voters of the role's account.
     let source = Source { forwarded: None, ..req.cx.head().source.clone() };
-    let response = signer.query("sts", form, source).await.map_err(internal)?;
+    let response = signer.query("sts", "/", form, source).await.map_err(internal)?;
     let token = session_token(&response).map_err(|error| match &*error.code {
         "AccessDenied" => denied(format!("AssumeRole was denied: {}", error.message)),
         "Throttling" => ServiceError::new(Reason::Overloaded, error.message),
