@@ -10,7 +10,7 @@ use crate::{
 
 /// An IAM call.
 pub(super) struct Step {
-    /// An imperative phrase, such as "Attach ReadOnlyAccess".
+    /// An imperative phrase, such as "Set the password".
     pub(super) description: String,
     operation: &'static str,
     /// The resource for the permission check, if it is known.
