@@ -31,7 +31,6 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
         "/resource" => may("tidegate:GetResource", "*"),
         "/services" => may("tidegate:ListServiceDefinitions", "*"),
         "/service" => may_ever(ctx, "tidegate:GetServiceDefinition"),
-        "/who-can" => may("iam:GetAccountAuthorizationDetails", "*"),
         "/users/new" => may_ever(ctx, "iam:CreateUser"),
         "/roles/new" => may_ever(ctx, "iam:CreateRole"),
         "/simulator" => {

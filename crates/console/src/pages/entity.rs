@@ -158,6 +158,8 @@ impl<'a> Entity<'a> {
             ];
             if self.kind == Kind::Role {
                 page.links.insert(0, (usage::page_url(name), "How to use this role".to_owned()));
+                let url = link("/who-can", &[("resource", arn)]);
+                page.links.insert(1, (url, "Who can assume it?".to_owned()));
             }
             page.links.retain(|(url, _)| access::can_open(ctx, url));
         }

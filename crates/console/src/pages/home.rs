@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Links to common tasks: path, label and description.
-const SHORTCUTS: [(&str, &str, &str); 6] = [
+const SHORTCUTS: [(&str, &str, &str); 7] = [
     ("/users/new", "Add a user", "With a generated password, a sign-in link and MFA"),
     ("/roles/new", "Create a role", "For another account, a GitHub workflow or an instance"),
     ("/users", "Manage users", "Passwords, access keys, policies and quarantines"),
@@ -25,6 +25,7 @@ const SHORTCUTS: [(&str, &str, &str); 6] = [
         "Troubleshoot access",
         "See which statement allows or denies a request, and how to fix it",
     ),
+    ("/who-can", "Find out who has access", "See who can read a bucket or assume a role"),
     ("/propagation", "Track propagation", "See when a change reached each region"),
     ("/audit", "Search the audit log", "All changes and denied requests"),
 ];
