@@ -94,7 +94,10 @@ def test_saml_provider_and_sign_in(account, console):
         "Edit metadata", fields={"Metadata (XML)": metadata.replace("urn:corp", "urn:new")}
     )
     console.expect_text("urn:new", "section:has(> h2:text-is('Metadata')) .rows")
-    console.submit("Enable sign-in", fields={"Name": "staff"})
+    # This provider has no sign-in URL, so only it can start a sign-in.
+    form = console.open_form("Enable sign-in", fields={"Name": "staff"})
+    form.get_by_label("Allow IdP-initiated").check()
+    form.get_by_role("button", name="Enable sign-in").click()
     console.expect_text(f"/saml/{account.id}/staff")
     console.check_page("provider-saml")
     console.follow("Identity providers")

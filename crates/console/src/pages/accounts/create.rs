@@ -93,17 +93,17 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let mut token = response.metadata.unwrap_or_default().token;
     let mut sections = vec![root_key(key)];
     if !role.is_empty() {
-        let mut section = Section::new("Administrator role");
+        let mut section = Section::new("Access");
         match create_role(ctx, key, &role).await {
             Ok(latest) => {
                 token = latest;
-                let text = format!("Has AdministratorAccess, and trusts {}.", ctx.viewer.account);
-                section.rows.push(Row::new(&*role, text).success_if(true, "Created."));
+                let text = format!("{role} has AdministratorAccess, and trusts your account.");
+                section.rows.push(Row::new("Role", text).success_if(true, "Created."));
                 offer_switch(ctx, &mut section, &account, &role);
             }
             Err(error) => {
-                let text = format!("{} Finish it with the root user’s key.", error.message);
-                section.rows.push(Row::new(&*role, text).error_if(true, "Incomplete."));
+                let text = format!("{} Finish {role} with the root user’s key.", error.message);
+                section.rows.push(Row::new("Role", text).error_if(true, "Incomplete."));
             }
         }
         sections.push(section.into_html());

@@ -62,7 +62,8 @@ async fn quotas(ctx: &PageContext<'_>, id: &str, arn: &str) -> Html {
     for quota in &response.quotas {
         let [value, default, max] = [quota.value, quota.default_value, quota.max_value]
             .map(|number| with_separators(number.into()));
-        let row = Row::new(&*quota.name, format!("{value} (default {default}, maximum {max})"));
+        let label = quota.name.trim_end_matches("PerAccount");
+        let row = Row::new(label, format!("{value} (default {default}, maximum {max})"));
         let value = quota.value.to_string();
         let change = Form::new("SetQuota", "tidegate:SetQuota", "Change")
             .resource(arn)
