@@ -102,7 +102,7 @@ def assert_refused(browser: Browser, kind: str, name: str, reason: str) -> None:
 
 
 def test_user_is_deleted_with_everything_that_belongs_to_it(chromium, account):
-    name, pki, iam = "a+b@c=d,e", Pki(), account.iam
+    name, pki, iam = "a+b.c=d,e", Pki(), account.iam
     user = {"UserName": name}
     browser = account.sign_in(name, {"Action": "iam:*"})
     add_passkey(browser)
