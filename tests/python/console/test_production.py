@@ -39,6 +39,7 @@ PAGES = {
     f"/versions?name={POLICY}&left=v1&right=v1": "v1",
     f"/edit?kind=policy&name={POLICY}": "s3:GetObject",
     "/simulator?principal=ada&action=s3:GetObject": "ada is allowed to",
+    "/who-can?resource=role/reader": "can assume reader",
     "/resources": "No resources",
     "/audit": "/event?",
     "/compliance/reviews": "No open reviews",

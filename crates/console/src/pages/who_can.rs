@@ -180,7 +180,7 @@ async fn answer<'a>(
     if let Ownership::Registered(resource) = &ownership {
         if resource.owner != ctx.viewer.account {
             warnings.push(format!(
-                "Account {} owns the resource. The access that its own policies grant is not listed.",
+                "Account {} owns the resource. Access that its own policies grant is not listed.",
                 resource.owner
             ));
         }

@@ -175,9 +175,9 @@ impl Analysis {
         members
     }
 
-    /// Returns the trust policy of the role in question, and the unique IDs of the deleted principals
-    /// in it. A trust policy is bound to unique IDs, so it follows a rename and does not apply to a
-    /// new principal with the same name.
+    /// Returns the trust policy of the role in question, and the unique IDs of the deleted
+    /// principals in it. A trust policy is bound to unique IDs, so it follows a rename and does not
+    /// apply to a new principal with the same name.
     fn trust_policy(&self) -> Option<(Arc<CompiledPolicy>, BTreeSet<String>)> {
         let name = self.question.role().filter(|_| matches!(self.ownership, Ownership::Iam))?;
         let role = &self.account.role(name)?.value;

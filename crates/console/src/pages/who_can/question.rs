@@ -29,7 +29,8 @@ const PRESETS: [(&str, [&str; 3]); 9] = [
         [
             "s3:GetObject s3:GetObjectVersion s3:ListBucket s3:ListBucketVersions",
             "s3:PutObject s3:DeleteObject s3:DeleteObjectVersion",
-            "s3:PutBucketPolicy s3:DeleteBucketPolicy s3:PutBucketPublicAccessBlock s3:DeleteBucket",
+            "s3:PutBucketPolicy s3:DeleteBucketPolicy s3:PutBucketPublicAccessBlock \
+             s3:DeleteBucket",
         ],
     ),
     (
@@ -37,9 +38,9 @@ const PRESETS: [(&str, [&str; 3]); 9] = [
         [
             "sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:AssumeRoleWithSAML",
             "iam:UpdateRole iam:TagRole iam:UntagRole",
-            "iam:UpdateAssumeRolePolicy iam:AttachRolePolicy iam:DetachRolePolicy iam:PutRolePolicy \
-         iam:DeleteRolePolicy iam:PutRolePermissionsBoundary iam:DeleteRolePermissionsBoundary \
-         iam:DeleteRole",
+            "iam:UpdateAssumeRolePolicy iam:AttachRolePolicy iam:DetachRolePolicy \
+             iam:PutRolePolicy iam:DeleteRolePolicy iam:PutRolePermissionsBoundary \
+             iam:DeleteRolePermissionsBoundary iam:DeleteRole",
         ],
     ),
     (
@@ -88,7 +89,7 @@ const PRESETS: [(&str, [&str; 3]); 9] = [
             "secretsmanager:GetSecretValue",
             "secretsmanager:PutSecretValue secretsmanager:UpdateSecret",
             "secretsmanager:PutResourcePolicy secretsmanager:DeleteResourcePolicy \
-         secretsmanager:DeleteSecret",
+             secretsmanager:DeleteSecret",
         ],
     ),
     (
@@ -288,8 +289,8 @@ fn actions_for(
     Ok((verb.to_owned(), actions))
 }
 
-/// Returns the resources to analyze for `action`. In S3, some actions apply to the bucket and others
-/// to its objects, whichever of the two the user has entered.
+/// Returns the resources to analyze for `action`. In S3, some actions apply to the bucket and
+/// others to its objects, whichever of the two the user has entered.
 fn resources_for(action: &str, resource: &str, is_preset: bool) -> Vec<String> {
     let bucket = ResourceArn::containing(resource).filter(ResourceArn::is_bucket);
     let Some(bucket) = bucket.map(|found| found.as_str()) else {

@@ -149,7 +149,7 @@ impl RowBuilder<'_> {
             statements.push((format!("and {more} more"), String::new()));
         }
         let why_url = self.simulator_url(check, access).unwrap_or_else(|| {
-            // The simulator cannot evaluate an outsider, whose access the resource's policy explains.
+            // The simulator cannot evaluate an outsider, so link to the resource's policy.
             let policy = statements.first().filter(|_| !self.is_own(&access.caller));
             policy.map(|(_, url)| url.clone()).unwrap_or_default()
         });
