@@ -286,7 +286,7 @@ def test_lists_are_paged_and_a_large_group_is_deleted(account):
         account.iam("CreateUser", UserName=names[n])
         account.iam("AddUserToGroup", GroupName="crowd", UserName=names[n])
 
-    concurrently(len(names), add)
+    concurrently(4, lambda first: [add(n) for n in range(first, len(names), 4)])
     account.iam("PutGroupPolicy", GroupName="crowd", PolicyName="p", PolicyDocument=NO_USERS)
     account.connection.sync()
     everyone = [user["UserName"] for user in account.iam("ListUsers")["Users"]]
