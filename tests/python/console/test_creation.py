@@ -184,11 +184,11 @@ def test_github_template_creates_the_provider_once_and_shows_the_workflow(accoun
 
 
 def test_other_templates(account):
-    page = account.create_role("partner", "other", account="1111-2222-3333", Path="/x/", mfa="1")
+    page = account.create_role("partner", "other", account="0000-0000-0001", Path="/x/", mfa="1")
     arn, callers, link = snippets(page)
     assert json.loads(callers)["Statement"][0]["Resource"] == arn == f"{account.arn}:role/x/partner"
     assert link.endswith(f"/switchrole?account={account.id}&roleName=x%2Fpartner")
-    assert account.statement("partner")["Principal"] == {"AWS": "arn:aws:iam::111122223333:root"}
+    assert account.statement("partner")["Principal"] == {"AWS": "arn:aws:iam::000000000001:root"}
 
     account.create_role("web", "instance", create_missing="true")
     profile = account.iam.get_instance_profile(InstanceProfileName="web")["InstanceProfile"]
