@@ -102,7 +102,7 @@ def assert_refused(browser: Browser, kind: str, name: str, reason: str) -> None:
 
 
 def test_user_is_deleted_with_everything_that_belongs_to_it(chromium, account):
-    name, pki, iam = "a+b@c=d,e", Pki(), account.iam
+    name, pki, iam = "a+b.c=d,e", Pki(), account.iam
     user = {"UserName": name}
     browser = account.sign_in(name, {"Action": "iam:*"})
     add_passkey(browser)
@@ -286,7 +286,7 @@ def test_lists_are_paged_and_a_large_group_is_deleted(account):
         account.iam("CreateUser", UserName=names[n])
         account.iam("AddUserToGroup", GroupName="crowd", UserName=names[n])
 
-    concurrently(len(names), add)
+    concurrently(4, lambda first: [add(n) for n in range(first, len(names), 4)])
     account.iam("PutGroupPolicy", GroupName="crowd", PolicyName="p", PolicyDocument=NO_USERS)
     account.connection.sync()
     everyone = [user["UserName"] for user in account.iam("ListUsers")["Users"]]
