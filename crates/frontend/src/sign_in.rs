@@ -9,6 +9,7 @@ mod authenticator_app;
 mod broker;
 mod candidate;
 mod credentials;
+mod derived;
 mod destination;
 mod federation;
 pub mod input;

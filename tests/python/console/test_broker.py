@@ -223,8 +223,16 @@ def test_role_in_another_account_depends_on_its_user(broker, shared_broker):
     assert not browser.is_signed_in()
     broker.tidegate("user", "set", "broker", "--type", "human", "--wait")
     browser = broker.signed_in(credentials)
-    broker.tidegate("quarantine", "add", broker.user, "--reason", "test")
+    broker.iam.tag_user(UserName="broker", Tags=[{"Key": "tidegate:require-mfa", "Value": "true"}])
     assert not browser.is_signed_in()
+    assert "requires MFA" in broker.request_token(credentials).text
+    broker.iam.untag_user(UserName="broker", TagKeys=["tidegate:require-mfa"])
+    browser = broker.signed_in(credentials)
+    added = broker.tidegate("quarantine", "add", broker.user, "--reason", "test")
+    assert not browser.is_signed_in()
+    broker.tidegate("quarantine", "lift", added["accepted"]["quarantine_id"], "--wait")
+    assert not browser.is_signed_in()
+    assert broker.signed_in(credentials).is_signed_in()
 
 
 def test_administrator_lists_and_revokes_the_session(broker):

@@ -23,10 +23,6 @@ NUMBERS = itertools.count()
 class Target(ControlledAccount):
     """An account whose roles trust the operator's account."""
 
-    def __init__(self, cluster):
-        super().__init__(cluster)
-        self.iam.create_account_alias(AccountAlias="switch-target")
-
     def create_role(self, trusted: str = ACCOUNT, condition=None, **options) -> str:
         name = f"Admin+{next(NUMBERS)}"
         trust = {"Principal": {"AWS": trusted}, "Action": "sts:AssumeRole"}
@@ -55,7 +51,9 @@ def cluster(shared_cluster):
 
 @pytest.fixture(scope="module")
 def target(cluster) -> Target:
-    return Target(cluster)
+    target = Target(cluster)
+    target.iam.create_account_alias(AccountAlias="switch-target")
+    return target
 
 
 def new_user(cluster, node: str = "n1") -> tuple[str, Browser]:
@@ -144,14 +142,22 @@ def test_denial_does_not_reveal_whether_the_role_exists(cluster, target):
         assert "hidden" not in record and '"durationSeconds": 7200' not in record
 
 
-def test_trust_policy_sees_the_mfa_of_the_sign_in(cluster, target):
+def test_trust_policy_and_account_can_require_mfa(cluster, target):
     role = target.create_role(condition={"Bool": {"aws:MultiFactorAuthPresent": "true"}})
-    name, browser = new_user(cluster)
-    assert DENIED in switch(browser, target.id, role).text
+    (name, browser), strict = new_user(cluster), Target(cluster)
+    roles = {target.id: role, strict.id: strict.create_role()}
+    assert switch(browser, strict.id, roles[strict.id]).status == 303
+    strict.set_controls(require_mfa=True)
+    assert identity(browser) == user_arn(name)
+    for account, role in roles.items():
+        assert DENIED in switch(browser, account, role).text
     page = browser.send("/me/app")
     browser.send("/me/app", page.hidden | {"code": totp(page.codes[0], cluster.now())})
     codes = browser.send("/me/recovery-codes", {}).codes
-    assert switch(Browser(cluster).signed_in(name, code=codes[0]), target.id, role).status == 303
+    browser = Browser(cluster).signed_in(name, code=codes[0])
+    for account, role in roles.items():
+        assert switch(browser, account, role).status == 303
+        assert account in identity(browser)
 
 
 def test_form_runs_only_as_the_identity_that_rendered_it(cluster, target):
@@ -216,6 +222,26 @@ def test_role_ends_with_the_users_session(cluster, target, cause):
     else:
         cluster.tidegate("quarantine", "add", user_arn(name), "--reason", "test")
     wait_until(lambda: not stolen.is_signed_in(), "the session has ended")
+
+
+def test_role_does_not_return_when_its_quarantine_is_lifted(cluster, target):
+    role, (name, browser) = target.create_role(), new_user(cluster)
+    switch(browser, target.id, role)
+    arn = f"arn:aws:iam::{target.id}:role/{role}"
+    added = target.tidegate("quarantine", "add", arn, "--reason", "test")
+    target.tidegate("quarantine", "lift", added["accepted"]["quarantine_id"], "--wait")
+    assert identity(browser) == user_arn(name)
+    switch(browser, target.id, role)
+    assert identity(browser) == target.session_arn(role, name)
+
+
+def test_cookie_of_an_earlier_role_cannot_exit_the_active_one(cluster, target):
+    first, second, (name, browser) = target.create_role(), target.create_role(), new_user(cluster)
+    switch(browser, target.id, first)
+    earlier = browser.at("n1")
+    switch(browser, target.id, second)
+    earlier.send("/switchrole/exit", {})
+    assert identity(browser) == target.session_arn(second, name)
 
 
 def test_role_cookie_is_useless_in_another_session(cluster, target):

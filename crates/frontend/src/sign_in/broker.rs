@@ -30,7 +30,7 @@ use url::Url;
 
 use super::{
     audit::{self, SignInFailure},
-    destination, input,
+    derived, destination, input,
     reply::{
         self, HandlerError, HandlerResult, SignInReason, denied, invalid, page, redirect,
         with_query,
@@ -164,10 +164,10 @@ async fn admit(
             .child_lineage(),
         ..SignInSession::default()
     };
-    if caller.state.lacks_required_mfa(&session, now) {
+    if derived::lacks_required_mfa(req, &session, &credentials) {
         return Err(denied(
-            "This account requires MFA to sign in. Use credentials from an AssumeRole request with \
-             MFA, or from an identity provider that is enabled for sign-in.",
+            "This sign-in requires MFA. Use credentials from an AssumeRole request with MFA, or \
+             from an identity provider that is enabled for sign-in.",
         ));
     }
     Ok((caller, session))

@@ -12,7 +12,7 @@ use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{
-    audit,
+    audit, derived,
     reply::{HandlerError, HandlerResult, SignInReason, fail_with, internal, invalid, redirect},
     request::{Cookie, Request, decrypt},
     step::StepContext,
@@ -92,7 +92,11 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
         }
         Ok(caller)
     });
+    let has_ended = session.is_brokered()
+        && (derived::lacks_required_mfa(req, &session, &credentials)
+            || derived::was_quarantined(req, &credentials, session.authenticated));
     match checked {
+        Ok(_) if has_ended => Err(ended()),
         Ok(caller) => Ok(SignedIn { caller, session, credentials, token }),
         Err(error) if error.reason == Reason::Quarantined => Err(error.into()),
         Err(_) => Err(ended()),

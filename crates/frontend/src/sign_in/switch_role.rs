@@ -24,7 +24,7 @@ use tidegate_policy::{AccountId, PrincipalKind};
 use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role, sign_in};
 
 use super::{
-    audit,
+    audit, derived,
     input::is_local_path,
     reply::{HandlerResult, Reply, denied, fail_with, internal, invalid, page, redirect},
     request::{Cookie, Request, decrypt},
@@ -50,8 +50,11 @@ struct RoleHandle {
     user: String,
     link: RoleLink,
     partition: String,
-    /// Decrypts the credentials in the session's record. Empty once the role session has ended.
+    /// Decrypts the credentials in the session's record.
     secret: String,
+    /// The time of the switch, in milliseconds since the Unix epoch.
+    started: u64,
+    has_ended: bool,
     /// Consistency tokens that cover the record and the role.
     tokens: [String; 2],
 }
@@ -72,7 +75,9 @@ impl RoleHandle {
         let credentials = sign_in::open(&view, &req.cluster.cluster_key, cache, &token).ok()?;
         view.check_replayed(view.groups_of(AccountId::from_u64(credentials.account).ok()?)).ok()?;
         let caller = session::caller(req, &credentials).ok()?;
-        Some(RoleSession { caller, credentials, token })
+        let is_valid = !derived::lacks_required_mfa(req, &user.session, &credentials)
+            && !derived::was_quarantined(req, &credentials, self.started);
+        is_valid.then_some(RoleSession { caller, credentials, token })
     }
 
     fn role_arn(&self) -> String {
@@ -93,16 +98,16 @@ pub(super) async fn current(
     user: &SignedIn,
 ) -> Option<(SwitchedRole, Option<RoleSession>)> {
     let mut handle = RoleHandle::from_cookie(req, user)?;
-    let mut session = handle.open(req, user);
-    if session.is_none() && !handle.secret.is_empty() {
+    let mut session = if handle.has_ended { None } else { handle.open(req, user) };
+    if session.is_none() && !handle.has_ended {
         // This node may not have received the switch yet.
         for token in &handle.tokens {
             req.wait_for(token).await;
         }
         session = handle.open(req, user);
         if session.is_none() {
-            // The role must not return by itself, for example when a quarantine is lifted.
-            handle.secret.clear();
+            // The role must not return by itself, for example when a control is turned off.
+            handle.has_ended = true;
             req.set_cookie(Cookie::ROLE, &req.seal(ROLE_COOKIE, &handle).unwrap_or_default());
         }
     }
@@ -254,7 +259,13 @@ async fn switch_to(
     audit::record_parameters(req, &[("roleArn", &request.role_arn)]);
     req.cx.audit().note("SwitchFrom", user.arn());
     req.cx.audit().note("SwitchTo", &request.role_arn);
+    let started = req.now();
     let (token, role_position) = assume(req, user, &request).await?;
+    // Only a caller that the role trusts may learn that its account requires MFA.
+    let credentials = Credentials::open(&req.cluster.cluster_key, &token, 0).map_err(internal)?;
+    if derived::lacks_required_mfa(req, &user.session, &credentials) {
+        return Err(denied("The role's account requires MFA, which this sign-in did not use."));
+    }
 
     let mut link = RoleLink::from_arn(&request.role_arn).ok_or_else(not_assumable)?;
     link.color.clone_from(&entered.color);
@@ -262,7 +273,7 @@ async fn switch_to(
     if link.display_name.is_empty() && entered.account.contains(|c: char| c.is_ascii_alphabetic()) {
         link.display_name.clone_from(&entered.account);
     }
-    if let Some(old) = RoleHandle::from_cookie(req, user).filter(|old| !old.secret.is_empty()) {
+    if let Some(old) = RoleHandle::from_cookie(req, user).filter(|old| !old.has_ended) {
         req.cx.audit().note("replacedRoleArn", old.role_arn());
     }
     let (secret, recent) = (req.random_secret(), with_recent_role(req, user, &link)?);
@@ -275,6 +286,8 @@ async fn switch_to(
         link,
         partition: user.caller.state.partition().to_owned(),
         secret,
+        started,
+        has_ended: false,
         tokens: [position, role_position],
     };
     // Not `set_cookie`: the pipeline withholds this response if its record is not durable.
@@ -336,7 +349,8 @@ pub(super) async fn exit(req: &StepContext<'_>) -> HandlerResult {
     let (account, session) = (user.caller.account, user.session.name());
     let state = req.read_at_voter(account.as_u64()).await?;
     let record = state.as_ref().and_then(|state| state.sign_in_session(&session, req.now()));
-    if record.is_none_or(|record| record.role.is_empty()) {
+    // The cookie of an earlier switch must not write to the audit log of that role's account.
+    if record.and_then(|record| decrypt(&handle.secret, &record.role)).is_none() {
         return no_role();
     }
     req.cx.audit().exempt_from_limits();
