@@ -209,7 +209,7 @@ impl ConsoleError {
     /// Returns the HTTP status for a page that fails with this error.
     pub(crate) fn status(&self) -> u16 {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {
-            "accessdenied" | "quarantined" => 403,
+            "accessdenied" | "invalidclienttokenid" | "quarantined" => 403,
             "nosuchentity" => 404,
             "identitychanged" => 409,
             "validationerror" | "invalidinput" | "invalidtoken" => 400,

@@ -169,7 +169,8 @@ def test_federated_user_gains_nothing(shared_broker):
     home = browser.send("/").text
     assert "cannot call IAM" in home and 'href="/users"' not in home
     assert browser.send("/audit").status == 200
-    assert "cannot call IAM" in browser.send("/users").text
+    users = browser.send("/users")
+    assert users.status == 403 and "cannot call IAM" in users.text
     assert browser.send("/groups", {"Action": "CreateGroup", "GroupName": "g"}).status != 303
     assert shared_broker.iam.list_groups()["Groups"] == []
     for path in ("/me/password", "/me/app", "/me/passkey"):
@@ -285,6 +286,8 @@ def test_login_never_silently_replaces_a_session(shared_broker):
     foreign = {"origin": "https://evil.example", "cookie": None}
     posted = browser.send("/federation", page.hidden | {"Action": "login"}, **foreign)
     assert posted.heading == "Sign in with this link?" and "set-cookie" not in posted.headers
+    embedded = browser.send(link(token), cookie=None, sec_fetch_dest="image")
+    assert embedded.heading == "Sign in with this link?" and "set-cookie" not in embedded.headers
     assert browser.send("/signin/federation", page.hidden, **foreign).status == 403
     assert browser.send("/signin/federation", page.hidden).location == "/audit"
     assert browser.send("/").heading == "Signed in as grace" and not old.is_signed_in()

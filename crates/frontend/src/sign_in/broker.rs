@@ -267,8 +267,9 @@ async fn redeem(req: &StepContext<'_>, token: &SignInToken, account: u64) -> Han
     req.cx.audit().note("signinTokenId", &token.id);
     if req.parts.uri.path() != CONFIRM_PATH {
         let current = current_session(req).await;
-        // A browser omits its cookie from another site's POST.
-        if req.is_post() || !matches!(current, CurrentSession::Absent) {
+        // A browser omits its cookie from another site's POST, image or frame.
+        let is_embedded = req.header("sec-fetch-dest").is_some_and(|dest| dest != "document");
+        if req.is_post() || is_embedded || !matches!(current, CurrentSession::Absent) {
             req.cx.audit().identify(&mut caller)?;
             audit::record_as(req, &browser::CREDENTIAL_VERIFICATION, "Success");
             return page(&ConfirmBrokered {
