@@ -179,8 +179,8 @@ impl Event {
 
     pub(crate) fn caller_name(&self) -> &str {
         let arn = self.get("/userIdentity/arn");
-        let name = match arn.split_once(":assumed-role/") {
-            Some((_, session)) => session,
+        let name = match humanize::resource_part(arn).strip_prefix("assumed-role/") {
+            Some(session) => session,
             // An IAM user can be named `root` and must not be mistaken for the root user.
             None if arn.ends_with("/root") => arn,
             None => short_name(arn),

@@ -68,7 +68,8 @@ impl<'a> PageContext<'a> {
     /// Returns the user's name, or `role/session` for a role session.
     pub(crate) fn name(&self) -> &str {
         let arn = &*self.viewer.principal.arn;
-        arn.split_once(":assumed-role/").map_or(humanize::short_name(arn), |(_, session)| session)
+        let session = humanize::resource_part(arn).strip_prefix("assumed-role/");
+        session.unwrap_or_else(|| humanize::short_name(arn))
     }
 
     /// Returns false for the principals that can never assume a role.

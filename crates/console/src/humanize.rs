@@ -63,6 +63,12 @@ pub(crate) fn short_name(arn: &str) -> &str {
     arn.rsplit(['/', ':']).next().unwrap_or(arn)
 }
 
+/// Returns the resource part of an ARN, such as `role/ci/deploy`. Match on its start, because a
+/// path can contain text such as `:role/`.
+pub(crate) fn resource_part(arn: &str) -> &str {
+    arn.splitn(6, ':').nth(5).unwrap_or_default()
+}
+
 /// Joins names, as in `ada and tom` or `ada, mia, tom and 4 more`.
 pub(crate) fn join_names(names: &[impl AsRef<str>]) -> String {
     let first: Vec<&str> = names.iter().take(3).map(AsRef::as_ref).collect();

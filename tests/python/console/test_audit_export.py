@@ -15,7 +15,7 @@ from support.sign_in import PASSWORD, Browser, Page, concurrently, policy
 from support.wait import wait_until
 
 GROUPS = [f"group-{number:02}" for number in range(52)]
-FORMULA = '=HYPERLINK("http://evil.example","a,b")'
+FORMULA = '=HYPERLINK("http://evil.example","a,b");=1+1; "@x;y'
 TODAY = datetime.datetime.now(datetime.UTC).date()
 YESTERDAY, NEXT_WEEK = (str(TODAY + datetime.timedelta(days)) for days in (-1, 7))
 SEARCH = {"action": "CreateGroup", "from": YESTERDAY, "until": NEXT_WEEK}
@@ -89,7 +89,9 @@ def test_csv_cells_are_never_formulas(mia):
     file = download(mia, link(get(mia, "/audit"), "Export CSV"))
     rows = list(csv.DictReader(io.StringIO(file.text)))
     assert len(rows) == len(GROUPS)
-    assert [row["userAgent"] for row in rows if row["userName"] == "mia"] == ["'" + FORMULA]
+    # Some spreadsheets split at semicolons.
+    defused = "'" + FORMULA.replace(";", ";'", 2)
+    assert [row["userAgent"] for row in rows if row["userName"] == "mia"] == [defused]
 
 
 @pytest.mark.parametrize(

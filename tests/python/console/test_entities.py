@@ -13,6 +13,7 @@ from support.console import Console
 from support.passkey import add_passkey
 from support.pki import Pki
 from support.sign_in import PASSWORD, Browser, Page, concurrently
+from support.wait import wait_until
 
 EVERYTHING = {"Action": ["*", "tidegate:*"]}
 READ = policy_document({"Action": "s3:GetObject"})
@@ -198,6 +199,8 @@ def test_permissions_are_checked_before_the_first_step(account):
 
 def test_role_sessions_gain_nothing_and_a_failure_can_be_resumed(chromium, account):
     arn = account.role("deploy", NO_USERS, policy_document({"Action": "iam:List*"}))
+    boundary = f"{BUILT_IN}IAMReadOnlyAccess"
+    account.iam("PutRolePermissionsBoundary", RoleName="deploy", PermissionsBoundary=boundary)
     account.iam("CreateInstanceProfile", InstanceProfileName="web")
     account.iam("AddRoleToInstanceProfile", InstanceProfileName="web", RoleName="deploy")
     ada = account.connection.caller(
@@ -216,6 +219,7 @@ def test_role_sessions_gain_nothing_and_a_failure_can_be_resumed(chromium, accou
         console.page.goto(url("role", "deploy"))
         console.submit("Delete role", fails=True)
         console.expect_text(re.compile("Completed 1 of 5 steps.*Done:.*Failed:.*Not started", re.S))
+        console.expect_text(f"restore its permissions boundary {boundary}")
         console.check_page("delete-incomplete")
     account.grant("rita", EVERYTHING)
     assert session.call("iam ListRoles").code == "AccessDenied"
@@ -244,6 +248,21 @@ def test_service_linked_role_is_deleted(account):
     role = account.iam("CreateServiceLinkedRole", AWSServiceName="autoscaling.amazonaws.com")
     assert confirm(account.admin, "role", role["Role"]["RoleName"]).status == 303
     assert not account.exists("Role", role["Role"]["RoleName"])
+
+
+def test_path_cannot_imitate_another_kind_of_principal(account):
+    trust, path = trust_policy({"AWS": account.id}, "sts:AssumeRole"), "/:role/aws-service-role/"
+    account.iam("CreateRole", RoleName="sticky", Path=path, AssumeRolePolicyDocument=trust)
+    assert confirm(account.admin, "role", "sticky").status == 303
+
+    account.iam("CreateUser", UserName="mimic", Path="/:assumed-role/Admin/")
+    account.iam("CreateLoginProfile", UserName="mimic", Password=PASSWORD)
+    account.grant("mimic", EVERYTHING)
+    mimic = Browser(account.cluster).signed_in("mimic", account=account.id)
+    assert mimic.send("/groups", {"Action": "CreateGroup", "GroupName": "mimicked"}).status == 303
+    search = "/audit?resource=mimicked"
+    wait_until(lambda: "/event?id=" in mimic.send(search).text, "the change is audited")
+    assert not re.search(r"(?<!assumed-role/)Admin/mimic", mimic.send(search).text)
 
 
 def test_policy_is_detached_but_never_removed_as_a_boundary(account):

@@ -130,6 +130,7 @@ def test_lists_the_readers_of_a_bucket(mia, resource):
         ("who-photos/reports/", {"q": "B"}, ["bob", "backup"]),
         ("who-photos", {"action": "*", "q": "er"}, ["writer"]),
         ("", {"action": "iam:CreateUser"}, ["root", "mia"]),
+        ("user/new", {"action": "iam:CreateUser"}, ["root", "mia"]),
     ],
 )
 def test_narrows_the_question(mia, resource, fields, expected):
@@ -188,6 +189,23 @@ def test_trust_follows_unique_ids(account, mia):
     assert "repo:acme/shop" in rows(page)[provider]
 
 
+def test_wildcards_in_a_path_do_not_hide_a_role(account, mia):
+    account.role("hidden", {"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}}, Path="/*/")
+    for resource in ("role/hidden", f"{account.arn}:role/*/hidden"):
+        page = ask(mia, resource)
+        assert page.heading == "1 principal can assume hidden", page
+        assert ACCOUNT in "".join(rows(page))
+
+
+def test_groups_and_policies_are_found_without_their_path(account, mia):
+    iam = account.iam
+    group = iam.create_group(GroupName="Owners", Path="/teams/")["Group"]["Arn"]
+    managed = iam.create_policy(PolicyName="Base", Path="/teams/", PolicyDocument=policy(OBJECTS))
+    account.user("steward", {"Action": "iam:*", "Resource": [group, managed["Policy"]["Arn"]]})
+    for name, action in (("group/owners", "AddUserToGroup"), ("policy/base", "DeletePolicy")):
+        assert "steward" in rows(ask(mia, f"{account.arn}:{name}", action=f"iam:{action}"))
+
+
 @pytest.mark.parametrize(
     ("resource", "reason"),
     [
@@ -211,6 +229,7 @@ def test_unknown_policy_is_never_reported_as_no_access(mia, resource, reason):
         ("arn:aws", "", "not a valid ARN"),
         ("arn:aws-cn:s3:::who-photos", "", "must start with arn:aws:"),
         ("role/missing", "", "does not exist"),
+        (f"arn:aws:iam:us-east-1:{OTHER}:role/backup", "", "has no region"),
         ("who-photos", "s3:GetObjct", "did you mean s3:GetObject?"),
         ("jobs", "sqs:SendMessage", "Enter the ARN of jobs"),
         ("*", "", "Enter an action"),

@@ -208,7 +208,13 @@ fn incomplete(plan: &Plan, done: usize, error: Option<ConsoleError>) -> Page {
         remaining.rows.extend(steps.next().map(|step| row(step).error_if(true, "Failed:")));
     }
     remaining.rows.extend(steps.map(|step| row(step).warning_if(true, "Not started:")));
+    // Once the boundary is replaced, no page shows the previous one.
+    let replaces_boundary = plan.steps.first().is_some_and(Step::sets_boundary);
+    let warning = (replaces_boundary && !subject.boundary.is_empty()).then(|| {
+        format!("To keep {}, restore its permissions boundary {}.", subject.name, subject.boundary)
+    });
     let page = DeletionPage {
+        warnings: warning.into_iter().collect(),
         heading: format!("Deletion of {} is incomplete", subject.name),
         lead: format!(
             "Completed {done} of {}. {}",

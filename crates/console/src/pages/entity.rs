@@ -429,7 +429,7 @@ impl<'a> Entity<'a> {
             ),
             Kind::Policy => None,
         };
-        let action = if self.arn().contains(":role/aws-service-role/") {
+        let action = if humanize::resource_part(self.arn()).starts_with("role/aws-service-role/") {
             "iam:DeleteServiceLinkedRole".to_owned()
         } else {
             format!("iam:Delete{}", self.kind.title())

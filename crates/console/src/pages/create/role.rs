@@ -355,7 +355,9 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let mut page = DetailPage { heading: format!("{name} was created"), ..DetailPage::default() };
     if !failures.is_empty() {
         page.heading = format!("{name} was created, but is not fully set up");
-        "Complete the remaining steps before you use the role.".clone_into(&mut page.lead);
+        "The role exists with the policies attached so far, and without any Deny statements of the \
+         others. Complete the remaining steps now, or delete the role."
+            .clone_into(&mut page.lead);
         page.sections.push(steps::failure_section(failures));
     }
     page.sections.extend(usage::sections(ctx, &arn, &plan.policy));

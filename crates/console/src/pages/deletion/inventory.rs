@@ -87,7 +87,8 @@ fn parse_subject(kind: Kind, details: &Xml) -> Subject {
 
 /// Plans the deletion of an entity.
 pub(super) async fn plan(ctx: &PageContext<'_>, subject: Subject) -> Result<Plan, ConsoleError> {
-    let is_service_linked = subject.arn.contains(":role/aws-service-role/");
+    let is_service_linked =
+        humanize::resource_part(&subject.arn).starts_with("role/aws-service-role/");
     let operation = if is_service_linked { "DeleteServiceLinkedRole" } else { "Delete*" };
     let mut plan = Plan::new(subject.clone(), operation);
     if subject.arn.split(':').nth(4) == Some("aws") {

@@ -95,6 +95,10 @@ impl Step {
         Self { url, ..self }
     }
 
+    pub(super) fn sets_boundary(&self) -> bool {
+        self.operation.ends_with("PermissionsBoundary")
+    }
+
     pub(super) fn command(&self) -> Command {
         if self.operation == DISABLE_USER {
             let user = self.input.first().map_or("", |(_, name)| name.as_str());

@@ -131,11 +131,11 @@ pub(super) fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?'])
 }
 
-/// Returns the name in the ARN of one role.
+/// Returns the name in the ARN of one role. Its path can contain `*` and `?`, but its name cannot.
 fn role_name(arn: &str) -> Option<&str> {
     let fields: Vec<&str> = arn.splitn(6, ':').collect();
     let is_role = matches!(fields[..], ["arn", _, "iam", _, _, name] if name.starts_with("role/"));
-    (is_role && !is_pattern(arn) && owner_in(arn).is_some()).then(|| short_name(arn))
+    Some(short_name(arn)).filter(|name| is_role && !is_pattern(name) && owner_in(arn).is_some())
 }
 
 impl Question {
@@ -211,6 +211,9 @@ fn expand_resource(input: Input<'_>, account: &AccountState) -> Result<String, C
     if arn.split(':').nth(1) != Some(partition) {
         return Err(ConsoleError::invalid(format!("The ARN must start with arn:{partition}:.")));
     }
+    if arn.split(':').nth(2) == Some("iam") && arn.split(':').nth(3) != Some("") {
+        return Err(ConsoleError::invalid("The ARN of an IAM resource has no region."));
+    }
     match ResourceArn::containing(&arn).filter(ResourceArn::is_bucket).map(|found| found.as_str()) {
         Some(bucket) if !is_pattern(bucket) && ResourceArn::parse(bucket).is_err() => {
             Err(ConsoleError::invalid(format!(
@@ -219,23 +222,34 @@ fn expand_resource(input: Input<'_>, account: &AccountState) -> Result<String, C
         }
         Some(bucket) if arn.strip_prefix(bucket) == Some("/") => Ok(bucket.to_owned()),
         Some(_) if arn.ends_with('/') => Ok(format!("{arn}*")),
-        _ => resolve_entity(arn, account),
+        _ => resolve_entity(arn, input.action, account),
     }
 }
 
-/// Corrects the path and the case in the ARN of one of the account's users or roles, because
-/// requests are authorized against the entity and not against its spelling.
-fn resolve_entity(arn: String, account: &AccountState) -> Result<String, ConsoleError> {
+/// Corrects the path and the case in the ARN of one of the account's entities, because requests are
+/// authorized against the entity and not against its spelling.
+fn resolve_entity(
+    arn: String,
+    action: &str,
+    account: &AccountState,
+) -> Result<String, ConsoleError> {
     let prefix = format!("arn:{}:iam::{}:", account.partition(), account.id());
-    let entity = arn.strip_prefix(&prefix).filter(|_| !is_pattern(&arn));
     let name = short_name(&arn);
-    let found = match entity.and_then(|entity| entity.split_once('/')) {
-        Some(("role", _)) => {
+    let entity = arn.strip_prefix(&prefix).filter(|_| !is_pattern(name));
+    let kind = entity.and_then(|entity| entity.split_once('/')).map(|(kind, _)| kind);
+    let found = match kind {
+        // The request chooses the path of a new entity.
+        Some(kind) if action.eq_ignore_ascii_case(&format!("iam:Create{kind}")) => return Ok(arn),
+        Some("role") => {
             account.role(name).map(|r| account.arn(EntityKind::Role, &r.value.path, &r.value.name))
         }
-        Some(("user", _)) => {
+        Some("user") => {
             account.user(name).map(|u| account.arn(EntityKind::User, &u.value.path, &u.value.name))
         }
+        Some("group") => account
+            .group(name)
+            .map(|g| account.arn(EntityKind::Group, &g.value.path, &g.value.name)),
+        Some("policy") => account.policy_by_name(name).map(|p| account.policy_arn(&p.meta)),
         _ => return Ok(arn),
     };
     found.ok_or_else(|| ConsoleError::invalid(format!("{arn} does not exist.")))
