@@ -141,6 +141,32 @@ def test_missing_permission_is_reported_before_the_first_change(account):
     assert_error("NoSuchEntity", 404, lambda: account.iam.get_role(RoleName="denied"))
 
 
+def test_role_is_created_only_if_all_conditions_are_met(account):
+    deny_all = "arn:aws:iam::aws:policy/AWSDenyAll"
+    conditions = {"ArnEquals": {"iam:PolicyARN": READ_ONLY, "iam:PermissionsBoundary": READ_ONLY}}
+    to_instances = {"StringEquals": {"iam:PassedToService": "ec2.amazonaws.com"}}
+    browser = account.user(
+        "delegate",
+        {"Action": ["iam:CreateRole", "iam:GetRole", "iam:*InstanceProfile"]},
+        {"Action": "iam:AttachRolePolicy", "Condition": conditions},
+        {
+            "Action": "iam:PassRole",
+            "Resource": f"{account.arn}:role/app",
+            "Condition": to_instances,
+        },
+    )
+    fields = {"create_missing": "true", "policy1": READ_ONLY, "PermissionsBoundary": READ_ONLY}
+    for name, more, action in (
+        ("app", {"policy2": deny_all}, "AttachRolePolicy"),
+        ("app", {"PermissionsBoundary": ""}, "AttachRolePolicy"),
+        ("not-app", {}, "PassRole"),
+    ):
+        page = account.create_role(name, "instance", browser, **fields | more)
+        assert f"requires iam:{action}" in failure(page), page
+        assert_error("NoSuchEntity", 404, lambda name=name: account.iam.get_role(RoleName=name))
+    assert account.create_role("app", "instance", browser, **fields).heading == "Use the role app"
+
+
 def test_console_user_policy_allows_no_escalation(account):
     browser = account.sign_in("cy", snippets(account.create_user("cy"))[1])
     explain = "/simulator?action=s3:GetObject&principal="

@@ -121,6 +121,23 @@ def test_provider_lists_exactly_the_roles_that_trust_it(account):
     assert "Not limited to specific identities" in account.browser.send(path).text
 
 
+def test_provider_marks_roles_that_any_identity_can_assume(account):
+    created = account.iam.create_open_id_connect_provider(Url="https://open.example")
+    arn, subject = created["OpenIDConnectProviderArn"], "open.example:sub"
+    cases = {
+        "open-pattern": {"StringLike": {subject: ["job", "*"]}},
+        "open-negated": {"StringNotEquals": {subject: "job"}},
+        "open-global": {"StringEquals": {"aws:RequestedRegion": "us-east-1"}},
+        "open-optional": {"StringEqualsIfExists": {"open.example:email": "a@example.com"}},
+        "limited": {"StringLike": {subject: "job-*"}},
+    }
+    for name, condition in cases.items():
+        account.trust(name, arn, **condition)
+    rows = account.browser.send(f"/provider?name={arn}").text.split('"/role?name=')[1:]
+    marked = {row.partition('"')[0] for row in rows if "Not limited" in row}
+    assert len(rows) == len(cases) and marked == set(cases) - {"limited"}
+
+
 def test_password_policy(account, console):
     console.follow("Users", "Password policy")
     console.expect_text("Default policy")

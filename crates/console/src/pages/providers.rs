@@ -1,7 +1,9 @@
 //! OIDC and SAML identity providers, and the roles that trust them.
 
 use tidegate_model::{AccountState, Collection};
-use tidegate_policy::{PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect};
+use tidegate_policy::{
+    ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect,
+};
 
 use super::sign_in_settings;
 use crate::{
@@ -220,7 +222,7 @@ struct TrustingRole {
     path: String,
     /// The conditions of each such statement, as text.
     conditions: Vec<String>,
-    /// True if one of the statements has no condition, or none other than on the audience.
+    /// True if one of the statements has no condition that selects identities.
     allows_any_identity: bool,
 }
 
@@ -243,10 +245,14 @@ fn find_trusting_roles(account: &AccountState, arn: &str, start: &str) -> Vec<Tr
         (!statements.is_empty()).then(|| TrustingRole {
             name: role.name.clone(),
             path: role.path.clone(),
-            conditions: statements.iter().map(|statement| conditions(statement)).collect(),
+            conditions: statements
+                .iter()
+                .map(|statement| conditions(statement))
+                .filter(|text| !text.is_empty())
+                .collect(),
             allows_any_identity: statements
                 .iter()
-                .any(|statement| statement.conditions.iter().all(|entry| is_audience(&entry.key))),
+                .any(|statement| !statement.conditions.iter().any(selects_identities)),
         })
     });
     roles.take(ROLES_MAX + 1).collect()
@@ -256,7 +262,21 @@ fn is_audience(key: &str) -> bool {
     key.rsplit(':').next().is_some_and(|claim| claim.eq_ignore_ascii_case("aud"))
 }
 
-/// Summarizes the conditions that select identities, as in `sub StringLike repo:acme/app:*`.
+/// Returns whether a condition requires a claim other than the audience to have specific values.
+fn selects_identities(entry: &ConditionEntry) -> bool {
+    let (key, operator) = (entry.key.to_ascii_lowercase(), entry.operator.to_string());
+    let is_claim = !["aws:", "sts:"].iter().any(|prefix| key.starts_with(prefix));
+    // These operators also accept a token that lacks the claim, but every token has a subject.
+    let is_optional = !key.ends_with(":sub")
+        && (operator.ends_with("IfExists") || operator.starts_with("ForAllValues"));
+    is_claim
+        && !is_audience(&key)
+        && !is_optional
+        && !["Not", "Null", "Bool"].iter().any(|word| operator.contains(word))
+        && entry.values.iter().all(|value| value.contains(char::is_alphanumeric))
+}
+
+/// Summarizes the conditions other than the audience, as in `sub StringLike repo:acme/app:*`.
 fn conditions(statement: &Statement) -> String {
     let entries = statement.conditions.iter().filter(|entry| !is_audience(&entry.key));
     let texts: Vec<String> = entries
@@ -283,9 +303,7 @@ async fn trusting_roles(ctx: &PageContext<'_>, arn: &str) -> Html {
     let mut section = Section::new("Roles");
     let roles = section.or_note(load_trusting_roles(ctx, arn).await);
     for role in roles.iter().take(ROLES_MAX) {
-        let text =
-            if role.allows_any_identity { String::new() } else { role.conditions.join("; ") };
-        let row = Row::new(&*role.name, text)
+        let row = Row::new(&*role.name, role.conditions.join("; "))
             .warning_if(role.allows_any_identity, "Not limited to specific identities");
         let role_arn = ctx.arn(&format!("role{}{}", role.path, role.name));
         let may_view = ctx.require("iam:GetRole", &role_arn).is_ok();

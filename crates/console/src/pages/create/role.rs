@@ -8,7 +8,7 @@ use super::{
     controls::{self, Control, FormPage, Input, is_offered, section, section_requiring, snippet},
     permissions,
     steps::{self, Step},
-    trust::{DEFAULT_AUDIENCE, GITHUB_HOST, Scope, Trust},
+    trust::{DEFAULT_AUDIENCE, GITHUB_HOST, INSTANCE_SERVICE, Scope, Trust},
     usage,
 };
 use crate::{
@@ -243,7 +243,21 @@ impl Plan {
             _ => {}
         }
         plan.rest.iter().try_for_each(|step| step.check(ctx))?;
+        plan.check_attachments(ctx, &arn)?;
         Ok(plan)
+    }
+
+    /// Checks each attachment with its condition keys. A role can be assumed as soon as it exists,
+    /// so it must not get a policy that allows and then miss one that denies.
+    fn check_attachments(&self, ctx: &PageContext<'_>, role: &str) -> Result<(), ConsoleError> {
+        let boundary = self.creation.value("PermissionsBoundary");
+        for step in &self.rest {
+            let Some(policy) = step.value("PolicyArn") else { continue };
+            let mut keys = vec![("iam:PolicyARN", policy)];
+            keys.extend(boundary.map(|arn| ("iam:PermissionsBoundary", arn)));
+            steps::require_with_keys(ctx, &step.description, "iam:AttachRolePolicy", role, &keys)?;
+        }
+        Ok(())
     }
 
     /// Creates the GitHub provider on request, and warns if the provider would reject all tokens.
@@ -283,9 +297,8 @@ impl Plan {
             )));
         }
         let description = "Add the role to the instance profile";
-        // The permission often has a condition on the service, which a prediction lacks.
-        steps::require(ctx, description, "iam:PassRole", Some(role))
-            .or_else(|_| steps::require(ctx, description, "iam:PassRole", None))?;
+        let keys = [("iam:PassedToService", INSTANCE_SERVICE)];
+        steps::require_with_keys(ctx, description, "iam:PassRole", role, &keys)?;
         self.rest.extend([
             Step::new("Create the instance profile", "CreateInstanceProfile", Some(&arn))
                 .with("InstanceProfileName", name)

@@ -4,7 +4,7 @@ use crate::{
     command::{Command, option},
     context::PageContext,
     html::Html,
-    node::{ConsoleError, PermissionHint},
+    node::{ConsoleError, Permission, PermissionHint, PermissionTarget},
     section::{Row, Section},
 };
 
@@ -70,10 +70,14 @@ impl Step {
         Ok(())
     }
 
+    /// Returns the value of a parameter.
+    pub(super) fn value(&self, parameter: &str) -> Option<&str> {
+        self.input.iter().find(|(name, _)| *name == parameter).map(|(_, value)| value.as_str())
+    }
+
     /// Returns the ARN of the policy that the step attaches, or else of its resource.
     pub(super) fn detail(&self) -> &str {
-        let policy = self.input.iter().find(|(name, _)| *name == "PolicyArn").map(|(_, arn)| arn);
-        policy.or(self.resource.as_ref()).map_or("", String::as_str)
+        self.value("PolicyArn").or(self.resource.as_deref()).unwrap_or_default()
     }
 
     pub(super) fn command(&self) -> Command {
@@ -97,9 +101,32 @@ pub(super) fn require(
     if ctx.node.permission_hint(action, resource) != PermissionHint::Denied {
         return Ok(());
     }
+    Err(denial(description, action, resource))
+}
+
+/// Like [`require`], for a request whose condition keys are all known.
+pub(super) fn require_with_keys(
+    ctx: &PageContext<'_>,
+    description: &str,
+    action: &str,
+    arn: &str,
+    keys: &[(&'static str, &str)],
+) -> Result<(), ConsoleError> {
+    let permission = Permission {
+        action: action.to_owned(),
+        target: PermissionTarget::Arn(arn.to_owned()),
+        keys: keys.iter().map(|(key, value)| (*key, (*value).to_owned())).collect(),
+    };
+    if ctx.node.has_permission(&permission) {
+        return Ok(());
+    }
+    Err(denial(description, action, Some(arn)))
+}
+
+fn denial(description: &str, action: &str, resource: Option<&str>) -> ConsoleError {
     let on = resource.map(|arn| format!(" on {arn}")).unwrap_or_default();
     let message = format!("Nothing was changed. “{description}” requires {action}{on}.");
-    Err(ConsoleError::new("AccessDenied", message))
+    ConsoleError::new("AccessDenied", message)
 }
 
 /// Runs the steps until one fails. Returns a row for that step and for each one after it.
