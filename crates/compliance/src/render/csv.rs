@@ -8,15 +8,16 @@ const HEADER: &str = "standard,account_id,generated,requirement,title,status,sum
     since,remediation,identity_count,identities,exceptions,audit_records,notice\r\n";
 
 /// Quotes a cell. A spreadsheet would evaluate one that starts like a formula, even in quotes, so
-/// such a cell gets a leading apostrophe. So does each line, for importers that split on them.
+/// such a cell gets a leading apostrophe. So does the text after each line break or semicolon,
+/// because some importers split on those even inside quotes.
 pub fn cell(text: &str) -> String {
-    let defuse = |line: &str| {
-        let line = line.replace(char::is_control, " ").replace('"', "\"\"");
-        let is_formula =
-            line.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        if is_formula { format!("'{line}") } else { line }
+    let defuse = |part: &str| {
+        let part = part.replace(|c: char| c.is_control() && c != '\n', " ").replace('"', "\"\"");
+        let start = part.trim_start_matches(|c: char| c == '"' || c.is_whitespace());
+        let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        if is_formula { format!("'{part}") } else { part }
     };
-    format!("\"{}\"", text.split('\n').map(defuse).collect::<Vec<_>>().join("\n"))
+    format!("\"{}\"", text.split_inclusive(['\n', ';']).map(defuse).collect::<String>())
 }
 
 /// Returns the report as CSV. The items of a list are on separate lines of one cell.

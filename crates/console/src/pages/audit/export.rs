@@ -25,8 +25,6 @@ const BYTES_MAX: usize = 32 << 20;
 const PAGE_SIZE: u32 = 500;
 /// Maximum number of lookups. A page can be short or empty.
 const PAGES_MAX: usize = 40;
-/// The characters with which a spreadsheet formula can start.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// The CSV columns that are copied from the record: name and JSON pointer.
 const COLUMNS: [(&str, &str); 11] = [
@@ -140,26 +138,12 @@ impl Export {
     }
 }
 
-/// Quotes a cell. In many locales, a spreadsheet splits a row at semicolons, even inside these
-/// quotes, so the text after one must not start like a formula either.
-fn cell(text: &str) -> String {
-    let mut parts = text.split(';');
-    let mut defused = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let start =
-            part.trim_start_matches(|c: char| c == '"' || c.is_whitespace() || c.is_control());
-        defused.push_str(if start.starts_with(FORMULA_STARTS) { ";'" } else { ";" });
-        defused.push_str(part);
-    }
-    csv_cell(&defused)
-}
-
 fn csv_row(event: &Event) -> String {
     let resources: Vec<_> = event.list("/resources").iter().map(|r| text(r, "/ARN")).collect();
     let parameters = event.record.get("requestParameters").filter(|value| !value.is_null());
-    let mut cells = COLUMNS.map(|(_, pointer)| cell(event.get(pointer))).to_vec();
-    cells.push(cell(&resources.join(" ")));
-    cells.push(cell(&parameters.map(ToString::to_string).unwrap_or_default()));
+    let mut cells = COLUMNS.map(|(_, pointer)| csv_cell(event.get(pointer))).to_vec();
+    cells.push(csv_cell(&resources.join(" ")));
+    cells.push(csv_cell(&parameters.map(ToString::to_string).unwrap_or_default()));
     cells.join(",") + "\r\n"
 }
 
