@@ -97,7 +97,15 @@ pub(super) fn record_password_updated(req: &StepContext<'_>) {
 }
 
 /// Adds that a sign-in enrolls an MFA device, like [`record_password_updated`].
-pub(super) fn record_enrollment(req: &StepContext<'_>, user: &str, serial: &str) {
+pub(super) fn record_enrollment(
+    req: &StepContext<'_>,
+    state: &AccountState,
+    user: &str,
+    serial: &str,
+) {
+    // A step that ends without a session has no caller to derive the resource from.
+    let resource = TargetResource::user(state, user);
+    req.cx.audit().unauthenticated(false, |event| event.add_resource(resource.arn()));
     record_parameters(req, &[("userName", user), ("serialNumber", serial)]);
     req.cx.audit().note("enrolledMfaDevice", serial);
     req.cx.audit().also_record_as(&browser::ENABLE_MFA_DEVICE);

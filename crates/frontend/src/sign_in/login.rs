@@ -285,7 +285,7 @@ pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
         }
         verified => verified?,
     };
-    audit::record_enrollment(req, &candidate.user, &serial);
+    audit::record_enrollment(req, &candidate.state, &candidate.user, &serial);
     let attempt = SignInAttempt { factor: Some(factor), ..candidate.next_attempt(req) };
     let progress = Progress::with_factor(serial);
     candidate.complete(req, attempt, progress).await?.map_or_else(expired, Ok)
