@@ -112,7 +112,9 @@ impl Menu {
             } else {
                 (first, label)
             };
-            let is_current = path == current || group.iter().any(|entry| entry.0 == current);
+            // A user may be allowed to view an entity but not its list. Another page of the group
+            // is then not the current one.
+            let is_current = path == current || links.iter().any(|link| link.0 == current);
             menu.main.push((path, label, is_current));
             if is_current && links.len() > 1 {
                 (menu.submenu, menu.group) = (links, label);

@@ -109,6 +109,8 @@ pub struct Viewer {
     pub partition: String,
     /// False if the principal acts with credentials that were not issued for its own sign-in.
     pub has_own_sign_in: bool,
+    /// The number of MFA devices that the user must keep.
+    pub mfa_devices_min: usize,
     /// True if this is the operator account.
     pub is_operator: bool,
     /// True if the cluster is in development mode.

@@ -257,6 +257,21 @@ def test_limited_users_see_no_link_that_fails(account):
     assert not broken and "/users" in paths
 
 
+def test_own_page_of_a_default_user(account):
+    browser = account.sign_in("flo", snippets(account.create_user("flo"))[1])
+    page = browser.send("/user?name=flo")
+    assert page.heading == "flo" and 'href="/password-policy"' in page.text
+    assert "aria-current" not in page.text and 'href="#quarantine"' not in page.text
+    assert "after you sign in with MFA" in page.text
+    page = account.mia.send("/user?name=flo")
+    assert 'href="/users" aria-current' in page.text and 'href="#quarantine"' in page.text
+
+
+def test_empty_policy_list_names_its_scope(account):
+    text = account.mia.send("/policies?q=AmazonS3").text
+    assert "No customer managed policies matching" in text
+
+
 def test_forms_in_the_browser(account, chromium):
     with Console(account.cluster, chromium, "mia", account.id) as console:
         console.follow("Users", "Create user")

@@ -10,6 +10,7 @@ from support.controlled_account import ENROLL, MFA_PROMPT, ControlledAccount
 from support.passkey import add_passkey, passkey_form
 from support.sign_in import NEW_PASSWORD, PASSWORD, Browser
 from support.sign_in_window import SignInWindow
+from support.wait import wait_until
 
 TAG = "tidegate:require-mfa"
 ENROLL_PASSKEY = "/signin/enroll?with=passkey"
@@ -65,8 +66,22 @@ def test_the_tag_affects_only_its_user(account):
     serial = f"arn:aws:iam::{account.id}:mfa/bob"
     assert "cannot remove" in browser.send(f"/me/remove?serial={serial}").heading
     assert "Started without MFA" not in browser.send("/").text
+    assert "/me/remove" not in browser.send("/").text
+    add_passkey(browser)
+    assert browser.send("/").text.count("/me/remove") == 2
     add_passkey(cy)
+    assert "/me/remove" in cy.send("/").text
     assert "Started without MFA" in cy.send("/").text
+
+
+def test_enrollment_before_a_password_change_is_in_the_timeline(account):
+    require_mfa(account, account.create_user("eve", PasswordResetRequired=True))
+    assert account.enroll(*account.begin("eve")).heading == "Set a new password"
+    auditor = Browser(account.cluster).signed_in(account.create_user("aud"), account=account.id)
+    wait_until(
+        lambda: "eve added an MFA device" in auditor.send("/user?name=eve").text,
+        "the enrollment is in the user's timeline",
+    )
 
 
 def test_a_passkey_is_enrolled_only_as_the_first_device_after_the_password(account):

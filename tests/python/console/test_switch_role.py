@@ -136,7 +136,8 @@ def test_denial_does_not_reveal_whether_the_role_exists(cluster, target):
         ("no-such-alias", role),
     ):
         pages.add(switch(browser, account, entered).text.replace(account, "").replace(entered, ""))
-    assert len(pages) == 1 and DENIED in pages.pop()
+    (page,) = pages
+    assert DENIED in page and "not its name" in page
     for event in ("AssumeRole", "SwitchRole"):
         record = json.dumps(cluster.wait_for_record(event, name, target.id, role))
         assert "hidden" not in record and '"durationSeconds": 7200' not in record

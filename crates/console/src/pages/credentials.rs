@@ -67,7 +67,18 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
          once.",
     );
     section.actions.push(create.into_html(ctx));
-    section.into_html_or("No access keys.")
+    let principal = &ctx.viewer.principal;
+    let lacks_mfa = principal
+        .session
+        .as_ref()
+        .is_some_and(|session| session.get("aws:MultiFactorAuthAge").is_none());
+    let may_need_mfa =
+        *principal.arn == *arn && lacks_mfa && ctx.require("iam:CreateAccessKey", arn).is_err();
+    section.into_html_or(if may_need_mfa {
+        "No access keys. Your policies may allow creating one after you sign in with MFA."
+    } else {
+        "No access keys."
+    })
 }
 
 /// Searches for a key's creation event by time. A search by name misses it after a rename or many

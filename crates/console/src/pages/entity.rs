@@ -154,8 +154,10 @@ impl<'a> Entity<'a> {
                     link("/audit", &[("principal", arn), ("show", "all")]),
                     format!("View activity of {name}"),
                 ),
-                ("#quarantine".to_owned(), quarantine_label),
             ];
+            if panel.is_quarantined() || ctx.require("tidegate:Quarantine", arn).is_ok() {
+                page.links.push(("#quarantine".to_owned(), quarantine_label));
+            }
             if self.kind == Kind::Role {
                 page.links.insert(0, (usage::page_url(name), "How to use this role".to_owned()));
                 let url = link("/who-can", &[("resource", arn)]);

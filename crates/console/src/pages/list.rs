@@ -226,7 +226,9 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
         is_quarantined: quarantined.contains(entry.id),
         cells: cells(ctx, &snapshot, kind, entry, has_report),
     });
-    let number = if total == 0 {
+    let number = if total == 0 && kind == Kind::Policy && manager == Manager::Customer {
+        "No customer managed policies".to_owned()
+    } else if total == 0 {
         format!("No {} found", kind.as_str())
     } else {
         humanize::count(total, kind.as_str())

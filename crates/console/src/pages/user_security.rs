@@ -98,11 +98,11 @@ async fn profile(
     ctx.grpc(&format!("{SERVICE}/GetSignInProfile"), &request).await
 }
 
-fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::MfaDevice) -> Row {
+fn mfa_device_row(ctx: &PageContext<'_>, device: &pb::MfaDevice, suffix: &str) -> Row {
     let kind = if device.kind == "passkey" { "Passkey" } else { "MFA device" };
     Row::new(
         format!("{kind} “{}”", device.label),
-        format!("Added {}.", ctx.ago(device.created.map(from_proto_timestamp))),
+        format!("Added {}.{suffix}", ctx.ago(device.created.map(from_proto_timestamp))),
     )
 }
 
@@ -167,7 +167,7 @@ pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, details: &Xml) -> Html {
                 format!("Remove this MFA device from {user}?"),
                 "Verify the identity of the requester before you continue.",
             );
-        section.rows.push(mfa_device_row(ctx, device).action(remove.into_html(ctx)));
+        section.rows.push(mfa_device_row(ctx, device, "").action(remove.into_html(ctx)));
     }
     let unlock = Form::new("UnlockUser", "tidegate:UnlockUser", "Unlock")
         .resource(arn)
@@ -251,11 +251,12 @@ pub(crate) async fn own_sections(ctx: &PageContext<'_>) -> Vec<Html> {
     )));
     for device in &profile.mfa_devices {
         let url = link("/me/remove", &[("serial", &device.serial_number)]);
-        section.rows.push(mfa_device_row(ctx, device).action(action_link(
-            "Remove",
-            &url,
-            "iam:DeactivateMFADevice",
-        )));
+        section.rows.push(if profile.mfa_devices.len() > ctx.viewer.mfa_devices_min {
+            let remove = action_link("Remove", &url, "iam:DeactivateMFADevice");
+            mfa_device_row(ctx, device, "").action(remove)
+        } else {
+            mfa_device_row(ctx, device, " To replace it, add another device first.")
+        });
     }
     if !profile.mfa_devices.is_empty() {
         let codes = Row::new(

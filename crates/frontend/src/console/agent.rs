@@ -52,11 +52,15 @@ impl Node for ConsoleAgent<'_> {
     fn viewer(&self) -> Viewer {
         let (view, caller) = (self.cluster.views.load(), &self.user.caller);
         let now = self.cluster.platform.wall();
+        let own_session = caller.state.own_session(&caller.reference, now.0);
+        let requires_mfa =
+            own_session.is_some_and(|session| caller.state.requires_mfa(&session.entity, now.0));
         Viewer {
             principal: caller.resolved.principal.clone(),
             account: caller.account,
             partition: caller.state.partition().to_owned(),
-            has_own_sign_in: caller.state.own_session(&caller.reference, now.0).is_some(),
+            has_own_sign_in: own_session.is_some(),
+            mfa_devices_min: usize::from(requires_mfa),
             is_operator: is_operator(&view, caller),
             is_development: Cluster::is_development(&view),
             services: caller.state.service_definitions().clone(),

@@ -5,6 +5,7 @@ use tidegate_proto::iam::v1::Account;
 
 use crate::{
     context::PageContext,
+    pages::create::usage::caller_policy,
     request::link,
     section::{Link, Section},
 };
@@ -17,7 +18,8 @@ pub(super) fn page_url(id: &str) -> String {
     link("/account", &[("name", id)])
 }
 
-/// Adds a link for switching to `role` in `account`, or the reason why the user cannot switch.
+/// Adds a link for switching to `role` in `account`, or the reason why the user cannot switch,
+/// and the policy that allows other users to.
 pub(super) fn offer_switch(
     ctx: &PageContext<'_>,
     section: &mut Section,
@@ -35,4 +37,6 @@ pub(super) fn offer_switch(
         let label = format!("Switch to {}", account.name);
         section.actions.push(Link::new(&label, link("/switchrole", &query)).into_html());
     }
+    let arn = format!("arn:{}:iam::{}:role/{role}", account.partition, account.id);
+    section.body = caller_policy("Policy for the users of your account who may switch", &arn);
 }

@@ -93,7 +93,8 @@ fn section(title: &str, note: &str, parts: impl IntoIterator<Item = Html>) -> Se
     section
 }
 
-fn accounts(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {
+/// Shows the identity policy that allows assuming the role `arn`.
+pub(crate) fn caller_policy(label: &str, arn: &str) -> Html {
     // A path can contain characters that have a meaning in a policy.
     let resource = arn.replace('$', "${$}").replace('*', "${*}").replace('?', "${?}");
     let allow = format!(
@@ -101,7 +102,11 @@ fn accounts(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {
         Value::from(resource)
     );
     let policy = code::indent_json(&format!(r#"{{"Version":"2012-10-17","Statement":[{allow}]}}"#));
-    let mut parts = vec![snippet("Policy for the callers, in their own account", &policy)];
+    snippet(label, &policy)
+}
+
+fn accounts(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Section {
+    let mut parts = vec![caller_policy("Policy for the callers, in their own account", arn)];
     let external_id = required(statement, "sts:ExternalId");
     if let Some(switch) = RoleLink::from_arn(arn).filter(|_| external_id.is_none()) {
         let url = format!("{}{}", ctx.viewer.console_url, switch.url());
