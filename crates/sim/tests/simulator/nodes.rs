@@ -45,6 +45,7 @@ fn runs_are_deterministic() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn regression_seeds_pass() {
     let [a, b] = [REGRESSIONS[0], 12].map(|seed| seed.to_string());
     let args_for = |seed| ["--in-process", "--emit-counts", "--seconds", "30", "--seed", seed];
