@@ -11,7 +11,7 @@ import * as store from './draft-store.js';
 const SECRET_NAME = /(password|passphrase|secret|token|ticket|seed|code\d?|private_?key)$/i;
 const SECRET_AUTOCOMPLETE = /password|one-time-code/;
 const SECRET_VALUE = /PRIVATE KEY-----/;
-// A confirmation must be typed anew, and a digest changes while the form stays the same.
+// A confirmation must be typed again, and a digest changes while the form stays the same.
 const TRANSIENT_NAMES = ['confirm', 'digest'];
 const SOURCES_MAX = 10;
 

@@ -153,8 +153,8 @@ fn github_actions(ctx: &PageContext<'_>, arn: &str, statement: &Value) -> Sectio
     let (subject, audience) =
         (claim("sub").unwrap_or(""), claim("aud").unwrap_or(DEFAULT_AUDIENCE));
     let text = workflow(&ctx.node.endpoints().aws, arn, subject, audience);
-    let note = "The runner must be able to reach the endpoint. If its certificate is from a private \
-                CA, also set NODE_EXTRA_CA_CERTS and AWS_CA_BUNDLE to the CA’s file.";
+    let note = "The runner must be able to reach the endpoint. If its certificate is from a \
+                private CA, also set NODE_EXTRA_CA_CERTS and AWS_CA_BUNDLE to the CA’s file.";
     section("GitHub Actions", note, [snippet(".github/workflows/deploy.yml", &text)])
 }
 

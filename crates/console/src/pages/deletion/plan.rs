@@ -120,7 +120,7 @@ pub(super) struct Plan {
     /// The label and description of each item that the last step removes with the entity.
     pub(super) included: Vec<(String, &'static str)>,
     pub(super) warnings: Vec<String>,
-    /// Reasons why the entity cannot be deleted, whoever asks.
+    /// Reasons why the entity cannot be deleted by any caller.
     pub(super) conflicts: Vec<String>,
 }
 
