@@ -99,11 +99,19 @@ def service_user(creator: Caller, name: str, *actions: str) -> Caller:
 
 
 def run_report(cluster, caller: Caller, *args, code: int) -> str:
+    """Waits for the exit code, because a requirement is unknown while a node lags behind."""
     profile = cluster.folder / f"{caller.name}.toml"
     text = cluster.profile_path.read_text()
     text = text.replace(cluster.keys[0], caller.key.id).replace(cluster.keys[1], caller.key.secret)
     profile.write_text(text)
-    return cluster.tidegate(*REPORT, "--profile", profile, *args, code=code).stdout
+
+    def run():
+        result = cluster.tidegate(*REPORT, "--profile", profile, *args, code=None)
+        if result.returncode != code:
+            print(result.stdout, result.stderr)
+        return result.returncode == code and result
+
+    return wait_until(run, f"the report exits with {code}").stdout
 
 
 @pytest.fixture(scope="module")
