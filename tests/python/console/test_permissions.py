@@ -215,6 +215,7 @@ def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, no
         ("/users/new", "iam:CreateLoginProfile", "Initial password"),
         ("/users/new", "iam:AttachUserPolicy", "Additional policy"),
         ("/roles/new", "iam:CreateRole", "Review role"),
+        ("/roles/usage?name=Ci", "iam:GetRole", "Use the role Ci"),
         ("/roles/new?template=github", "iam:CreateOpenIDConnectProvider", "Add GitHub"),
         ("/roles", "iam:GetRole", ">not recorded<"),
         ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
