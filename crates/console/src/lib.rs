@@ -2,7 +2,7 @@
 //!
 //! The console is an ordinary API client. Pages get all of their data through [`node::Node`], which
 //! acts with the permissions of the signed-in user. Every page is rendered on the server; the
-//! browser script only refetches pages and swaps in the parts that changed.
+//! browser scripts swap in the parts that changed, keep drafts, and assist in the policy editor.
 //!
 //! `handle` routes a [`Request`] to its page and returns a [`Reply`]. Sign-in is in [`sign_in`].
 //!

@@ -76,7 +76,7 @@ fn is_too_long(draft: &str) -> bool {
 }
 
 /// Indents a draft. The parsed value is discarded, because it would lose duplicate keys, the order
-/// of keys and the spelling of numbers.
+/// of keys and the original text of numbers.
 fn format_draft(draft: &str) -> Result<String, String> {
     let too_long = || "The policy exceeds the maximum size.".to_owned();
     if is_too_long(draft) {
