@@ -20,6 +20,7 @@ use hyper_util::{
 };
 use tidegate_client::AgentAddress;
 use tidegate_follower::Follower;
+use tidegate_net::linger::LingeringIo;
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
@@ -217,6 +218,7 @@ async fn serve(
         .timer(TokioTimer::new())
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX);
+    let (io, linger) = LingeringIo::new(io);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
     let expired = async {
         sleep(UNTRUSTED_TIMEOUT).await;
@@ -230,6 +232,7 @@ async fn serve(
         () = stopping(&mut stop) => {}
         () = expired => {}
     }
+    linger.disable();
     connection.as_mut().graceful_shutdown();
     let _ = timeout(DRAIN_TIMEOUT, connection).await;
 }

@@ -12,6 +12,7 @@ use hyper_util::{
 };
 use tidegate_net::{
     connection::{AcceptedConnection, PeerIdentity},
+    linger::LingeringIo,
     platform::BoxFuture,
 };
 use tokio::{sync::watch, task::JoinSet};
@@ -73,7 +74,8 @@ pub(crate) async fn serve(
             let service = service_fn(move |request| {
                 handler(request, Arc::clone(&peer)).map(Ok::<_, Infallible>)
             });
-            let connection = builder.serve_connection(TokioIo::new(accepted), service);
+            let (io, linger) = LingeringIo::new(accepted);
+            let connection = builder.serve_connection(TokioIo::new(io), service);
             let mut connection = core::pin::pin!(connection);
             let stopping = async {
                 let _sender_gone = stopped.wait_for(|stop| *stop).await.is_err();
@@ -81,6 +83,7 @@ pub(crate) async fn serve(
             let result = tokio::select! {
                 result = connection.as_mut() => result,
                 () = stopping => {
+                    linger.disable();
                     // Finishes in-flight requests and rejects new ones.
                     connection.as_mut().graceful_shutdown();
                     connection.await

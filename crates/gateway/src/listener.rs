@@ -3,27 +3,19 @@
 mod stall;
 pub(crate) mod tls;
 
-use std::{
-    io,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
-use http::header::CONNECTION;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ProtocolVersion;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
+    linger::LingeringIo,
     platform::{BoxedIo, Listener},
     proxy_protocol,
     rejection_log::RejectionLog,
 };
-use tokio::{io::AsyncReadExt, sync::watch, task::JoinSet, time::timeout};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
@@ -44,9 +36,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time until the next request's head is complete, which is also the idle timeout. It exceeds the
 /// 60 seconds for which load balancers usually keep a connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
-/// Time for which the rest of a rejected request is discarded, in total and between reads.
-const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
-const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of one listening socket.
 #[derive(Clone)]
@@ -117,51 +106,33 @@ impl Acceptor {
     async fn serve(&self, io: BoxedIo, mut peer: Peer) -> io::Result<()> {
         let io = Box::new(StallGuard::new(io));
         let source = peer.address;
-        let mut io = timeout(HANDSHAKE_TIMEOUT, self.handshake(io, &mut peer))
+        let io = timeout(HANDSHAKE_TIMEOUT, self.handshake(io, &mut peer))
             .await
             .unwrap_or_else(|elapsed| Err(elapsed.into()))
             .inspect_err(|error| self.rejections.handshake_failed(source, error))?;
-        let has_unread_body = Arc::new(AtomicBool::new(false));
-        let (gateway, flag) = (Arc::clone(&self.gateway), Arc::clone(&has_unread_body));
+        let gateway = Arc::clone(&self.gateway);
         let service = service_fn(move |request| {
-            let task = tokio::spawn(request::handle(Arc::clone(&gateway), peer.clone(), request));
-            let flag = Arc::clone(&flag);
-            async move {
-                task.await.inspect(|response| {
-                    flag.store(response.headers().contains_key(CONNECTION), Ordering::Relaxed);
-                })
-            }
+            tokio::spawn(request::handle(Arc::clone(&gateway), peer.clone(), request))
         });
-        let result = {
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_TIMEOUT)
-                .max_buf_size(BUFFER_BYTES)
-                .max_headers(HEADER_COUNT)
-                .serve_connection(TokioIo::new(&mut io), service);
-            let mut connection = pin!(connection);
-            tokio::select! {
-                result = connection.as_mut() => result,
-                () = self.drain_started() => {
-                    connection.as_mut().graceful_shutdown();
-                    connection.await
-                }
+        let (io, linger) = LingeringIo::new(io);
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_buf_size(BUFFER_BYTES)
+            .max_headers(HEADER_COUNT)
+            .serve_connection(TokioIo::new(io), service);
+        let mut connection = pin!(connection);
+        let result = tokio::select! {
+            result = connection.as_mut() => result,
+            () = self.drain_started() => {
+                linger.disable();
+                connection.as_mut().graceful_shutdown();
+                connection.await
             }
         };
         if self.tls.is_none() && result.as_ref().is_err_and(hyper::Error::is_parse) {
             self.rejections.wrong_protocol(source, "valid HTTP/1.1");
         }
-        if has_unread_body.load(Ordering::Relaxed) {
-            timeout(LINGER_TIMEOUT, linger(&mut io)).await??;
-        }
         result.map_err(io::Error::other)
     }
-}
-
-/// Discards input until the client closes the connection. Closing a socket with unread input resets
-/// it, and a client that is still sending would then never read its error response.
-async fn linger(io: &mut BoxedIo) -> io::Result<()> {
-    let mut buffer = vec![0; 64 << 10];
-    while timeout(LINGER_IDLE_TIMEOUT, io.read(&mut buffer)).await?? > 0 {}
-    Ok(())
 }

@@ -6,7 +6,7 @@
 //! | area | modules |
 //! |---|---|
 //! | runtime | [`platform`], [`blocking`] |
-//! | inbound | [`connection`], [`tls`], [`proxy_protocol`] |
+//! | inbound | [`connection`], [`linger`], [`tls`], [`proxy_protocol`] |
 //! | outbound | [`egress`], [`fault_injection`] |
 //! | limits | [`connection_limiter`], [`fair_limiter`] |
 //! | observability | [`telemetry`], [`log_throttle`], [`rejection_log`] |
@@ -24,6 +24,7 @@ pub mod connection_limiter;
 pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;
+pub mod linger;
 pub mod log_throttle;
 pub mod platform;
 pub mod proxy_protocol;

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header::Header
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tidegate_net::connection_limiter::ConnectionLimiter;
+use tidegate_net::{connection_limiter::ConnectionLimiter, linger::LingeringIo};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Maximum concurrent connections. At the limit, the oldest one without a successful request is
@@ -158,6 +158,7 @@ where
                     Ok::<_, Infallible>(response.into_hyper())
                 }
             });
+            let (stream, _) = LingeringIo::new(stream);
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_TIMEOUT)

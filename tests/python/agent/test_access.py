@@ -91,6 +91,13 @@ def test_only_decisions_are_served(agent, path):
     assert agent.request(path, {})[0] == 404
 
 
+def test_a_client_that_is_still_sending_gets_the_response(agent, tcp_agent):
+    body = "x" * (16 << 20)  # Larger than the socket buffers.
+    assert agent.request("/unknown", body)[0] == 404
+    assert agent.request(EVALUATION, body)[0] == 413
+    assert tcp_agent.request(EVALUATION, body, Authorization=None)[0] == 401
+
+
 def test_the_principal_never_defaults_to_the_agent(agent, client, pb):
     # The agent's own user is allowed this action.
     request = {"action": "docs:Administer", "resource": DOCUMENT + "1"}

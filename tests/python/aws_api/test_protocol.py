@@ -130,11 +130,8 @@ def test_oversized_body_is_rejected(cluster):
     with contextlib.closing(
         http.client.HTTPSConnection(host, context=context, timeout=90)
     ) as connection:
-        # Stop sending right after the limit. If the server closed the connection with unread
-        # data, the resulting TCP reset could discard its response.
-        connection.request(
-            "POST", "/", b"a" * (BODY_BYTES_MAX + 1), {"Content-Length": str(2 * BODY_BYTES_MAX)}
-        )
+        # This exceeds the socket buffers, so the node responds while the client is still sending.
+        connection.request("POST", "/", b"a" * (BODY_BYTES_MAX + (16 << 20)))
         raw = connection.getresponse()
         response = Response(raw.status, raw.headers, raw.read().decode())
     assert_rejected_and_still_serving(cluster, response, 413)

@@ -26,8 +26,8 @@ const CONSISTENCY_HEADER: &str = "x-tidegate-consistency";
 const JOINED_HEADER: HeaderName = HeaderName::from_static("x-tidegate-joined");
 /// Consistency tokens in one request.
 const TOKENS_MAX: usize = 32;
-/// The body of a request with an unknown key is discarded. A client that is still sending would
-/// miss the response, so it is read for this long, up to [`DISCARD_BYTES`].
+/// The body of a request with an unknown key is discarded. It is read for this long, up to
+/// [`DISCARD_BYTES`], so that the client can reuse the connection.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const DISCARD_BYTES: usize = 64 << 10;
 
