@@ -36,6 +36,29 @@ def test_authorize_permission_is_per_principal(env):
 
 
 @grpc_only
+def test_explanation_quotes_a_trust_policy_only_to_those_who_can_read_it(env):
+    secret, role = "an-external-id", env.unique("Vendor")
+    condition = {"StringEquals": {"sts:ExternalId": secret}}
+    trust = trust_policy({"AWS": env.arn("root")}, "sts:AssumeRole", condition)
+    env.as_root("CreateRole", RoleName=role, AssumeRolePolicyDocument=trust)
+    arn = env.arn(f"role/{role}")
+
+    def explain(user, external_id: str) -> dict:
+        context = [{"key": "sts:ExternalId", "values": [external_id]}]
+        request = {"action": "sts:AssumeRole", "resource": arn, "context": context}
+        return env.assert_allowed(user, "DecisionService/Explain", request=request)
+
+    own = {"Action": ["tidegate:Explain", "sts:AssumeRole"]}
+    eve, reader = env.user(own), env.user(own, {"Action": "iam:GetRole", "Resource": arn})
+    assert secret in explain(reader, "guess")["text"]
+    concealed = explain(eve, "guess")
+    assert secret not in str(concealed) and "you cannot read it" in concealed["text"]
+    for external_id in ("guess", secret):
+        effects = {explain(user, external_id)["decision"]["effect"] for user in (eve, reader)}
+        assert effects == {"EFFECT_ALLOW" if external_id == secret else "EFFECT_IMPLICIT_DENY"}
+
+
+@grpc_only
 def test_deny_on_role_covers_requests_about_its_sessions(env):
     """A deny on requesting decisions for a role also covers the role's sessions."""
     role, actions = env.role("Admin", trusted="root"), ["tidegate:Authorize", "tidegate:Explain"]

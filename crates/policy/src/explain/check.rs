@@ -27,7 +27,7 @@ pub enum Exemption {
     Named,
     /// Within one account, an allow in the caller's policies is sufficient.
     SameAccount,
-    /// The role does not exist or belongs to another account, so its trust policy is not shown.
+    /// The role does not exist or the caller cannot read it, so its trust policy is not shown.
     /// Unlike the other variants, this policy does have to allow.
     Undisclosed,
     /// The resource belongs to another account, so its policy was not evaluated. It has to allow.

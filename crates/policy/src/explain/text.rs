@@ -393,7 +393,7 @@ impl Exemption {
             Self::SameAccount => "not required for same-account access",
             Self::OtherAccount => "must allow the request, but belongs to another account",
             Self::Undisclosed => {
-                "must also allow the request, but the role does not exist or is in another account"
+                "must also allow the request, but the role does not exist or you cannot read it"
             }
         }
     }

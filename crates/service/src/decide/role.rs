@@ -3,8 +3,13 @@
 //! For a role in another account, a decision reveals only what calling `AssumeRole` would: whether
 //! it succeeds, and the result of the principal's own policies. A missing role is indistinguishable
 //! from one that does not trust the principal.
+//!
+//! A trust policy can contain an external ID, so an explanation quotes it only to a caller who is
+//! allowed to read the role.
 
-use tidegate_model::{CallerRef, permissions::is_resource_tag, record::Tag};
+use tidegate_model::{
+    CallerRef, RequiredPermission, TargetResource, permissions::is_resource_tag, record::Tag,
+};
 use tidegate_policy::{
     AccountId, Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
     explain::{Check, CheckOutcome, Exemption},
@@ -130,7 +135,33 @@ impl Evaluation<'_> {
                 break;
             }
         }
-        self.evaluate(Some(&trust.policies), &trust.request(&reported, self.budget))
+        let request = trust.request(&reported, self.budget);
+        let mut verdict = self.evaluate(Some(&trust.policies), &request)?;
+        if self.is_explained && !self.can_read_role()? {
+            verdict.suggestion = None;
+            for check in verdict.checks.iter_mut().filter(|c| c.policy_type == PolicyType::Trust) {
+                check.groups.clear();
+                if check.outcome != CheckOutcome::Allow {
+                    check.outcome = CheckOutcome::NotRequired(Exemption::Undisclosed);
+                }
+            }
+        }
+        Ok(verdict)
+    }
+
+    /// Returns true if the caller is allowed `iam:GetRole` on the role.
+    fn can_read_role(&self) -> Result<bool, ServiceError> {
+        let Self { caller, resource, budget, .. } = *self;
+        let role = TargetResource::by_arn(&caller.state, resource);
+        let (principal, organization) =
+            (&caller.resolved.principal, caller.organization.as_deref());
+        let decide =
+            |request: &Request<'_>| caller.resolved.authorize(&Request { budget, ..*request });
+        let decision = RequiredPermission::new("iam:GetRole", role)
+            .with_request(principal, &caller.context, organization, decide)
+            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
+        budget.check()?;
+        Ok(decision.is_allowed())
     }
 
     /// Builds a verdict from `is_granted` and the subject's own policies alone, evaluated without
