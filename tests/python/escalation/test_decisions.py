@@ -52,7 +52,12 @@ def test_explanation_quotes_a_trust_policy_only_to_those_who_can_read_it(env):
     eve, reader = env.user(own), env.user(own, {"Action": "iam:GetRole", "Resource": arn})
     assert secret in explain(reader, "guess")["text"]
     concealed = explain(eve, "guess")
-    assert secret not in str(concealed) and "you cannot read it" in concealed["text"]
+    assert secret not in str(concealed) and "iam:GetRole" in concealed["text"]
+    assert "No simple change" not in concealed["text"]
+    # Without permission to assume the role, a correct guess looks like a wrong one.
+    outsider = env.user({"Action": "tidegate:Explain"})
+    right, wrong = (explain(outsider, external_id) for external_id in (secret, "guess"))
+    assert (right["decision"], right["text"]) == (wrong["decision"], wrong["text"])
     for external_id in ("guess", secret):
         effects = {explain(user, external_id)["decision"]["effect"] for user in (eve, reader)}
         assert effects == {"EFFECT_ALLOW" if external_id == secret else "EFFECT_IMPLICIT_DENY"}

@@ -44,6 +44,8 @@ struct Simulation {
     is_allowed: bool,
     is_quarantined: bool,
     fixes: Vec<SuggestedFix>,
+    /// The note that replaces the fixes if there are none.
+    no_fix: &'static str,
     principal_page: String,
     missing_keys: String,
     reasoning: String,
@@ -234,6 +236,12 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         is_allowed,
         is_quarantined: explained.result.quarantine.is_some(),
         fixes: explanation.suggestion.iter().flat_map(|s| &s.changes).map(suggested_fix).collect(),
+        no_fix: if explanation.has_hidden_policy() {
+            "The result also depends on a policy that you cannot view, so no change is suggested. \
+             Viewing a trust policy requires iam:GetRole on a role in this account."
+        } else {
+            "No simple policy change would allow this request."
+        },
         principal_page: access::link_if_open(
             ctx,
             page_url_for_arn(&principal, ctx.viewer.account.as_str()),

@@ -44,12 +44,20 @@ impl Explanation {
         self.write_decision(&mut text);
         let described =
             if self.decision.is_allowed() { None } else { self.write_reason(&mut text) };
-        let unevaluated = CheckOutcome::NotRequired(Exemption::OtherAccount);
-        if !self.decision.is_allowed() && self.checks.iter().all(|c| c.outcome != unevaluated) {
+        if !self.decision.is_allowed() && !self.has_hidden_policy() {
             self.write_suggestion(&mut text);
         }
         self.write_details(&mut text, described);
         text.lines
+    }
+
+    /// Returns `true` if the result depends on a policy that the explanation does not show. No
+    /// change is suggested then.
+    pub fn has_hidden_policy(&self) -> bool {
+        use Exemption::{OtherAccount, Undisclosed};
+        let mut outcomes = self.checks.iter().map(|check| check.outcome);
+        outcomes
+            .any(|outcome| matches!(outcome, CheckOutcome::NotRequired(OtherAccount | Undisclosed)))
     }
 
     fn write_decision(&self, text: &mut LineBuffer) {
@@ -304,6 +312,9 @@ impl Check {
             CheckOutcome::Allow => (LineStyle::Success, "PASS", "allowed"),
             CheckOutcome::ExplicitDeny => (LineStyle::Failure, "FAIL", "explicit deny"),
             CheckOutcome::ImplicitDeny => (LineStyle::Failure, "FAIL", "implicit deny"),
+            CheckOutcome::NotRequired(exemption @ Exemption::Undisclosed) => {
+                (LineStyle::Plain, "NOTE", exemption.description())
+            }
             CheckOutcome::NotRequired(exemption) => {
                 (LineStyle::Dim, "SKIP", exemption.description())
             }
@@ -393,7 +404,8 @@ impl Exemption {
             Self::SameAccount => "not required for same-account access",
             Self::OtherAccount => "must allow the request, but belongs to another account",
             Self::Undisclosed => {
-                "must also allow the request, but the role does not exist or you cannot read it"
+                "not shown, because the role does not exist, is in another account, or you are not \
+                 allowed iam:GetRole"
             }
         }
     }

@@ -2,10 +2,8 @@
 //!
 //! For a role in another account, a decision reveals only what calling `AssumeRole` would: whether
 //! it succeeds, and the result of the principal's own policies. A missing role is indistinguishable
-//! from one that does not trust the principal.
-//!
-//! A trust policy can contain an external ID, so an explanation quotes it only to a caller who is
-//! allowed to read the role.
+//! from one that does not trust the principal. A trust policy can contain an external ID, so the
+//! same applies to an explanation of any role that the caller is not allowed to read.
 
 use tidegate_model::{
     CallerRef, RequiredPermission, TargetResource, permissions::is_resource_tag, record::Tag,
@@ -48,6 +46,7 @@ impl Evaluation<'_> {
     /// whole `AssumeRole` request would be.
     pub(super) fn on_role(&self, action: &'static str) -> Result<Verdict, ServiceError> {
         let is_own = AccountId::in_arn(self.resource) == Some(self.caller.account);
+        let is_disclosed = is_own && (!self.is_explained || self.can_read_role()?);
         let mut context = self.role_context(is_own);
         let principal = self.principal(&context);
         let (mut actions, may_set_attributes) = match self.describe_session(&mut context) {
@@ -58,7 +57,7 @@ impl Evaluation<'_> {
         if !actions.contains(&action) {
             actions.push(action);
         }
-        if !is_own {
+        if !is_disclosed {
             // The worst case is charged in advance, which also polls for cancellation.
             self.budget.spend(actions.len() * CROSS_ACCOUNT_STEPS as usize);
             self.budget.check()?;
@@ -69,7 +68,7 @@ impl Evaluation<'_> {
             target.check(&principal, &self.subject.policies, context.clone(), organization)
         });
         let mut verdict = match &trust {
-            Some(trust) if is_own => self.disclosed(trust, &actions, action)?,
+            Some(trust) if is_disclosed => self.disclosed(trust, &actions, action)?,
             trust => {
                 let denied = first_denied_in_private(trust.as_ref(), &actions)?;
                 self.undisclosed(&principal, &context, denied.unwrap_or(action), denied.is_none())?
@@ -83,6 +82,21 @@ impl Evaluation<'_> {
             .require(may_set_attributes)
             .require(check_not_root(&principal))
             .require(self.check_credentials("sts", "AssumeRole")))
+    }
+
+    /// Returns true if the caller is allowed `iam:GetRole` on the role.
+    fn can_read_role(&self) -> Result<bool, ServiceError> {
+        let Self { caller, resource, budget, .. } = *self;
+        let role = TargetResource::by_arn(&caller.state, resource);
+        let (principal, organization) =
+            (&caller.resolved.principal, caller.organization.as_deref());
+        let decide =
+            |request: &Request<'_>| caller.resolved.authorize(&Request { budget, ..*request });
+        let decision = RequiredPermission::new("iam:GetRole", role)
+            .with_request(principal, &caller.context, organization, decide)
+            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
+        budget.check()?;
+        Ok(decision.is_allowed())
     }
 
     /// Returns the condition keys of the request, without the role's tags.
@@ -135,33 +149,7 @@ impl Evaluation<'_> {
                 break;
             }
         }
-        let request = trust.request(&reported, self.budget);
-        let mut verdict = self.evaluate(Some(&trust.policies), &request)?;
-        if self.is_explained && !self.can_read_role()? {
-            verdict.suggestion = None;
-            for check in verdict.checks.iter_mut().filter(|c| c.policy_type == PolicyType::Trust) {
-                check.groups.clear();
-                if check.outcome != CheckOutcome::Allow {
-                    check.outcome = CheckOutcome::NotRequired(Exemption::Undisclosed);
-                }
-            }
-        }
-        Ok(verdict)
-    }
-
-    /// Returns true if the caller is allowed `iam:GetRole` on the role.
-    fn can_read_role(&self) -> Result<bool, ServiceError> {
-        let Self { caller, resource, budget, .. } = *self;
-        let role = TargetResource::by_arn(&caller.state, resource);
-        let (principal, organization) =
-            (&caller.resolved.principal, caller.organization.as_deref());
-        let decide =
-            |request: &Request<'_>| caller.resolved.authorize(&Request { budget, ..*request });
-        let decision = RequiredPermission::new("iam:GetRole", role)
-            .with_request(principal, &caller.context, organization, decide)
-            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
-        budget.check()?;
-        Ok(decision.is_allowed())
+        self.evaluate(Some(&trust.policies), &trust.request(&reported, self.budget))
     }
 
     /// Builds a verdict from `is_granted` and the subject's own policies alone, evaluated without
