@@ -86,8 +86,12 @@ impl Fixture {
         let decided = decide(view, caller, DetailLevel::Reasons, &request, NOW, budget).unwrap();
         let (explained, explanation) =
             explain_request(view, caller, &request, NOW, budget).unwrap();
-        assert_eq!(decided.decision.effect, explained.decision.effect, "{explanation}");
-        assert_eq!(decided.message, explanation.message);
+        assert_eq!(decided.decision.is_allowed(), explained.decision.is_allowed(), "{explanation}");
+        // Only the explanation hides the trust policy of a role in the caller's own account.
+        if !explanation.has_hidden_policy() || AccountId::in_arn(resource) != Some(caller.account) {
+            assert_eq!(decided.decision.effect, explained.decision.effect, "{explanation}");
+            assert_eq!(decided.message, explanation.message);
+        }
         (decided, explanation)
     }
 
@@ -96,12 +100,16 @@ impl Fixture {
     }
 }
 
-/// Returns a cluster of two accounts with the users `hal`, `ivy` and `tia`, and the ARNs of roles
-/// with various trust policies, some of which do not exist.
+/// Returns a cluster of two accounts with the users `hal`, `ivy`, `rex` and `tia`, and the ARNs of
+/// roles with various trust policies, some of which do not exist. `rex` can read the roles.
 fn cluster_with_roles() -> (Fixture, Vec<String>) {
     let mut fixture = Fixture::with_two_accounts();
     fixture.add_user("hal", &[r#"{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}"#]);
     fixture.add_user("ivy", &[]);
+    fixture.add_user(
+        "rex",
+        &[r#"{"Effect":"Allow","Action":["iam:GetRole","sts:AssumeRole"],"Resource":"*"}"#],
+    );
     fixture.add_user(
         "tia",
         &[r#"{"Effect":"Allow","Action":"sts:*","Resource":"*",
@@ -130,9 +138,9 @@ fn cluster_with_roles() -> (Fixture, Vec<String>) {
 fn trust_policy_decides_assume_role() {
     let (fixture, _) = cluster_with_roles();
     let prod = "arn:aws:iam::123456789012:role/prod";
-    let (hal, explanation) =
-        fixture.decide_and_explain(&fixture.user("hal"), "sts:AssumeRole", prod, context(&[]));
-    assert_eq!(hal.decision.policy_type, Some(PolicyType::Trust));
+    let (rex, explanation) =
+        fixture.decide_and_explain(&fixture.user("rex"), "sts:AssumeRole", prod, context(&[]));
+    assert_eq!(rex.decision.policy_type, Some(PolicyType::Trust));
     assert!(explanation.to_string().contains("the trust policy of role prod"), "{explanation}");
     for (name, expected) in [("hal", false), ("ivy", true)] {
         let principal = &format!("arn:aws:iam::123456789012:user/{name}");
@@ -162,7 +170,7 @@ fn decisions_agree_with_assume_role() {
         ..worker()
     };
     let mut callers = vec![fixture.ada(), fixture.as_root()];
-    callers.extend(["hal", "ivy", "tia"].map(|name| fixture.user(name)));
+    callers.extend(["hal", "ivy", "rex", "tia"].map(|name| fixture.user(name)));
     callers.extend(
         [worker(), inheriting].map(|request| fixture.assume(&fixture.ada(), &request).unwrap()),
     );
@@ -198,6 +206,23 @@ fn decisions_agree_with_assume_role() {
         }
     }
     assert!(outcomes.iter().all(|count| *count > 30), "{outcomes:?}");
+}
+
+#[test]
+fn explanation_shows_trust_policy_only_with_get_role() {
+    let (fixture, _) = cluster_with_roles();
+    for (user, is_shown) in [("hal", false), ("ivy", false), ("tia", false), ("rex", true)] {
+        let observe = |name: &str| {
+            let role = format!("arn:aws:iam::{ACCOUNT}:role/{name}");
+            let guess = context(&[("sts:ExternalId", "guess")]);
+            let (_, explanation) =
+                fixture.decide_and_explain(&fixture.user(user), "sts:AssumeRole", &role, guess);
+            format!("{explanation:?}").replace(&role, "ROLE")
+        };
+        for name in ["partner", "office"] {
+            assert_eq!(observe(name) != observe("missing"), is_shown, "{user} {name}");
+        }
+    }
 }
 
 #[test]
