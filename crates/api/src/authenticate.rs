@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use tidegate_authn::{AuthnError, HttpRequest, RequestSignature, UNSIGNED_PAYLOAD, payload_hash};
+use tidegate_authn::{
+    AuthnError, HttpRequest, RequestSignature, Secret, SigningKey, UNSIGNED_PAYLOAD, payload_hash,
+};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::Cluster;
 use tidegate_service::{Caller, Reason, ServiceError, authenticate};
@@ -105,21 +107,30 @@ pub async fn verify_signature(
         let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
         authenticate(&view, &cluster.cluster_key, &api.signing_keys, &signature, now, context)
     };
+    let verify = |key: &SigningKey| {
+        let now = cluster.platform.real_wall();
+        if is_aws {
+            signature.verify_http(key, &as_signed(parts, body, &aws_header), now)
+        } else {
+            signature.verify(key, parts.uri.path(), &grpc_header, now)
+        }
+    };
     let (caller, key) = match look_up() {
         // A read replica holds no secrets. Sessions need none.
         Err(error) if error.reason == Reason::NotReady && signature.session_token.is_none() => {
+            // A voter reports only that it rejects a request. Any key reveals the faults that do
+            // not depend on the secret, such as clock skew, which SDKs correct when they see it.
+            match verify(&SigningKey::derive(&Secret::new(String::new()), &signature)) {
+                Ok(()) | Err(AuthnError::SignatureDoesNotMatch) => {}
+                Err(error) => return Err(error.into()),
+            }
             let request = forward::encode_request(head, body.clone(), None);
             Box::pin(signing_keys::fetch(api, &signature, request, timeout)).await?;
             look_up()?
         }
         result => result?,
     };
-    let now = cluster.platform.real_wall();
-    if is_aws {
-        signature.verify_http(&key.key, &as_signed(parts, body, &aws_header), now)?;
-    } else {
-        signature.verify(&key.key, parts.uri.path(), &grpc_header, now)?;
-    }
+    verify(&key.key)?;
     api.signing_keys.insert(key);
     Ok((caller, signature))
 }

@@ -146,6 +146,13 @@ def test_invalid_tokens_are_rejected(cluster, ada):
         assert expected in rejection(cluster, invalid), expected
 
 
+def test_replica_without_a_cached_signing_key_reports_expiry(cluster, iam):
+    user = create_user(iam, ACCESS)
+    # The replica caches a signing key for each region.
+    assert review(cluster, token(user))["authenticated"]
+    assert "expired" in rejection(cluster, token(user, region="sa-east-1", minutes_ago=16))
+
+
 def test_revocations_apply_to_existing_tokens(cluster, iam):
     first, second = create_user(iam, ACCESS), create_user(iam, ACCESS)
     tokens = token(first), token(second)
