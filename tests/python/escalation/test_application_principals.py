@@ -1,6 +1,7 @@
 """Decisions for external subjects, OIDC tokens and caller tokens, and with supplied policies."""
 
 import json
+import re
 import threading
 import time
 
@@ -91,6 +92,9 @@ def decide_everywhere(caller, *args, **fields) -> dict:
         for method in ("Authorize", "AuthorizeStream", "Explain")
     )
     others += caller.call_ok("DecisionService/BatchAuthorize", requests=[request] * 3)["decisions"]
+    for found in (decision, *others):
+        # The message for an expired token contains the time of the request.
+        found["message"] = re.sub(r"date/time \d+ must", "date/time must", found.get("message", ""))
     assert others == [decision] * 5
     return decision
 
