@@ -172,6 +172,7 @@ def test_cors_preflight_allows_signed_requests(cluster):
 
 
 def test_consistency_token_makes_a_write_visible_in_another_region(cluster, iam):
+    cluster.wait_for_staleness_bounds()
     response = iam.create_user(UserName="fresh")
     token = response["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-token"]
     replica = cluster.client("iam", node="n5")

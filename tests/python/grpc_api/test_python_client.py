@@ -65,6 +65,7 @@ def test_read_replica_authorizes_with_a_propagated_policy(cluster):
         if event.HasField("finished"):
             finished = event.finished
     assert finished is not None and finished.covered, finished
+    cluster.wait_for_staleness_bounds()
     for action, expected in (
         ("s3:GetObject", decision.EFFECT_ALLOW),
         ("s3:PutObject", decision.EFFECT_IMPLICIT_DENY),
