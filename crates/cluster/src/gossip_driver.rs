@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use tidegate_base::UnixMillis;
 use tidegate_net::{
     platform::Platform,
     telemetry::{
@@ -25,7 +26,6 @@ use tidegate_net::{
         trace,
     },
 };
-use tidegate_policy::UnixMillis;
 use tidegate_replica::{
     Alarm, Clock, Frame, GroupId, Member, Message, NodeId, Origin, Output, PropagationEvent,
     PullResponse, Replica,
@@ -38,6 +38,7 @@ pub(crate) use self::tombstone_gc::TombstoneGc;
 use crate::{
     freshness::max_staleness,
     gossip::{Gossip, GossipInput, GossipStatus, PeerStatus, Queues},
+    histories::Forks,
     local_log::LocalLog,
     peers::Peers,
     propagation_delay::PropagationDelay,
@@ -118,6 +119,7 @@ pub(crate) struct GossipDriver {
     pub(crate) store: NodeStore,
     pub(crate) views: Arc<Views>,
     pub(crate) digests: Arc<StateHashes>,
+    pub(crate) forks: Arc<Forks>,
     pub(crate) propagation_delay: Arc<PropagationDelay>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) platform: Arc<dyn Platform>,
@@ -358,6 +360,14 @@ impl GossipDriver {
     }
 
     fn raise_alarm(&mut self, alarm: &Alarm) {
+        // The sides of a fork differ by definition. The fork has its own alarm, and unlike a
+        // mismatch, it stops failing `tidegate doctor` once it is resolved.
+        if let Alarm::DigestMismatch { group, .. } = alarm
+            && let Some((origin, _)) = self.replica.published_clock().latest_of_group(*group)
+            && self.forks.fork_index(origin).is_some()
+        {
+            return;
+        }
         self.metrics.alarms.inc();
         self.has_lost_writes |= matches!(alarm, Alarm::LostWrite { .. });
         if let Alarm::DigestMismatch { peer, group } = alarm {

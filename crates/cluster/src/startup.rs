@@ -245,6 +245,7 @@ async fn driver(
         store: cluster.store.clone(),
         views: Arc::clone(&cluster.views),
         digests: Arc::clone(&cluster.digests),
+        forks: Arc::clone(&cluster.forks),
         propagation_delay: Arc::clone(&cluster.propagation_delay),
         peers: Arc::clone(&cluster.peers),
         platform: Arc::clone(&cluster.platform),

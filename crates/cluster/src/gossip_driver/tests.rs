@@ -13,7 +13,10 @@ use tidegate_service::View;
 use tidegate_store::{Committer, Engine, MemoryEngine};
 
 use super::*;
-use crate::peers::{LocalNode, Peers, dial::Dialer};
+use crate::{
+    histories::GroupHistories,
+    peers::{LocalNode, Peers, dial::Dialer},
+};
 use tidegate_net::{fault_injection::LinkModel, platform::TokioPlatform};
 
 const ACCOUNT: u64 = 123_456_789_012;
@@ -66,6 +69,7 @@ async fn driver() -> (GossipDriver, Gossip, Queues) {
         store,
         views,
         digests: Arc::new(StateHashes::default()),
+        forks: Arc::default(),
         propagation_delay: Arc::new(PropagationDelay::new(ME)),
         peers,
         platform,
@@ -135,6 +139,27 @@ async fn quarantine_overtakes_queued_changes() {
     // The overtaken changes still arrive.
     while views.load().positions.get(group) < 10_000 {
         assert!(driver.step(&mut queues, &mut ticks).await);
+    }
+}
+
+#[tokio::test]
+async fn a_known_fork_is_not_also_a_state_mismatch() {
+    let (mut driver, gossip, mut queues) = driver().await;
+    let group = GroupId(1);
+    let origin = Origin::Group { group, generation: 0 };
+    let user = User { name: "ada".to_owned(), id: "AIDAADA".to_owned(), ..User::default() };
+    let message = push(origin, 1, Key::User(ACCOUNT, user.name.clone()).encode(), &user);
+    gossip.send(GossipInput::Verified { from: HOME, message }).await;
+    let mut ticks = tokio::time::interval(Duration::from_secs(60));
+    while driver.replica.published_clock().get(origin) < 1 {
+        assert!(driver.step(&mut queues, &mut ticks).await);
+    }
+    // Only a fork of the published generation explains a mismatch.
+    for (fork, generation, mismatches) in [(1, 0, 0), (0, 0, 1), (1, 1, 2)] {
+        let row = GroupHistories { fork, generation, ..GroupHistories::default() };
+        driver.forks.rows.write().insert(group, row);
+        driver.raise_alarm(&Alarm::DigestMismatch { peer: HOME, group });
+        assert_eq!(driver.metrics.digest_mismatches.get(), mismatches);
     }
 }
 
