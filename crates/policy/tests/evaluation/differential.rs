@@ -55,7 +55,7 @@ fn the_generator_reaches_every_verdict_often() {
     assert!(seen[&Verdict::Allow] >= 400, "{seen:#?}");
 }
 
-mod release {
+mod soak {
     use super::*;
 
     proptest! {
@@ -63,7 +63,7 @@ mod release {
 
         /// Set `PROPTEST_CASES` for a longer run, and `PROPTEST_RNG_SEED` for a fixed one.
         #[test]
-        #[ignore = "release check"]
+        #[ignore = "soak test"]
         fn evaluator_agrees_with_the_oracle(
             texts in policy_sets(),
             specs in prop::collection::vec(request_spec(), 8),

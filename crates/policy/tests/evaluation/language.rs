@@ -115,7 +115,8 @@ fn seconds(text: &str) -> Option<i64> {
     Some(((years + months + day - 1) * 24 + hour) * 3600 + minute * 60 + second)
 }
 
-pub(crate) fn in_block(block: &str, address: &str) -> Option<bool> {
+/// Returns the 32 or 128 bits of a block or an address, and its prefix length.
+fn block_bits(block: &str) -> Option<(String, usize)> {
     let mapped = |a: Ipv6Addr| a.to_string().starts_with("::ffff:") && a.to_string().contains('.');
     let bits = |address: IpAddr| match address {
         IpAddr::V4(a) => format!("{:032b}", u32::from(a)),
@@ -126,16 +127,27 @@ pub(crate) fn in_block(block: &str, address: &str) -> Option<bool> {
         Some((base, length)) => (base, Some(length.parse::<usize>().ok()?)),
         None => (block, None),
     };
-    let (base, address): (IpAddr, _) = (base.parse().ok()?, bits(address.parse().ok()?));
+    let base: IpAddr = base.parse().ok()?;
     // Strip the 96-bit IPv4-mapped prefix. A wider block is IPv6.
-    let (base, length) = match (base, length) {
+    Some(match (base, length) {
         (IpAddr::V6(a), Some(length)) if mapped(a) && length < 96 => {
             (format!("{:0128b}", u128::from(a)), length)
         }
         (IpAddr::V6(a), Some(length)) if mapped(a) => (bits(base), length - 96),
         (_, length) => (bits(base), length.unwrap_or(bits(base).len())),
-    };
+    })
+}
+
+pub(crate) fn in_block(block: &str, address: &str) -> Option<bool> {
+    address.parse::<IpAddr>().ok()?;
+    let ((base, length), (address, _)) = (block_bits(block)?, block_bits(address)?);
     Some(address.starts_with(base.get(..length)?) && base.len() == address.len())
+}
+
+/// Returns whether both are IPv4 or both are IPv6. An IPv4-mapped address counts as IPv4.
+pub(crate) fn is_same_family(block: &str, address: &str) -> bool {
+    let width = |text| block_bits(text).map(|(bits, _)| bits.len());
+    width(block) == width(address)
 }
 
 fn base64(text: &str) -> Option<Vec<usize>> {

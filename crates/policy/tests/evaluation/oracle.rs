@@ -5,7 +5,9 @@ use serde_json::Value as Json;
 
 use super::{
     case::{ACCOUNT, Caller, CallerIdentity, PolicyJsonSet, RequestSpec},
-    language::{Symbol, chars, compares, in_block, is_short, short_arn, symbols, wild},
+    language::{
+        Symbol, chars, compares, in_block, is_same_family, is_short, short_arn, symbols, wild,
+    },
 };
 
 /// A decision, with the denying policy type as named in AWS's messages.
@@ -408,7 +410,7 @@ fn evaluate_condition(
     let matches = |value: &String| {
         let other_family = positive == "IpAddress"
             && expected.iter().any(|w| in_block(w, value).is_some())
-            && expected.iter().all(|w| w.contains(':') != value.contains(':'));
+            && expected.iter().all(|w| !is_same_family(w, value));
         let each = expected.iter().map(|w| {
             // A variable without a value equals nothing.
             let pattern = if positive.starts_with("String") || of_arns {
