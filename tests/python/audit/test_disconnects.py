@@ -1,10 +1,16 @@
 """Changes are audited even if the client disconnects. Failed sign-in steps are also audited.
 
-Each scenario sends one request for every delay of a sweep, and disconnects after that delay. A
-request may or may not take effect. One that does must be recorded as a success.
+Each scenario sends one request for every point of a sweep, and disconnects at that point. A request
+may or may not take effect. One that does must be recorded as a success.
+
+The disconnect that matters comes between a proposal and its commit, which a client cannot observe.
+The sweep therefore spreads its points over the request. It measures progress in the health checks
+that the node has answered since, so that the points follow the node's speed instead of the clock.
 """
 
+import concurrent.futures
 import dataclasses
+import functools
 import hashlib
 import json
 import secrets
@@ -16,7 +22,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from support.audit import FAST_DELIVERY, delivered_records, sink_settings
-from support.callers import Connection, encode_request
+from support.callers import TIMEOUT_SECONDS, Connection, encode_request
 from support.cluster import ACCOUNT, dev_cluster
 from support.permission_matrix.entities import numbered, quarantine_request
 from support.raw_http import connect, iam_request
@@ -25,14 +31,14 @@ from support.wait import wait_until
 
 # A voter, and a read replica that forwards.
 NODES = ("n1", "n5")
-# The sweep: seconds, and fractions of the duration of a complete request. A request that hashes a
-# password commits near its end.
-DELAYS = (0.001, 0.004, 0.01)
+# The sweep: numbers of health checks, and fractions of the number that a complete request takes. A
+# request that hashes a password commits near its end.
+COUNTS = (1, 4, 10)
 FRACTIONS = (0.6, 0.9)
 RECOVERY_REQUEST, RECOVERY_FORM = "/v1/root-recovery", "/signin/recover"
 
-# Sends a request, then disconnects after the given seconds, or after the response if `None`.
-Sender = Callable[[float | None], None]
+# Sends a request. Disconnects when the given function returns, or after the response if `None`.
+Sender = Callable[[Callable[[], None] | None], None]
 
 
 @dataclasses.dataclass
@@ -70,14 +76,14 @@ def is_failure(record: dict) -> bool:
 def http_sender(cluster: ConsoleCluster, url: str, request: bytes) -> Sender:
     connection = connect(cluster, url)
 
-    def send(delay: float | None) -> None:
+    def send(wait: Callable[[], None] | None) -> None:
         with connection:
             connection.sendall(request)
-            if delay is None:
+            if wait is None:
                 status = connection.recv(4096).split()[1]
                 assert status in (b"200", b"303"), status
             else:
-                time.sleep(delay)
+                wait()
 
     return send
 
@@ -95,6 +101,12 @@ class Scenarios:
         pem = (cluster.data / "recovery.pem").read_bytes()
         self.recovery_key = serialization.load_pem_private_key(pem, None)
         self.administrator: Browser | None = None
+
+    def check_health(self, count: int = 1) -> None:
+        """Waits until the node has answered `count` consecutive health checks."""
+        check = self.operator.connection.channel.unary_unary("/grpc.health.v1.Health/Check")
+        for _ in range(count):
+            check(b"", timeout=TIMEOUT_SECONDS)
 
     def browser(self, **options) -> Browser:
         browser = Browser(self.cluster, self.node, **options)
@@ -117,12 +129,12 @@ class Scenarios:
         request = encode_request(operation, parameters)
         metadata = self.operator.metadata(operation, request)
 
-        def send(delay: float | None) -> None:
+        def send(wait: Callable[[], None] | None) -> None:
             call = self.operator.connection.start_rpc(operation, request, metadata, "unary_stream")
-            if delay is None:
+            if wait is None:
                 next(call)
             else:
-                time.sleep(delay)
+                wait()
             call.cancel()
 
         return send
@@ -262,15 +274,20 @@ FAILURES = (
 )
 
 
-def sweep(prepare: Callable[[], Change]) -> dict[float | None, Change]:
-    """Sends one complete request, then one for each delay. Returns them by delay."""
-    changes = {None: prepare()}
-    start = time.monotonic()
-    changes[None].send(None)
-    duration = time.monotonic() - start
-    for delay in (*DELAYS, *(duration * fraction for fraction in FRACTIONS)):
-        changes[delay] = prepare()
-        changes[delay].send(delay)
+def sweep(at_node: Scenarios, prepare: Callable[[], Change]) -> dict[str, Change]:
+    """Sends one complete request, then one for each point. Returns them by point."""
+    changes, total = {"complete": prepare()}, 0
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        complete = pool.submit(changes["complete"].send, None)
+        while not complete.done():
+            at_node.check_health()
+            total += 1
+        complete.result()
+    points = {f"{count} checks": count for count in COUNTS}
+    points |= {f"{part:.0%} of {total} checks": round(part * total) for part in FRACTIONS}
+    for point, count in points.items():
+        changes[point] = prepare()
+        changes[point].send(functools.partial(at_node.check_health, count))
     return changes
 
 
@@ -289,7 +306,7 @@ def scenarios(cluster) -> dict[str, Scenarios]:
 @pytest.fixture(scope="module")
 def sweeps(cluster, scenarios) -> dict[tuple[str, str], dict]:
     """Runs all sweeps before any test, so that their records are delivered together."""
-    count = 1 + len(DELAYS) + len(FRACTIONS)
+    count = 1 + len(COUNTS) + len(FRACTIONS)
     recoveries = {node: [scenarios[node].start_recovery() for _ in range(count)] for node in NODES}
     cluster.advance_clock(24 * 3600 + 60)
     swept = {}
@@ -297,10 +314,10 @@ def sweeps(cluster, scenarios) -> dict[tuple[str, str], dict]:
     def sweep_all(node: str) -> None:
         at_node = scenarios[node]
         swept["recovery_completion", node] = sweep(
-            lambda: at_node.recovery_completion(*recoveries[node].pop())
+            at_node, lambda: at_node.recovery_completion(*recoveries[node].pop())
         )
         for name in CHANGES:
-            swept[name, node] = sweep(getattr(at_node, name))
+            swept[name, node] = sweep(at_node, getattr(at_node, name))
 
     concurrently(len(NODES), lambda n: sweep_all(NODES[n]))
     return swept
@@ -324,17 +341,17 @@ def failures(cluster, scenarios) -> dict[tuple[str, str], str]:
 @pytest.mark.parametrize("scenario", ("recovery_completion", *CHANGES))
 def test_change_is_recorded_whenever_the_client_disconnects(cluster, sweeps, scenario, node):
     changes = sweeps[scenario, node]
-    wait_until(changes[None].took_effect, "the complete request takes effect")
-    effective = {delay: change for delay, change in changes.items() if change.took_effect()}
+    wait_until(changes["complete"].took_effect, "the complete request takes effect")
+    effective = {point: change for point, change in changes.items() if change.took_effect()}
 
     def unrecorded() -> list:
         records = delivered_records(cluster.folder / "files")
-        return [delay for delay, change in effective.items() if not change.is_recorded(records)]
+        return [point for point, change in effective.items() if not change.is_recorded(records)]
 
     try:
         wait_until(lambda: not unrecorded(), "all records")
     except AssertionError:
-        pytest.fail(f"unrecorded changes, by delay: {unrecorded()} of {list(effective)}")
+        pytest.fail(f"unrecorded changes, by point: {unrecorded()} of {list(effective)}")
 
 
 @pytest.mark.parametrize("node", NODES)

@@ -15,6 +15,7 @@ from support.callers import Connection
 from support.evidence_report import (
     ADMINISTRATOR,
     END_DATE,
+    EXIT_UNKNOWN,
     LOGGED,
     PASSWORD_POLICY,
     SINKS,
@@ -22,7 +23,6 @@ from support.evidence_report import (
     create_bucket_sink,
     expect,
     findings,
-    problems,
     run_report,
     service_user,
 )
@@ -121,9 +121,9 @@ def test_each_sink_has_its_requirement(admin, receiver):
 
 def test_report_is_unknown_without_permission_to_read_the_log(cluster, admin):
     auditor = service_user(admin, "auditor", "tidegate:GetComplianceReport")
-    assert problems(auditor) == dict.fromkeys(LOGGED + SINKS, "UNKNOWN")
+    expect(auditor, unknown=LOGGED + SINKS)
     assert not any("records" in finding for finding in findings(auditor).values())
-    assert "cloudtrail:LookupEvents" in run_report(cluster, auditor, code=6)
+    assert "cloudtrail:LookupEvents" in run_report(cluster, auditor, code=EXIT_UNKNOWN)
     admin.call_ok("UserStatusService/DisableUser", user_name="auditor", reason="done")
 
 

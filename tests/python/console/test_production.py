@@ -9,14 +9,13 @@ import os
 import pathlib
 import re
 import secrets
-import socket
 import ssl
 import subprocess
 import urllib.parse
 
 import pytest
 
-from support.tools import require
+from support.tools import free_port, require
 from support.wait import wait_until
 
 ACCOUNT, EMAIL, PASSWORD = "123456789012", "operator@example.org", "the tide comes in at 6"
@@ -53,14 +52,6 @@ PAGES = {
 }
 
 
-def free_ports():
-    """Yields unused ports below the ephemeral range, which outgoing connections cannot take."""
-    for port in range(21001 + os.getpid() % 10_000, 32768):
-        with contextlib.suppress(OSError):
-            socket.create_server(("127.0.0.1", port)).close()
-            yield port
-
-
 def toml(head: str, **values) -> str:
     return f"{head}\n" + "".join(
         f"{name} = {json.dumps(value)}\n" for name, value in values.items()
@@ -71,10 +62,10 @@ class ProductionCluster:
     """Three voters with the sealing key, and a read replica without it."""
 
     def __init__(self, program: str, folder: pathlib.Path):
-        self.program, self.folder, self.nodes, ports = program, folder, {}, free_ports()
+        self.program, self.folder, self.nodes = program, folder, {}
         self.listen = {
             n: {
-                listener: f"127.0.0.1:{next(ports)}"
+                listener: f"127.0.0.1:{free_port()}"
                 for listener in ("grpc", "peer", "aws", "console")
             }
             for n in REGIONS

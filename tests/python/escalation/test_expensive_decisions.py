@@ -139,11 +139,20 @@ def cpu_seconds(cluster: ConsoleCluster) -> float:
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
-def busy_cores(cluster: ConsoleCluster) -> float:
-    """Samples how many cores the cluster uses."""
-    cpu, start = cpu_seconds(cluster), time.monotonic()
-    time.sleep(0.25)
-    return (cpu_seconds(cluster) - cpu) / (time.monotonic() - start)
+def has_runnable_thread(cluster: ConsoleCluster) -> bool:
+    """Whether a thread of the cluster is running or waiting for a core."""
+    for thread in pathlib.Path(f"/proc/{cluster.process.pid}/task").iterdir():
+        # The thread may have exited.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "stat").read_text().rpartition(")")[2].split()[0] == "R":
+                return True
+    return False
+
+
+def is_idle(cluster: ConsoleCluster) -> bool:
+    """Whether all threads are blocked. One that evaluates is runnable, even on a busy machine."""
+    # A single scan can miss work that moves from one thread to another.
+    return not has_runnable_thread(cluster) and not has_runnable_thread(cluster)
 
 
 @pytest.fixture(scope="module")
@@ -180,11 +189,6 @@ def neighbors(connection) -> list[Caller]:
     return callers
 
 
-@pytest.fixture(scope="module")
-def idle_cores(cluster, browser, neighbors) -> float:
-    return busy_cores(cluster)
-
-
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
 def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
     """Limiting the work of a decision must not skip a deny or produce a false allow."""
@@ -213,7 +217,7 @@ def test_many_patterns_never_yield_a_wrong_effect(users, browser, front_end):
 
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
 def test_other_accounts_are_served_and_disconnect_cancels_work(
-    cluster, users, browser, neighbors, idle_cores, front_end
+    cluster, users, browser, neighbors, front_end
 ):
     cheap = ("DecisionService/Authorize", {"request": {"action": ACTION, "resource": RESOURCE}})
     with contextlib.ExitStack() as stack:
@@ -232,6 +236,5 @@ def test_other_accounts_are_served_and_disconnect_cancels_work(
                 metadata = neighbor.metadata(operation, request)
                 remaining = start + TIMEOUT_SECONDS - time.monotonic()
                 neighbor.connection.start_rpc(operation, request, metadata, timeout=remaining)
-    wait_until(
-        lambda: busy_cores(cluster) < idle_cores + 0.3, "the cluster is idle", TIMEOUT_SECONDS
-    )
+    # Heartbeats keep waking an idle cluster.
+    wait_until(lambda: is_idle(cluster), "the cluster is idle", TIMEOUT_SECONDS, interval_max=0.02)

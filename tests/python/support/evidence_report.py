@@ -2,6 +2,7 @@
 
 import http.server
 import threading
+from collections.abc import Sequence
 
 import pytest
 
@@ -24,6 +25,8 @@ PASSWORD_POLICY = {
 LOGGED = ["10.2.1", *(f"10.2.1.{n}" for n in range(2, 8)), "10.2.2", "10.3.2", "10.5.1"]
 SINKS = ["10.3.3", "10.3.4", "10.4.1.1"]
 REPORT = ["compliance", "report", "--standard", "pci-dss", "--at", "n1"]
+# The exit code of a report with unknown requirements and no failed ones.
+EXIT_UNKNOWN = 6
 
 
 class Receiver(http.server.BaseHTTPRequestHandler):
@@ -55,11 +58,11 @@ def problems(caller: Caller) -> dict[str, str]:
     return {n: status for n, status in statuses.items() if status in ("FAIL", "UNKNOWN")}
 
 
-def expect(caller: Caller, *failing: str) -> None:
-    """Waits until exactly these requirements fail, and none is unknown."""
-    wanted = dict.fromkeys(failing, "FAIL")
+def expect(caller: Caller, *failing: str, unknown: Sequence[str] = ()) -> None:
+    """Waits until exactly the `failing` requirements fail, and exactly `unknown` are unknown."""
+    wanted = dict.fromkeys(failing, "FAIL") | dict.fromkeys(unknown, "UNKNOWN")
     try:
-        wait_until(lambda: problems(caller) == wanted, f"only {failing} fail")
+        wait_until(lambda: problems(caller) == wanted, f"the problems are {wanted}")
     except AssertionError as error:
         found = findings(caller)
         raise AssertionError({n: found[n]["summary"] for n in problems(caller)}) from error
@@ -99,7 +102,11 @@ def service_user(creator: Caller, name: str, *actions: str) -> Caller:
 
 
 def run_report(cluster, caller: Caller, *args, code: int) -> str:
-    """Waits for the exit code, because a requirement is unknown while a node lags behind."""
+    """Runs the CLI's report, checks its exit code and returns its output.
+
+    Some requirements are unknown while n1's copy of a peer's audit log is more than five seconds
+    old, which happens on a busy machine. This waits out that state, and no other.
+    """
     profile = cluster.folder / f"{caller.name}.toml"
     text = cluster.profile_path.read_text()
     text = text.replace(cluster.keys[0], caller.key.id).replace(cluster.keys[1], caller.key.secret)
@@ -107,11 +114,13 @@ def run_report(cluster, caller: Caller, *args, code: int) -> str:
 
     def run():
         result = cluster.tidegate(*REPORT, "--profile", profile, *args, code=None)
-        if result.returncode != code:
-            print(result.stdout, result.stderr)
-        return result.returncode == code and result
+        if result.returncode == code:
+            return result
+        is_lagging = "This node has not synchronized with" in result.stdout
+        assert result.returncode == EXIT_UNKNOWN and is_lagging, result.stdout + result.stderr
+        return None
 
-    return wait_until(run, f"the report exits with {code}").stdout
+    return wait_until(run, "n1 has synchronized with its peers' audit logs").stdout
 
 
 @pytest.fixture(scope="module")
