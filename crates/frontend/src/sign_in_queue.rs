@@ -1,5 +1,5 @@
 //! Queues the password checks of unauthenticated clients. The source with the fewest failed
-//! attempts goes first.
+//! attempts goes first; see [`History::rank`].
 //!
 //! An attempt without a hash to check waits in the same queue, and every attempt holds its permit
 //! for a whole number of time steps. So neither the response time nor the speed of the queue
@@ -37,6 +37,8 @@ const STEP: Duration = Duration::from_millis(100);
 const FORGIVEN_MAX: u32 = 256;
 /// The counts of all sources are halved this often.
 const HALF_LIFE: Duration = Duration::from_mins(5);
+/// A source that tries again within this time goes behind those that have paused.
+const PAUSE: Duration = Duration::from_secs(5);
 
 /// The origin of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +60,26 @@ impl Source {
     }
 }
 
+/// The earlier attempts of a source.
+#[derive(Debug, Default)]
+struct History {
+    /// Attempts that have not been forgiven, including those in progress.
+    attempts: u32,
+    /// When the pause after the last attempt ends, even if that attempt was never checked.
+    pause_ends_at: Duration,
+}
+
+impl History {
+    /// Returns the place in the queue of the source's next attempt. The lowest goes first.
+    ///
+    /// One failure is free, or everyone who has made a typo would wait behind each new address of a
+    /// flood. An overloaded node checks too few attempts to recognize a flood by its failures, so
+    /// the pace of a source counts too.
+    fn rank(&self, now: Duration) -> u32 {
+        self.attempts.saturating_sub(1) + u32::from(now < self.pause_ends_at)
+    }
+}
+
 /// The limits on expensive sign-in work.
 #[derive(Debug)]
 pub(crate) struct SignInQueue {
@@ -75,10 +97,10 @@ impl Default for SignInQueue {
 #[derive(Debug, Default)]
 struct State {
     running: usize,
-    /// Ordered by the source's failed attempts, then by arrival.
+    /// Ordered by the source's rank, then by arrival.
     waiting: BTreeMap<(u32, u64), oneshot::Sender<QueuePermit>>,
     arrivals: u64,
-    attempts: BTreeMap<Source, u32>,
+    sources: BTreeMap<Source, History>,
     last_decay_at: Duration,
     /// The duration of the last real check.
     last_check_duration: Duration,
@@ -115,47 +137,47 @@ impl SignInQueue {
         let (sender, receiver) = oneshot::channel();
         {
             let state = &mut *self.state.lock();
-            if now >= state.last_decay_at + HALF_LIFE || state.attempts.len() >= SOURCES_MAX {
+            if now >= state.last_decay_at + HALF_LIFE || state.sources.len() >= SOURCES_MAX {
                 state.last_decay_at = now;
-                state.attempts.values_mut().for_each(|count| *count /= 2);
-                state.attempts.retain(|_, count| *count > 0);
+                state.sources.values_mut().for_each(|history| history.attempts /= 2);
+                state.sources.retain(|_, history| history.attempts > 0);
             }
-            let attempts = state.attempts.entry(source.clone()).or_default();
-            *attempts = attempts.saturating_add(1);
+            let history = state.sources.entry(source.clone()).or_default();
+            let rank = history.rank(now);
+            history.attempts = history.attempts.saturating_add(1);
+            history.pause_ends_at = now + PAUSE;
             if state.running < CHECKS_MAX {
                 state.running += 1;
                 return Some(QueuePermit(Arc::clone(&self.state)));
             }
             state.arrivals += 1;
             state.waiting.retain(|_, waiter| !waiter.is_closed());
-            state.waiting.insert((*attempts, state.arrivals), sender);
+            state.waiting.insert((rank, state.arrivals), sender);
             if state.waiting.len() > QUEUED_MAX {
                 state.waiting.pop_last();
             }
         }
         let permit = tokio::time::timeout(QUEUE_TIMEOUT, receiver).await.ok().and_then(Result::ok);
         // Otherwise a rejected user would fall further behind with every retry.
-        if permit.is_none() {
-            self.forgive(source);
+        if permit.is_none()
+            && let Some(history) = self.state.lock().sources.get_mut(source)
+        {
+            history.attempts = history.attempts.saturating_sub(1);
         }
         permit
-    }
-
-    /// Subtracts one attempt from the count of a source.
-    fn forgive(&self, source: &Source) {
-        if let Some(attempts) = self.state.lock().attempts.get_mut(source) {
-            *attempts = attempts.saturating_sub(1);
-        }
     }
 
     /// Forgives an attempt that created a session, unless the account has had too many.
     pub(crate) fn note_success(&self, source: &Source, account: u64) {
         let mut state = self.state.lock();
-        let forgiven = state.attempts.entry(Source::Forgiven(account)).or_default();
-        if *forgiven < FORGIVEN_MAX {
-            *forgiven += 1;
-            drop(state);
-            self.forgive(source);
+        let forgiven = state.sources.entry(Source::Forgiven(account)).or_default();
+        if forgiven.attempts < FORGIVEN_MAX {
+            forgiven.attempts += 1;
+            if let Some(history) = state.sources.get_mut(source) {
+                history.attempts = history.attempts.saturating_sub(1);
+                // Many users can share an address.
+                history.pause_ends_at = Duration::ZERO;
+            }
         }
     }
 }
@@ -209,7 +231,7 @@ mod tests {
         });
         let _permits = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
         assert!(queue.acquire(&good, now).await.is_none());
-        assert_eq!(queue.state.lock().attempts[&good], 0);
+        assert_eq!(queue.state.lock().sources[&good].attempts, 0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -219,7 +241,31 @@ mod tests {
             drop(queue.acquire(&source, Duration::ZERO).await);
             queue.note_success(&source, 1);
         }
-        assert_eq!(queue.state.lock().attempts[&source], 5);
+        assert_eq!(queue.state.lock().sources[&source].attempts, 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_with_a_typo_is_served_during_a_flood_from_many_addresses() {
+        // The flood is half again what the node can check, and each address tries every 2 s.
+        const RATE: u32 = 90;
+        let (queue, start) = (&SignInQueue::default(), Instant::now());
+        let attempt = |address: u32, at: Duration| async move {
+            tokio::time::sleep_until(start + at).await;
+            let source = Source::from_address(std::net::Ipv4Addr::from_bits(address).into());
+            let permit = queue.acquire(&source, start.elapsed()).await;
+            tokio::time::sleep(STEP).await;
+            permit.is_some()
+        };
+        let second = Duration::from_secs(1);
+        let flood =
+            (0..20 * RATE).map(|n| attempt(n % (2 * RATE), 10 * second + second * n / RATE));
+        let users = (0..40).map(|n| async move {
+            attempt(1_000 + n, STEP * n).await;
+            attempt(1_000 + n, 10 * second + second * n / 2).await
+        });
+        let (flood, users) = tokio::join!(join_all(flood), join_all(users));
+        assert!(flood.contains(&false), "the node was not overloaded");
+        assert_eq!(users, [true; 40]);
     }
 
     #[tokio::test(start_paused = true)]
