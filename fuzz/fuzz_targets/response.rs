@@ -4,8 +4,8 @@
 
 use libfuzzer_sys::fuzz_target;
 use tidegate_aws_protocol::{AwsError, Code, Fields, OperationRef, Service};
+use tidegate_base::percent_decode;
 use tidegate_console::sign_in::{Notice, render};
-use tidegate_policy::percent_decode;
 use tinyjson::JsonValue;
 
 fn check_html(text: &str) {

@@ -28,7 +28,7 @@ use tonic::body::Body;
 use tracing::Instrument as _;
 
 use self::{codec::GrpcCodec, framing::ResponseBody, routes::Method};
-pub use self::{routes::prepare, server::serve};
+pub use self::{envoy::decode_check_request, routes::prepare, server::serve};
 
 /// Handles one request without a listener. Health checks and reflection are not available here.
 pub async fn handle(api: &Arc<Api>, request: Request<Body>, source: Source) -> Response<Body> {

@@ -42,9 +42,7 @@ impl Codec for CheckCodec {
         if message.len() > MESSAGE_BYTES_MAX {
             return Ok(None);
         }
-        let request = CheckRequest::decode(message)
-            .map_err(|error| ApiError::invalid(format!("invalid message: {error}")))?;
-        Ok(Some(to_client_request(request)))
+        decode_check_request(&message).map(Some)
     }
 
     fn dispatch<'a>(
@@ -65,6 +63,16 @@ impl Codec for CheckCodec {
             ResponseBody::unary(&response.encode_to_vec())
         })
     }
+}
+
+/// Decodes Envoy's `CheckRequest`. Public so that it can be fuzzed.
+///
+/// # Errors
+/// The message is not valid protobuf.
+pub fn decode_check_request(message: &[u8]) -> Result<ClientRequest, ApiError> {
+    let request = CheckRequest::decode(message)
+        .map_err(|error| ApiError::invalid(format!("invalid message: {error}")))?;
+    Ok(to_client_request(request))
 }
 
 fn to_client_request(request: CheckRequest) -> ClientRequest {

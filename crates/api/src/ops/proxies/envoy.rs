@@ -8,7 +8,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 use http::StatusCode;
 use tidegate_service::{Caller, Reason};
 
-use self::{path::RequestPath, route::Route};
+// Public so that they can be fuzzed.
+pub use self::{path::RequestPath, route::Route};
 use super::{count_failure, count_rejection, decide, is_node_failure};
 use crate::{
     authenticate::{bearer_token, verify_bearer},

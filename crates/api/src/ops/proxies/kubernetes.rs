@@ -7,8 +7,9 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::{Request, Uri, header::HOST, request::Parts};
 use tidegate_aws_protocol::Code;
+use tidegate_base::{AccountId, percent_decode};
 use tidegate_model::EntityKind;
-use tidegate_policy::{AccountId, PrincipalKind, percent_decode};
+use tidegate_policy::PrincipalKind;
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{count_failure, count_rejection, decide, is_node_failure};

@@ -4,18 +4,18 @@
 //! has any of them could be routed and authorized as one resource and served as another, so it is
 //! rejected and never normalized.
 
-use tidegate_policy::percent_decode;
+use tidegate_base::percent_decode;
 
 /// The length of a path, without its query.
 const PATH_BYTES_MAX: usize = 2_048;
 
 /// The decoded segments of a path. Only the last can be empty, after a trailing slash.
 #[derive(Debug)]
-pub(super) struct RequestPath(pub(super) Vec<String>);
+pub struct RequestPath(pub Vec<String>);
 
 impl RequestPath {
     /// Parses the path of a request target. An error is a message for the client.
-    pub(super) fn parse(target: &str) -> Result<Self, &'static str> {
+    pub fn parse(target: &str) -> Result<Self, &'static str> {
         let path = target.split_once('?').map_or(target, |(path, _)| path);
         if path.len() > PATH_BYTES_MAX {
             return Err("the path is too long");

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use tidegate_authn::is_own_service;
-use tidegate_policy::{AccountId, Action};
+use tidegate_base::AccountId;
+use tidegate_policy::Action;
 
 use super::path::RequestPath;
 use crate::consistency::Consistency;
@@ -17,13 +18,13 @@ const PLACEHOLDERS_MAX: usize = 16;
 
 /// The validated `context_extensions` of a route.
 #[derive(Debug)]
-pub(super) struct Route<'a> {
+pub struct Route<'a> {
     pub(super) action: &'a str,
     /// The audience that a token must have.
     pub(super) audience: &'a str,
     pub(super) consistency: Consistency,
     /// The resource's account. Only its principals are accepted.
-    pub(super) account: AccountId,
+    pub account: AccountId,
     /// `None` accepts every path.
     pattern: Option<Vec<Part<'a>>>,
     resource: Vec<Part<'a>>,
@@ -50,7 +51,7 @@ impl<'a> Part<'a> {
 
 impl<'a> Route<'a> {
     /// Parses the settings that begin with `tidegate_`. An error is a message for the operator.
-    pub(super) fn parse(settings: &'a BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn parse(settings: &'a BTreeMap<String, String>) -> Result<Self, String> {
         let mut own = BTreeMap::new();
         for (key, value) in settings {
             let Some(name) = key.strip_prefix(PREFIX) else { continue };
@@ -82,7 +83,7 @@ impl<'a> Route<'a> {
     }
 
     /// Returns the resource that `path` refers to, or `None` if it does not match the pattern.
-    pub(super) fn resource(&self, path: &RequestPath) -> Option<String> {
+    pub fn resource(&self, path: &RequestPath) -> Option<String> {
         let values = match &self.pattern {
             Some(pattern) => capture(pattern, &path.0)?,
             None => BTreeMap::new(),
