@@ -36,6 +36,10 @@ const SECRET_MESSAGES: [&str; 14] = [
     ".tidegate.peer.v1.DayKey",
 ];
 
+/// The packages that get server stubs. A node serves the public API from its operation registry and
+/// needs only `peer`. The agent implements `decision`, and the client's tests mock the others.
+const SERVER_PACKAGES: [&str; 5] = ["cluster", "decision", "peer", "propagation", "sts"];
+
 /// Recursively lists the `.proto` files in a directory, sorted.
 fn proto_files(dir: &Path) -> Vec<PathBuf> {
     let mut entries: Vec<PathBuf> =
@@ -54,14 +58,24 @@ fn generate(out_dir: &Path) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto");
     let descriptors = protox::compile(proto_files(&root), [&root]).unwrap();
     fs::write(out_dir.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
-    tonic_prost_build::configure()
-        .out_dir(out_dir)
-        .bytes(".")
-        .btree_map(".")
-        .build_transport(true)
-        .skip_debug(SECRET_MESSAGES)
-        .compile_fds(descriptors)
-        .unwrap();
+    let compile = |out_dir: &Path, with_servers| {
+        tonic_prost_build::configure()
+            .out_dir(out_dir)
+            .bytes(".")
+            .btree_map(".")
+            .build_server(with_servers)
+            .build_transport(true)
+            .skip_debug(SECRET_MESSAGES)
+            .compile_fds(descriptors.clone())
+            .unwrap();
+    };
+    // The generator builds servers for all packages or for none.
+    let with_servers = tempfile::tempdir().unwrap();
+    compile(with_servers.path(), true);
+    compile(out_dir, false);
+    for name in SERVER_PACKAGES.map(|package| format!("tidegate.{package}.v1.rs")) {
+        fs::copy(with_servers.path().join(&name), out_dir.join(name)).unwrap();
+    }
 }
 
 /// Returns the names and contents of a directory's files.
