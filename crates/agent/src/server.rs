@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use http::Request;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
@@ -70,35 +71,38 @@ impl Server {
     /// # Errors
     ///
     /// Fails if the settings are unsafe, the token is unusable, or an address is in use.
-    pub async fn start(config: &Config, follower: Follower) -> Result<Self, StartError> {
-        config.validate()?;
-        let token = config.token_file.as_deref().map(Token::read).transpose()?;
-        let (listener, address) = match &config.listen {
-            AgentAddress::Unix(path) => {
-                (Listener::unix(path, config.socket_mode).await?, config.listen.clone())
+    pub fn start(config: &Config, follower: Follower) -> BoxFuture<'_, Result<Self, StartError>> {
+        Box::pin(async move {
+            config.validate()?;
+            let token = config.token_file.as_deref().map(Token::read).transpose()?;
+            let (listener, address) = match &config.listen {
+                AgentAddress::Unix(path) => {
+                    (Listener::unix(path, config.socket_mode).await?, config.listen.clone())
+                }
+                AgentAddress::Loopback(address) => {
+                    let (listener, bound) = Listener::tcp(*address).await?;
+                    (listener, AgentAddress::Loopback(bound))
+                }
+            };
+            let (admin, admin_address) = match config.admin_listen {
+                Some(address) => Some(Listener::tcp(address).await?).unzip(),
+                None => (None, None),
+            };
+            let (stop, stopped) = watch::channel(false);
+            let health = HealthReporter::new();
+            health.set_service_status("", ServingStatus::NotServing).await;
+            let is_tcp = matches!(address, AgentAddress::Loopback(_));
+            let router =
+                Router::new(follower.clone(), token, is_tcp, health.clone(), stopped.clone());
+            let router = Arc::new(router);
+            let mut tasks = JoinSet::new();
+            if let Some(admin) = admin {
+                tasks.spawn(accept(admin, Role::Admin, Arc::clone(&router), stopped.clone()));
             }
-            AgentAddress::Loopback(address) => {
-                let (listener, bound) = Listener::tcp(*address).await?;
-                (listener, AgentAddress::Loopback(bound))
-            }
-        };
-        let (admin, admin_address) = match config.admin_listen {
-            Some(address) => Some(Listener::tcp(address).await?).unzip(),
-            None => (None, None),
-        };
-        let (stop, stopped) = watch::channel(false);
-        let health = HealthReporter::new();
-        health.set_service_status("", ServingStatus::NotServing).await;
-        let is_tcp = matches!(address, AgentAddress::Loopback(_));
-        let router = Router::new(follower.clone(), token, is_tcp, health.clone(), stopped.clone());
-        let router = Arc::new(router);
-        let mut tasks = JoinSet::new();
-        if let Some(admin) = admin {
-            tasks.spawn(accept(admin, Role::Admin, Arc::clone(&router), stopped.clone()));
-        }
-        tasks.spawn(accept(listener, Role::Main, router, stopped.clone()));
-        tasks.spawn(report_status(follower, health, stopped));
-        Ok(Self { address, admin_address, stop, tasks })
+            tasks.spawn(accept(listener, Role::Main, router, stopped.clone()));
+            tasks.spawn(report_status(follower, health, stopped));
+            Ok(Self { address, admin_address, stop, tasks })
+        })
     }
 
     /// Returns the address that clients connect to.

@@ -3,13 +3,13 @@
 use core::ops::Deref;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tidegate_base::AccountId;
 use tidegate_cluster::{
     Cluster,
     gossip::{GossipInput, max_staleness},
 };
 use tidegate_model::node_local::LastUses;
 use tidegate_net::platform::random_id;
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, CoverageScope, GroupId};
 use tidegate_service::{Reason, ServiceError, Token, View};
 use tokio::sync::oneshot;

@@ -18,9 +18,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use tidegate_authn::ClusterKey;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_net::{fair_limiter::Permit, platform::random_id};
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Caller, Reason, ServiceError};
 

@@ -13,11 +13,12 @@ mod record;
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::AccountId;
 pub use tidegate_decision_protocol::AuthorizationRequest;
 pub use tidegate_decision_protocol::INLINE_STEPS;
 use tidegate_decision_protocol::check_batch_size;
 use tidegate_model::AccountState;
-use tidegate_policy::{AccountId, Budget, Exhausted, Explanation, WorkLimit};
+use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
 use tidegate_replica::GroupId;
 pub use tidegate_service::ExternalSubject;
 use tidegate_service::{

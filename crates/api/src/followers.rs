@@ -7,8 +7,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tidegate_base::AccountId;
 use tidegate_net::fair_limiter::{FairLimiter, Permit};
-use tidegate_policy::AccountId;
 use tidegate_replica::Clock;
 use tidegate_service::{Reason, ServiceError};
 use tokio::{

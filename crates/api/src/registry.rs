@@ -9,12 +9,8 @@ pub mod authzen;
 pub mod aws;
 pub mod browser;
 pub mod cloudtrail;
-#[cfg(test)]
-mod coverage;
 pub mod proxies;
 pub mod rpc;
-#[cfg(test)]
-mod tests;
 
 use crate::operation::Operation;
 

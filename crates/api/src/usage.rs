@@ -7,8 +7,9 @@ mod writer;
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use tidegate_base::UnixMillis;
 use tidegate_model::{command::caller_kind, node_local::UNTRACKED_USE};
-use tidegate_policy::{Principal, PrincipalKind, UnixMillis};
+use tidegate_policy::{Principal, PrincipalKind};
 use tidegate_service::Caller;
 
 pub use self::{accesses::Accesses, writer::run};

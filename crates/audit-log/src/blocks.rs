@@ -7,8 +7,8 @@ use tidegate_audit::{
     Attribute, Block, BlockContents, BlockKind, DecodedBlock, Event, Filter, UnsealedEvents,
     alarms::{Alarm, DORMANT, NEW_NETWORK, Rule, network},
 };
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_policy::AccountId;
 
 use crate::{log::AuditLog, sequence::sequence_fact};
 

@@ -3,8 +3,8 @@
 
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Attribute, Filter, LoggedEvent, alarms::Rule};
+use tidegate_base::UnixMillis;
 use tidegate_model::record::AuditGap;
-use tidegate_policy::UnixMillis;
 use tidegate_service::ServiceError;
 
 use crate::log::AuditLog;

@@ -15,8 +15,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use tidegate_audit::{BlockKind, Event, OutboxEvent, OutboxRow, OutboxRowBuilder};
+use tidegate_base::AccountId;
 use tidegate_cluster::audit_outbox::{SCAN_ROWS, put, scan, written_at};
-use tidegate_policy::AccountId;
 use tidegate_service::ServiceError;
 use tidegate_store::{Batch, NodeStore, Tree};
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock};
@@ -295,21 +295,28 @@ async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
 }
 
 /// Pulls from every trusted peer. Never returns.
-pub async fn run(log: Arc<AuditLog>) {
-    let mut following = FuturesUnordered::new();
-    loop {
-        for node in
-            log.cluster.views.load().directory.nodes().filter(|node| is_trusted_peer(&log, node.id))
-        {
-            log.peers.lock().entry(node.id).or_insert_with(|| {
-                following.push(follow(&log, NodeId(node.id)));
-                PeerProgress::default()
-            });
+pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut following = FuturesUnordered::new();
+        loop {
+            for node in log
+                .cluster
+                .views
+                .load()
+                .directory
+                .nodes()
+                .filter(|node| is_trusted_peer(&log, node.id))
+            {
+                log.peers.lock().entry(node.id).or_insert_with(|| {
+                    following.push(follow(&log, NodeId(node.id)));
+                    PeerProgress::default()
+                });
+            }
+            tokio::select! {
+                biased;
+                Some(()) = following.next() => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
         }
-        tokio::select! {
-            biased;
-            Some(()) = following.next() => {}
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-        }
-    }
+    })
 }

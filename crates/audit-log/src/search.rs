@@ -4,7 +4,7 @@ use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Attribute, Filter, LoggedEvent, SinkStatus};
 use tidegate_authn::{Mac, merkle};
 use tidegate_aws_protocol::Code;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_service::{Caller, Reason, ServiceError, check, is_operator};
 
 use crate::{

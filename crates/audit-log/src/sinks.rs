@@ -12,11 +12,13 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use tidegate_audit::{SinkStatus, alarms::Rule};
 use tidegate_authn::payload_hash;
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 pub use tidegate_cluster::config::audit::SinkTarget;
-use tidegate_policy::{AccountId, wildcard_matches};
+use tidegate_policy::wildcard_matches;
 use tidegate_replica::GroupId;
 use tidegate_service::ServiceError;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
@@ -195,53 +197,55 @@ pub fn seal(log: &AuditLog, id: &str, target: &SinkTarget) -> Result<Vec<u8>, Se
 }
 
 /// Starts and stops delivery tasks as sinks are created and deleted. Never returns.
-pub async fn run(log: Arc<AuditLog>) {
-    // The next digest may not be due until after the old cluster key has been removed.
-    if let Err(error) = delivery::load_digest_key(&log).await {
-        tracing::warn!(%error, "failed to load the key that signs audit digests");
-    }
-    // A restored cluster may be a drill, and its sinks those of the production cluster.
-    while log.operator() == 0 || log.cluster.views.load().directory.are_sinks_paused() {
-        tokio::time::sleep(RECONCILE_INTERVAL / 4).await;
-    }
-    let removed = operator::report_changes(&log).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "failed to compare the sinks with those of the previous run");
-        Vec::new()
-    });
-    let mut orphans = BTreeSet::new();
-    let shared = Arc::new(delivery::DeliveryShared::default());
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
-    for target in removed {
-        tasks.spawn(operator::notify_removed(Arc::clone(&log), target));
-    }
-    loop {
-        let sinks = operator_sinks(&log).chain(account_sinks(&log).unwrap_or_default());
-        let sinks: BTreeMap<String, Sink> = sinks.map(|sink| (sink.id.clone(), sink)).collect();
-        for (_, task) in running.extract_if(.., |id, _| !sinks.contains_key(id)) {
-            task.abort();
+pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // The next digest may not be due until after the old cluster key has been removed.
+        if let Err(error) = delivery::load_digest_key(&log).await {
+            tracing::warn!(%error, "failed to load the key that signs audit digests");
         }
-        for (id, sink) in sinks {
-            running.entry(id).or_insert_with(|| {
-                tasks.spawn(delivery::run(Arc::clone(&log), Arc::clone(&shared), sink))
-            });
+        // A restored cluster may be a drill, and its sinks those of the production cluster.
+        while log.operator() == 0 || log.cluster.views.load().directory.are_sinks_paused() {
+            tokio::time::sleep(RECONCILE_INTERVAL / 4).await;
         }
-        let before = core::mem::replace(&mut orphans, orphaned(&log).await);
-        for (name, node) in orphans.difference(&before) {
-            log.report(
-                Rule::SinkFailed,
-                log.operator(),
-                format!(
-                    "no node is delivering to sink {name}: n{node} is unreachable or not a \
-                     cluster member"
-                ),
-            );
+        let removed = operator::report_changes(&log).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to compare the sinks with those of the previous run");
+            Vec::new()
+        });
+        let mut orphans = BTreeSet::new();
+        let shared = Arc::new(delivery::DeliveryShared::default());
+        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
+        for target in removed {
+            tasks.spawn(operator::notify_removed(Arc::clone(&log), target));
         }
-        while let Some(result) = tasks.try_join_next() {
-            // The task of a deleted sink is canceled. A panic must reach the node's supervisor.
-            if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
-                std::panic::resume_unwind(panic);
+        loop {
+            let sinks = operator_sinks(&log).chain(account_sinks(&log).unwrap_or_default());
+            let sinks: BTreeMap<String, Sink> = sinks.map(|sink| (sink.id.clone(), sink)).collect();
+            for (_, task) in running.extract_if(.., |id, _| !sinks.contains_key(id)) {
+                task.abort();
             }
+            for (id, sink) in sinks {
+                running.entry(id).or_insert_with(|| {
+                    tasks.spawn(delivery::run(Arc::clone(&log), Arc::clone(&shared), sink))
+                });
+            }
+            let before = core::mem::replace(&mut orphans, orphaned(&log).await);
+            for (name, node) in orphans.difference(&before) {
+                log.report(
+                    Rule::SinkFailed,
+                    log.operator(),
+                    format!(
+                        "no node is delivering to sink {name}: n{node} is unreachable or not a \
+                     cluster member"
+                    ),
+                );
+            }
+            while let Some(result) = tasks.try_join_next() {
+                // The task of a deleted sink is canceled. A panic must reach the node's supervisor.
+                if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
+                    std::panic::resume_unwind(panic);
+                }
+            }
+            tokio::time::sleep(RECONCILE_INTERVAL).await;
         }
-        tokio::time::sleep(RECONCILE_INTERVAL).await;
-    }
+    })
 }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_archive::ArchiveError;
@@ -192,29 +193,31 @@ impl State {
 }
 
 /// Runs the writer. Never returns.
-pub async fn run(log: Arc<AuditLog>, writer: Writer) {
-    // Signatures include the cluster id, which exists only after bootstrap.
-    while log.operator() == 0 {
-        tokio::time::sleep(FLUSH_INTERVAL).await;
-    }
-    record_lifecycle(&log, "LoggingStarted");
-    if log.had_unclean_shutdown {
-        let message = format!("{} {UNCLEAN_SHUTDOWN}", log.cluster.me);
-        log.report(Rule::RecordsLost, log.operator(), message);
-    }
-    loop {
-        let _woken = tokio::time::timeout(FLUSH_INTERVAL, log.wake_writer.notified()).await;
-        let (shared, writer) = (Arc::clone(&log), writer.clone());
-        let pass = log.with_archive(move |_| {
-            writer.0.lock().pass(&shared);
-            Ok(())
-        });
-        if let Err(error) = pass.await {
-            // Only a panic gets here. Returning reports it to the supervisor.
-            tracing::error!(%error, "the audit log writer failed");
-            return;
+pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // Signatures include the cluster id, which exists only after bootstrap.
+        while log.operator() == 0 {
+            tokio::time::sleep(FLUSH_INTERVAL).await;
         }
-    }
+        record_lifecycle(&log, "LoggingStarted");
+        if log.had_unclean_shutdown {
+            let message = format!("{} {UNCLEAN_SHUTDOWN}", log.cluster.me);
+            log.report(Rule::RecordsLost, log.operator(), message);
+        }
+        loop {
+            let _woken = tokio::time::timeout(FLUSH_INTERVAL, log.wake_writer.notified()).await;
+            let (shared, writer) = (Arc::clone(&log), writer.clone());
+            let pass = log.with_archive(move |_| {
+                writer.0.lock().pass(&shared);
+                Ok(())
+            });
+            if let Err(error) = pass.await {
+                // Only a panic gets here. Returning reports it to the supervisor.
+                tracing::error!(%error, "the audit log writer failed");
+                return;
+            }
+        }
+    })
 }
 
 /// Records the start or the end of logging on this node in the operator's log (PCI DSS 10.2.1.6).

@@ -7,7 +7,7 @@ use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidegate_authn::{SigningError, TokenKey, payload_hash, verify_rsa};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::LoggedEvent;
 
@@ -272,7 +272,7 @@ mod tests {
             let text = case["digest_uncompressed"].as_str().unwrap();
             let theirs: Value = serde_json::from_str(text).unwrap();
             let end = theirs["digestEndTime"].as_str().unwrap();
-            let millis = tidegate_policy::parse_date(end).unwrap().cast_unsigned();
+            let millis = tidegate_base::parse_date(end).unwrap().cast_unsigned();
             let file = DigestChain::default().close(&layout, &key, millis).unwrap();
             assert_eq!(file.key, case["digest_key"]);
             let ours: Value = serde_json::from_str(&file.text).unwrap();

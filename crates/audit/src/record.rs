@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 use tidegate_authn::merkle;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{Check, Event, Identity, event::short_name, resource_type, uuid};
 

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use serde_json::{Map, Value, json};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 /// Maximum size of the parameters of a change or a session, as JSON. A request with more is
 /// rejected. The longest policy fits even if every character is escaped.

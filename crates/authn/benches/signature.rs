@@ -11,7 +11,7 @@ use aws_sigv4::{
     sign::v4,
 };
 use tidegate_authn::{HttpRequest, RequestSignature, Secret, SigningKey};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
 const BODY: &[u8] = b"Action=GetUser&Version=2010-05-08&UserName=ada";

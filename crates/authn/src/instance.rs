@@ -3,7 +3,7 @@
 
 use aws_lc_rs::digest;
 use subtle::ConstantTimeEq;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use crate::Secret;
 

@@ -9,7 +9,7 @@ mod keys;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{Claims, FederatedIdentity, JwkError, JwkSet, Jws, JwsError, federated::KEY_CHARS_MAX};
 

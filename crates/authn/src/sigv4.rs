@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{IssuerSignature, Secret, VerifiedSignatures};
 
@@ -47,7 +47,7 @@ pub enum AuthnError {
     #[error(
         "the request was signed at {signed}, more than {} from this node's clock; at most 5 \
          minutes are accepted",
-        tidegate_policy::units::duration(core::time::Duration::from_secs(*.off_seconds))
+        tidegate_base::units::duration(core::time::Duration::from_secs(*.off_seconds))
     )]
     RequestTimeTooSkewed {
         /// The request's `x-amz-date`.
@@ -266,7 +266,7 @@ fn parse_amz_date(text: &str) -> Option<u64> {
     let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
     let (hour, minute, second) = (part(9, 11)?, part(11, 13)?, part(13, 15)?);
     let iso = [year, "-", month, "-", day, "T", hour, ":", minute, ":", second, "Z"].concat();
-    u64::try_from(tidegate_policy::parse_date(&iso)?).ok()
+    u64::try_from(tidegate_base::parse_date(&iso)?).ok()
 }
 
 /// Returns the string to sign for a gRPC request. `headers` are the signed headers, sorted by name.

@@ -1,8 +1,9 @@
 //! Maps the body of a request to principals, actions, ARNs and condition keys.
 
 use serde_json::Value;
+use tidegate_base::{AccountId, Arn};
 use tidegate_model::{AccountState, EntityKind};
-use tidegate_policy::{AccountId, Action, Arn};
+use tidegate_policy::Action;
 use tidegate_service::{BATCH_REQUESTS_MAX, Reason, ServiceError};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::percent_decode;
+use tidegate_base::percent_decode;
 
 /// Maximum size of a form, in bytes.
 pub const FORM_BYTES_MAX: usize = 2 << 20;

@@ -6,7 +6,7 @@ use quick_xml::{
     Writer,
     events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event},
 };
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{
     AwsError, Fields, Service, Value,

@@ -4,7 +4,7 @@ mod json;
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 /// A value in a request or response.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,8 +15,8 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use parking_lot::RwLock;
+use tidegate_base::UnixMillis;
 use tidegate_model::record::{Cluster, VirtualClock};
-use tidegate_policy::UnixMillis;
 use tidegate_replica::NodeId;
 use tidegate_store::Engine;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 use tidegate_consensus::applied_time;
 use tidegate_model::node_local::CLOCK_SKEW_MAX_MILLIS;
-use tidegate_policy::UnixMillis;
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 

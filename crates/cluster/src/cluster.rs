@@ -12,6 +12,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES};
+use tidegate_base::UnixMillis;
 use tidegate_consensus::Group;
 use tidegate_net::{
     fault_injection::LinkModel,
@@ -19,7 +20,6 @@ use tidegate_net::{
     telemetry::metrics::Metrics,
     tls::{NodeTls, Reloader},
 };
-use tidegate_policy::UnixMillis;
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
 use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, View};
 use tidegate_store::{Engine, NodeStore};

@@ -8,9 +8,9 @@ mod telemetry;
 use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::AccountId;
 use tidegate_model::ids::{access_key_id, account_of_key};
 use tidegate_model::version::{APPLY_VERSION, TEST_VERSION};
-use tidegate_policy::AccountId;
 use tidegate_replica::RegionName;
 use tidegate_store::{SledOptions, SyncMode};
 

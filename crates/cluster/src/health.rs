@@ -7,8 +7,8 @@ mod quorum;
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
+use tidegate_base::AccountId;
 use tidegate_model::record::{Placement, node_state};
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use tidegate_service::{LOG_REPLAY, Reason, View};
 

@@ -329,7 +329,7 @@ impl LocalLog {
         apply(&write_sweep_time(sweep_time))?;
         let now = sweep_time.min(wall);
         let credential_exists = |account: u64, cell: &str| {
-            let account = tidegate_policy::AccountId::from_u64(account).ok();
+            let account = tidegate_base::AccountId::from_u64(account).ok();
             // An account that has not been replicated yet may have any credential.
             account.and_then(|a| view.account(a).ok()).is_none_or(|a| a.has_credential(cell))
         };

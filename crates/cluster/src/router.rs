@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_consensus::{Group, ProposeError, ReadError};
 use tidegate_model::{
     Command, Envelope, Outcome,
     command::{VersionedReply, caller_kind},
 };
-use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
     ForwardRequest, GroupPosition, ReadIndexRequest, forward_response::Result as Forwarded,
 };

@@ -144,7 +144,7 @@ fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore,
     let options = config.store.options();
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, options)?);
     back_up_before_wipe(engine.as_ref(), platform.wall().0, |time| {
-        let name = tidegate_policy::UnixMillis(time).to_string().replace(':', "-");
+        let name = tidegate_base::UnixMillis(time).to_string().replace(':', "-");
         let directory = config.data.join("set-aside").join(name);
         tracing::warn!(
             directory = %directory.display(),

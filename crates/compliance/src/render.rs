@@ -7,7 +7,7 @@ mod ocsf;
 mod tests;
 
 use prost_types::Timestamp;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::compliance::v1::{
     ComplianceFinding, ComplianceReport, FindingException, FindingRecord, FindingStatus,
 };

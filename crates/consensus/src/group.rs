@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::{
     Config, EmptyNode, Instant as _, Raft, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver,
@@ -272,63 +273,71 @@ impl Group {
 
     /// Like [`Group::start`], but derives all randomness from `seed`, for deterministic simulation.
     /// Voters need different seeds, or their elections collide.
-    pub async fn start_seeded(
+    pub fn start_seeded(
         config: GroupConfig,
         seed: u64,
         store: NodeStore,
         transport: Arc<dyn Transport>,
         machine: Arc<dyn StateMachine>,
-    ) -> Result<Self, StartError> {
-        let GroupConfig { me, group, timings, now } = config;
-        let raft_config = Arc::new(self::config(group, timings)?);
-        let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
-        let log = GroupLog::open(group, store.clone())?;
-        let running = Some(Running {
-            raft: Arc::<OnceLock<_>>::clone(&cell),
-            durability: Arc::clone(&log.durability),
-            compact_every: timings.snapshot_every.div_ceil(2),
-        });
-        let driver = StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), running)?;
-        let history = Arc::clone(&driver.history);
-        let network = Network {
-            group,
-            transport,
-            machine,
-            announced_commit: Arc::default(),
-            acked: BTreeMap::new(),
-            history: Arc::clone(&history),
-            log: log.clone(),
-        };
-        let raft = Runtime::scope(seed, Raft::new(me.0, raft_config, network, log.clone(), driver))
-            .await
-            .map_err(|e| StartError::Raft(e.to_string()))?;
-        let _first = cell.set(raft.clone()).is_ok();
-        let server = Server::new(raft.clone(), store.clone(), Arc::clone(&history));
-        Ok(Self(Arc::new(Inner {
-            raft,
-            me,
-            group,
-            store,
-            log,
-            history,
-            now,
-            proposals: Semaphore::new(PROPOSALS_MAX),
-            batcher: Arc::default(),
-            quorum_timeout: 2 * timings.election_max,
-            server,
-        })))
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let GroupConfig { me, group, timings, now } = config;
+            let raft_config = Arc::new(self::config(group, timings)?);
+            let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
+            let log = GroupLog::open(group, store.clone())?;
+            let running = Some(Running {
+                raft: Arc::<OnceLock<_>>::clone(&cell),
+                durability: Arc::clone(&log.durability),
+                compact_every: timings.snapshot_every.div_ceil(2),
+            });
+            let driver =
+                StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), running)?;
+            let history = Arc::clone(&driver.history);
+            let network = Network {
+                group,
+                transport,
+                machine,
+                announced_commit: Arc::default(),
+                acked: BTreeMap::new(),
+                history: Arc::clone(&history),
+                log: log.clone(),
+            };
+            let raft =
+                Runtime::scope(seed, Raft::new(me.0, raft_config, network, log.clone(), driver))
+                    .await
+                    .map_err(|e| StartError::Raft(e.to_string()))?;
+            let _first = cell.set(raft.clone()).is_ok();
+            let server = Server::new(raft.clone(), store.clone(), Arc::clone(&history));
+            Ok(Self(Arc::new(Inner {
+                raft,
+                me,
+                group,
+                store,
+                log,
+                history,
+                now,
+                proposals: Semaphore::new(PROPOSALS_MAX),
+                batcher: Arc::default(),
+                quorum_timeout: 2 * timings.election_max,
+                server,
+            })))
+        })
     }
 
     /// Sets the voters of a new Raft group. Does nothing if it is already initialized.
-    pub async fn initialize(&self, voters: &[NodeId]) -> Result<(), StartError> {
-        #[expect(clippy::zero_sized_map_values, reason = "required by openraft")]
-        let nodes: BTreeMap<u64, EmptyNode> = voters.iter().map(|v| (v.0, EmptyNode {})).collect();
-        match self.0.raft.initialize(nodes).await {
-            Ok(()) | Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => {
+    pub fn initialize<'a>(&'a self, voters: &'a [NodeId]) -> BoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            #[expect(clippy::zero_sized_map_values, reason = "required by openraft")]
+            let nodes: BTreeMap<u64, EmptyNode> =
+                voters.iter().map(|v| (v.0, EmptyNode {})).collect();
+            match self.0.raft.initialize(nodes).await {
                 Ok(())
+                | Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => {
+                    Ok(())
+                }
+                Err(e) => Err(StartError::Raft(e.to_string())),
             }
-            Err(e) => Err(StartError::Raft(e.to_string())),
-        }
+        })
     }
 
     /// Returns the Raft group's ID.
@@ -355,32 +364,34 @@ impl Group {
         self.propose_entry(payload, true, deadline).await
     }
 
-    async fn propose_entry(
+    fn propose_entry(
         &self,
         payload: Bytes,
         resets_time: bool,
         deadline: Duration,
-    ) -> Result<Proposed, ProposeError> {
-        if payload.len() > ENTRY_MAX {
-            return Err(ProposeError::TooLarge(payload.len()));
-        }
-        if self.0.store.engine().is_nearly_full() {
-            return Err(ProposeError::DiskFull);
-        }
-        if self.has_lost_quorum() {
-            return Err(ProposeError::NoQuorum);
-        }
-        let Ok(_permit) = self.0.proposals.try_acquire() else {
-            return Err(ProposeError::Overloaded);
-        };
-        let GroupStatus { leader, leading, voters, .. } = self.status();
-        let entry = match (self.0.now)(&voters) {
-            Some(time) => Payload { time, resets_time, commands: vec![payload] },
-            None if leading => return Err(ProposeError::ClockUnconfirmed),
-            None => return Err(ProposeError::NotLeader { leader }),
-        };
-        let proposed = self.0.batcher.propose(&self.0.raft, entry, deadline);
-        tokio::time::timeout(deadline, proposed).await.unwrap_or(Err(ProposeError::Unknown))
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        Box::pin(async move {
+            if payload.len() > ENTRY_MAX {
+                return Err(ProposeError::TooLarge(payload.len()));
+            }
+            if self.0.store.engine().is_nearly_full() {
+                return Err(ProposeError::DiskFull);
+            }
+            if self.has_lost_quorum() {
+                return Err(ProposeError::NoQuorum);
+            }
+            let Ok(_permit) = self.0.proposals.try_acquire() else {
+                return Err(ProposeError::Overloaded);
+            };
+            let GroupStatus { leader, leading, voters, .. } = self.status();
+            let entry = match (self.0.now)(&voters) {
+                Some(time) => Payload { time, resets_time, commands: vec![payload] },
+                None if leading => return Err(ProposeError::ClockUnconfirmed),
+                None => return Err(ProposeError::NotLeader { leader }),
+            };
+            let proposed = self.0.batcher.propose(&self.0.raft, entry, deadline);
+            tokio::time::timeout(deadline, proposed).await.unwrap_or(Err(ProposeError::Unknown))
+        })
     }
 
     /// Returns a position confirmed by a quorum after this call started. A node that has applied
@@ -391,17 +402,19 @@ impl Group {
         self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
     }
 
-    async fn read_log_index(&self) -> Result<u64, ReadError> {
-        match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                Err(ReadError::NotLeader { leader: to.leader_id.map(NodeId) })
+    fn read_log_index(&self) -> BoxFuture<'_, Result<u64, ReadError>> {
+        Box::pin(async move {
+            match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
+                Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
+                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
+                    Err(ReadError::NotLeader { leader: to.leader_id.map(NodeId) })
+                }
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
+                    Err(ReadError::NoQuorum)
+                }
+                Err(e) => Err(ReadError::Stopped(e.to_string())),
             }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(ReadError::NoQuorum)
-            }
-            Err(e) => Err(ReadError::Stopped(e.to_string())),
-        }
+        })
     }
 
     /// Returns a snapshot of the current state. Applying pauses only while it is captured, not
@@ -410,14 +423,16 @@ impl Group {
     /// # Errors
     ///
     /// Fails if the state cannot be read or the Raft group has stopped.
-    pub async fn snapshot(&self) -> Result<GroupSnapshot, ReadError> {
-        let snapshot = self.0.raft.get_snapshot().await;
-        let snapshot = snapshot.map_err(|e| ReadError::Stopped(e.to_string()))?;
-        Ok(snapshot.map_or_else(GroupSnapshot::default, |snapshot| GroupSnapshot {
-            index: snapshot.snapshot.history.index,
-            time: snapshot.snapshot.time(),
-            data: Some(snapshot.snapshot),
-        }))
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<GroupSnapshot, ReadError>> {
+        Box::pin(async move {
+            let snapshot = self.0.raft.get_snapshot().await;
+            let snapshot = snapshot.map_err(|e| ReadError::Stopped(e.to_string()))?;
+            Ok(snapshot.map_or_else(GroupSnapshot::default, |snapshot| GroupSnapshot {
+                index: snapshot.snapshot.history.index,
+                time: snapshot.snapshot.time(),
+                data: Some(snapshot.snapshot),
+            }))
+        })
     }
 
     /// Returns the last known leader.
@@ -479,22 +494,26 @@ impl Group {
     }
 
     /// Handles a message from another voter and returns the response.
-    pub async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, String> {
-        self.0.server.handle(kind, body).await.map_err(|error| error.to_string())
+    pub fn handle(&self, kind: u32, body: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            self.0.server.handle(kind, body).await.map_err(|error| error.to_string())
+        })
     }
 
     /// Starts transferring leadership to another voter. Use [`Group::leader`] to observe
     /// completion.
-    pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
-        if !self.is_leading() {
-            return Err(ReadError::NotLeader { leader: self.leader() });
-        }
-        self.0
-            .raft
-            .trigger()
-            .transfer_leader(to.0)
-            .await
-            .map_err(|e| ReadError::Stopped(e.to_string()))
+    pub fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(async move {
+            if !self.is_leading() {
+                return Err(ReadError::NotLeader { leader: self.leader() });
+            }
+            self.0
+                .raft
+                .trigger()
+                .transfer_leader(to.0)
+                .await
+                .map_err(|e| ReadError::Stopped(e.to_string()))
+        })
     }
 
     /// Sets whether this node campaigns when the leader fails. It votes for others either way.
@@ -512,14 +531,17 @@ impl Group {
     }
 
     /// Stops the Raft group on this node, and makes its state durable.
-    pub async fn shutdown(&self) {
-        if let Err(error) = self.0.raft.shutdown().await {
-            tracing::debug!(%error, group = %self.0.group, "Raft group did not stop cleanly");
-        }
-        self.checkpoint();
-        if let Err(error) = self.0.store.committer().try_sync().await {
-            tracing::debug!(%error, group = %self.0.group, "failed to sync the Raft group's state");
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.0.raft.shutdown().await {
+                tracing::debug!(%error, group = %self.0.group, "Raft group did not stop cleanly");
+            }
+            self.checkpoint();
+            if let Err(error) = self.0.store.committer().try_sync().await {
+                let group = self.0.group;
+                tracing::debug!(%error, %group, "failed to sync the Raft group's state");
+            }
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use serde_json::Value;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
 
 use crate::{

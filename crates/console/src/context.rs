@@ -15,7 +15,8 @@ use futures::{
     future::{Either, select},
 };
 use prost::Message;
-use tidegate_policy::{PrincipalKind, UnixMillis};
+use tidegate_base::UnixMillis;
+use tidegate_policy::PrincipalKind;
 
 use crate::{
     Request, humanize,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-pub(crate) use tidegate_policy::units::duration;
-use tidegate_policy::{UnixMillis, parse_date};
+pub(crate) use tidegate_base::units::duration;
+use tidegate_base::{UnixMillis, parse_date};
 
 pub(crate) const DAY_MILLIS: u64 = 86_400_000;
 

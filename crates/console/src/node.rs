@@ -4,10 +4,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, Collection, EntityKind};
-use tidegate_policy::{
-    AccountId, Explanation, Organization, Principal, UnixMillis, catalog::ServiceDefinitions,
-};
+use tidegate_policy::{Explanation, Organization, Principal, catalog::ServiceDefinitions};
 use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
 
 use crate::role_link::SwitchedRole;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use askama::Template;
-use tidegate_policy::units::duration_rounded_up;
+use tidegate_base::units::duration_rounded_up;
 
 use crate::{
     html::Html,

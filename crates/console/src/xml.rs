@@ -1,6 +1,6 @@
 //! Parses IAM Query protocol responses.
 
-use tidegate_policy::{UnixMillis, percent_decode};
+use tidegate_base::{UnixMillis, percent_decode};
 
 use crate::{humanize, node::ConsoleError};
 

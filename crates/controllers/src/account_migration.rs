@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState, Key,
@@ -15,7 +16,6 @@ use tidegate_model::{
     },
     record::{AccountPlacement, Fence},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId, Record};
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{NodeStore, StoreError};

@@ -4,6 +4,7 @@ mod closing;
 
 use std::{fs, time::Duration};
 
+use tidegate_base::AccountId;
 use tidegate_cluster::{
     Cluster,
     config::{BootstrapConfig, NodeConfig},
@@ -13,7 +14,6 @@ use tidegate_model::{
     command::{ActivateAccount, CreateCluster, InitAccount, caller_kind},
     record::{AccessKey, AccountPlacement, Cluster as ClusterRecord, Node, Placement},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 
 use crate::{

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_net::telemetry::metrics::CertificateLabel;
-use tidegate_policy::UnixMillis;
 
 use crate::{
     error::ControllerError,

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use tidegate_base::{UnixMillis, units};
 use tidegate_cluster::{
     Cluster,
     clock::{ROUND_TRIP_MAX, Reading},
@@ -17,7 +18,6 @@ use tidegate_cluster::{
 };
 use tidegate_consensus::Group;
 use tidegate_net::telemetry::metrics::{GroupLabel, NodeLabel};
-use tidegate_policy::{UnixMillis, units};
 use tidegate_proto::peer::v1::ReadClockRequest;
 use tidegate_replica::{GroupId, NodeId};
 use tokio::task::JoinHandle;

@@ -17,6 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidegate_base::AccountId;
 use tidegate_cluster::{
     Cluster, forks,
     gossip::{GossipInput, SelfCheck, SelfCheckVerdict},
@@ -24,7 +25,6 @@ use tidegate_cluster::{
     state_machine::generations,
 };
 use tidegate_model::Key;
-use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
     AccountDigest, AccountDigestsRequest, AccountDigestsResponse, OriginPosition,
 };

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Envelope, compliance::ControlOperation};
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 
 use crate::{

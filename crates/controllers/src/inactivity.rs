@@ -12,6 +12,7 @@ use std::{
 use prost::Message as _;
 use tidegate_audit::{Event, OutboxEvent, alarms::Rule};
 use tidegate_audit_log::AuditLog;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{
@@ -19,7 +20,6 @@ use tidegate_model::{
     command::caller_kind,
     compliance::{ExpireIdentity, ExpiryStep},
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_replica::GroupId;
 use tidegate_service::{
     View,

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind};
-use tidegate_policy::AccountId;
 use tidegate_service::claim_validator;
 
 use crate::{

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     CallerRef, Envelope, Outcome, command::caller_kind, compliance::reviews::ReviewChange,
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 
 use crate::{

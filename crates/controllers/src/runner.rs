@@ -2,9 +2,9 @@
 
 use std::{future::ready, time::Duration};
 
+use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_net::telemetry::metrics::{ControllerLabel, Metrics};
-use tidegate_policy::UnixMillis;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},

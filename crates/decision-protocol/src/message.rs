@@ -1,6 +1,7 @@
 //! Conversions between the decision API's messages and `service` types.
 
-use tidegate_policy::{Decision, Effect, StatementRef, UnixMillis};
+use tidegate_base::UnixMillis;
+use tidegate_policy::{Decision, Effect, StatementRef};
 use tidegate_proto::decision::v1 as pb;
 use tidegate_service::{AuthorizationResponse, ExternalSubject, Reason, ServiceError};
 

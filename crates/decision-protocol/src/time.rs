@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 /// Converts a time to a protobuf timestamp.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_policy::units;
+use tidegate_base::units;
 
 use super::{Findings, Level, Sample, duration};
 

@@ -1,6 +1,6 @@
 //! Checks that the cluster's data and its audit log would survive a failure or a flood.
 
-use tidegate_policy::units;
+use tidegate_base::units;
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
 use super::{Findings, Level, Sample, level};

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_policy::{UnixMillis, units};
+use tidegate_base::{UnixMillis, units};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterResponse, DescribeNodeResponse},
     propagation::v1::GetReplicationStatusResponse,

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_policy::units;
+use tidegate_base::units;
 use tidegate_proto::propagation::v1::{GetReplicationStatusResponse, GroupStatus};
 
 use super::{Findings, Level, Sample, duration, level};

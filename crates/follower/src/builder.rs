@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tidegate_client::{CallError, Client, request_id};
 use tidegate_service::{Reason, ServiceError, follower::Fold};
 use tokio::sync::{mpsc, watch};
@@ -78,20 +79,22 @@ impl Builder {
     /// # Errors
     ///
     /// A node rejects the follower, or the client's attempts or total timeout are used up.
-    pub async fn connect(self) -> Result<Follower, CallError> {
-        let timeout = self.client.retries().total_timeout;
-        let session = self.client.session_consistency();
-        let follower = self.start();
-        let wait = async {
-            follower.wait_until_ready(false).await?;
-            follower.wait_for(tokens_of(session.mode.as_ref())).await
-        };
-        tokio::time::timeout(timeout, wait).await.unwrap_or_else(|_| {
-            let cause = follower.status().last_error;
-            let cause = cause.as_deref().unwrap_or("it has not received recent enough state");
-            let message = format!("the follower was not ready within {timeout:?}: {cause}");
-            Err(call_error(&ServiceError::new(Reason::NotReady, message)))
-        })?;
-        Ok(follower)
+    pub fn connect(self) -> BoxFuture<'static, Result<Follower, CallError>> {
+        Box::pin(async move {
+            let timeout = self.client.retries().total_timeout;
+            let session = self.client.session_consistency();
+            let follower = self.start();
+            let wait = async {
+                follower.wait_until_ready(false).await?;
+                follower.wait_for(tokens_of(session.mode.as_ref())).await
+            };
+            tokio::time::timeout(timeout, wait).await.unwrap_or_else(|_| {
+                let cause = follower.status().last_error;
+                let cause = cause.as_deref().unwrap_or("it has not received recent enough state");
+                let message = format!("the follower was not ready within {timeout:?}: {cause}");
+                Err(call_error(&ServiceError::new(Reason::NotReady, message)))
+            })?;
+            Ok(follower)
+        })
     }
 }

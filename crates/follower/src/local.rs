@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::UnixMillis;
 use tidegate_decision_protocol::{INLINE_STEPS, parse_duration, to_request};
-use tidegate_policy::{Budget, UnixMillis, WorkLimit, catalog};
+use tidegate_policy::{Budget, WorkLimit, catalog};
 use tidegate_proto::{common::v1::consistency::Mode, decision::v1::AuthorizationRequest};
 use tidegate_service::{
     AuthorizationResponse, default_context_keys, detail_level, follower::NeedsNode,

@@ -10,8 +10,9 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
+use tidegate_base::UnixMillis;
 use tidegate_client::{Client, token_covers};
-use tidegate_policy::{Context, UnixMillis};
+use tidegate_policy::Context;
 use tidegate_service::{Caller, DetailLevel, Reason, ServiceError, follower::Replica};
 use tokio::time::Instant;
 

@@ -8,10 +8,10 @@ mod kubernetes;
 mod query;
 mod rest_json;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::future::BoxFuture;
 use http::{
     HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts,
 };
@@ -30,7 +30,7 @@ use tidegate_api::{
 };
 use tidegate_authn::{AuthnError, RELAY_HEADER};
 use tidegate_net::{
-    connection::{AcceptedConnection, PeerIdentity},
+    connection::{Connections, PeerIdentity},
     platform::random_id,
     telemetry::trace,
 };
@@ -52,24 +52,26 @@ const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-
     x-tidegate-consistency, x-tidegate-token";
 
 /// Serves AWS clients until the node stops.
-pub async fn serve(
+pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
+    incoming: Connections,
     stop: watch::Receiver<bool>,
-) {
-    let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
-    let handler: http_server::Handler = Arc::new(move |request, peer| {
-        let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
-        Box::pin(async move {
-            let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
-            let mut response = receive(&api, permits, request, &peer).await;
-            if let Some(id) = request_id {
-                response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
-            }
-            response
-        })
-    });
-    http_server::serve(handler, incoming, stop).await;
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
+        let handler: http_server::Handler = Arc::new(move |request, peer| {
+            let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
+            Box::pin(async move {
+                let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
+                let mut response = receive(&api, permits, request, &peer).await;
+                if let Some(id) = request_id {
+                    response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
+                }
+                response
+            })
+        });
+        http_server::serve(handler, incoming, stop).await;
+    })
 }
 
 async fn receive(

@@ -8,10 +8,10 @@ mod reads;
 mod replication;
 mod requests;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -21,7 +21,7 @@ use tidegate_aws_protocol::Code;
 use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
-    connection::{AcceptedConnection, Handshake, PeerIdentity},
+    connection::{Connections, Handshake, PeerIdentity},
     fair_limiter::FairLimiter,
     tls::{NodeTls, TlsError},
 };
@@ -86,22 +86,24 @@ pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Hands
 }
 
 /// Serves browsers until the node stops.
-pub async fn serve(
+pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
+    incoming: Connections,
     stop: watch::Receiver<bool>,
-) {
-    let server = Arc::new(Server {
-        frontend,
-        history: Arc::default(),
-        account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
-        principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
-    });
-    tokio::select! {
-        biased;
-        () = http_server::serve(handler(Arc::clone(&server)), incoming, stop) => {}
-        () = server.history.follow(&server.frontend.api.cluster) => {}
-    }
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let server = Arc::new(Server {
+            frontend,
+            history: Arc::default(),
+            account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
+            principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
+        });
+        tokio::select! {
+            biased;
+            () = http_server::serve(handler(Arc::clone(&server)), incoming, stop) => {}
+            () = server.history.follow(&server.frontend.api.cluster) => {}
+        }
+    })
 }
 
 fn handler(server: Arc<Server>) -> http_server::Handler {

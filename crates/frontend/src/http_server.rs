@@ -1,8 +1,8 @@
 //! Serves HTTP/1.1 and HTTP/2 for the AWS and console front ends.
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
@@ -11,7 +11,7 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 use tidegate_net::{
-    connection::{AcceptedConnection, PeerIdentity},
+    connection::{Connections, PeerIdentity},
     linger::LingeringIo,
     platform::BoxFuture,
 };
@@ -53,12 +53,11 @@ pub(crate) type Handler =
 /// Serves connections until the node stops.
 pub(crate) async fn serve(
     handler: Handler,
-    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
+    mut incoming: Connections,
     mut stop: watch::Receiver<bool>,
 ) {
     let builder = Arc::new(builder());
     let mut connections = JoinSet::new();
-    let mut incoming = core::pin::pin!(incoming);
     loop {
         let accepted = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,

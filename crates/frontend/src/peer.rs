@@ -2,10 +2,10 @@
 
 mod forwarded;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{
-    Stream, StreamExt,
+    StreamExt,
     future::BoxFuture,
     stream::{BoxStream, FuturesUnordered},
 };
@@ -27,7 +27,7 @@ use tidegate_controllers::{
     recovery, rollback_detection,
 };
 use tidegate_net::{
-    connection::{AcceptedConnection, PeerIdentity},
+    connection::{Connections, PeerIdentity},
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
@@ -64,31 +64,33 @@ const RAFT_CONCURRENCY_MAX: usize = 1_024;
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Serves peers until the node stops.
-pub async fn serve(
+pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
+    incoming: Connections,
     mut stop: watch::Receiver<bool>,
-) {
-    let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
-    let same_cluster = same_cluster(Arc::clone(&cluster));
-    let handler = PeerHandler { api, cluster, forwarded: ForwardedRequests::new(frontend) };
-    let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
-        .max_decoding_message_size(PEER_MESSAGE_MAX)
-        .max_encoding_message_size(PEER_MESSAGE_MAX);
-    let stopped = async move {
-        let _ = stop.wait_for(|stop| *stop).await;
-    };
-    let result = Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(1)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(2)))
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(4 << 20)
-        .add_service(InterceptedService::new(service, same_cluster))
-        .serve_with_incoming_shutdown(incoming, stopped)
-        .await;
-    if let Err(error) = result {
-        tracing::error!(%error, "the peer listener failed");
-    }
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
+        let same_cluster = same_cluster(Arc::clone(&cluster));
+        let handler = PeerHandler { api, cluster, forwarded: ForwardedRequests::new(frontend) };
+        let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
+            .max_decoding_message_size(PEER_MESSAGE_MAX)
+            .max_encoding_message_size(PEER_MESSAGE_MAX);
+        let stopped = async move {
+            let _ = stop.wait_for(|stop| *stop).await;
+        };
+        let result = Server::builder()
+            .http2_keepalive_interval(Some(Duration::from_secs(1)))
+            .http2_keepalive_timeout(Some(Duration::from_secs(2)))
+            .initial_stream_window_size(1 << 20)
+            .initial_connection_window_size(4 << 20)
+            .add_service(InterceptedService::new(service, same_cluster))
+            .serve_with_incoming_shutdown(incoming, stopped)
+            .await;
+        if let Err(error) = result {
+            tracing::error!(%error, "the peer listener failed");
+        }
+    })
 }
 
 /// Rejects the nodes of other clusters. A copy of this cluster, such as one restored from a backup,

@@ -86,7 +86,7 @@ impl Signer<'_> {
         let token = parts.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
         let hint = parts.headers.get(HINT_HEADER).and_then(|hint| hint.to_str().ok());
         Ok(IamResponse {
-            hint: hint.and_then(tidegate_policy::percent_decode).unwrap_or_default(),
+            hint: hint.and_then(tidegate_base::percent_decode).unwrap_or_default(),
             xml: String::from_utf8_lossy(&body.to_bytes()).into_owned(),
             token: token.unwrap_or_default().to_owned(),
         })

@@ -10,7 +10,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::{UnixMillis, catalog};
+use tidegate_base::UnixMillis;
+use tidegate_policy::catalog;
 
 use crate::{Permission, s3, services::Services, signature::Signature};
 pub use lookup::{KeyLookup, LookupTarget, Progress, Values};

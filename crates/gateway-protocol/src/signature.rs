@@ -25,7 +25,7 @@ use core::fmt;
 
 use http::{HeaderMap, HeaderValue, header::HOST, request::Parts};
 use tidegate_authn::{Secret, UNSIGNED_PAYLOAD, payload_hash};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{
     Error, ErrorKind, SignedString,

@@ -4,7 +4,7 @@ use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::request::Parts;
 use tidegate_authn::{Secret, SigningKey};
-use tidegate_policy::{UnixMillis, parse_date};
+use tidegate_base::{UnixMillis, parse_date};
 
 use crate::SignedString;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{Request, request::Parts};
 use tidegate_authn::Secret;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{
     Error, ErrorKind, Permission, Scope, UpstreamBody,

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
+use tidegate_base::UnixMillis;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, SignedString,
     access_log::{Effect, Outcome, PermissionRecord, Statement},
@@ -9,7 +10,6 @@ use tidegate_gateway_protocol::{
     payload::Batch,
     signature::{Credential, Signature},
 };
-use tidegate_policy::UnixMillis;
 pub(crate) use tidegate_proto::gateway::v1::Signer;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},

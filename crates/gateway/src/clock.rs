@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 /// Returns the wall-clock time.
 pub(crate) fn now() -> UnixMillis {

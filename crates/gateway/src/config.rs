@@ -9,12 +9,12 @@ use http::{
     uri::{Authority, Scheme},
 };
 use serde_json::json;
+use tidegate_base::AccountId;
 use tidegate_client::Credentials;
 use tidegate_gateway_protocol::{
     access_log::Record, s3::Profile, services::Services, signature::UpstreamKey,
 };
 use tidegate_net::proxy_protocol::TrustedProxies;
-use tidegate_policy::AccountId;
 
 /// The partition of all ARNs. Signers from other partitions are rejected.
 pub(crate) const PARTITION: &str = "aws";

@@ -5,6 +5,7 @@ mod statement;
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tidegate_gateway_protocol::condition_keys::ConditionKeys;
 use tidegate_gateway_protocol::s3::Profile;
 use tidegate_net::{
@@ -68,68 +69,71 @@ async fn watch_certificates(certificates: Arc<Reloader>, metrics: Arc<Metrics>) 
 
 impl Server {
     /// Checks the upstream and starts to serve. It does not wait for a node; see [`Self::ready`].
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        config.validate()?;
-        let metrics = Arc::new(Metrics::new());
-        metrics.audit_only.set(config.audit_only.into());
-        let certificates = Arc::new(Reloader::default());
-        let nodes = Nodes::new(&config.cluster, Arc::clone(&metrics), &certificates)?;
-        let (mut sockets, mut urls) = (Vec::new(), Vec::new());
-        for listener in &config.listeners {
-            let tls =
-                listener.tls.as_ref().map(|id| tls::acceptor(id, &certificates)).transpose()?;
-            let socket = bind(listener.address).await?;
-            let scheme = if tls.is_some() { "https" } else { "http" };
-            urls.push(format!("{scheme}://{}", socket.local_address()));
-            sockets.push((socket, tls));
-        }
-        let (mut admin, mut admin_url) = (JoinSet::new(), None);
-        if let Some(address) = config.admin_listen {
-            let socket = bind(address).await?;
-            admin_url = Some(format!("http://{}", socket.local_address()));
-            admin.spawn(admin::serve(socket, Arc::clone(&metrics)));
-        }
-        let url = config.url.clone().or_else(|| urls.first()?.parse().ok());
-        let upstream =
-            Upstream::connect(&config.upstream, Arc::clone(&metrics), &certificates).await?;
-        let gateway = Arc::new(Gateway {
-            url: url.ok_or_else(|| StartError::Config("the gateway needs a URL".into()))?,
-            nodes: nodes.with_writer(&config)?,
-            relay: RelayClient::new(&config.cluster, &certificates)?,
-            access_log: AccessLog::open(config.access_log.clone(), Arc::clone(&metrics))?,
-            namespace: Namespace::detect(&upstream, &config.upstream).await,
-            locks: Locks::default(),
-            condition_keys: ConditionKeys::new(&config.services, upstream.profile),
-            upstream,
-            metrics,
-            body_budget: Quota::new(BUFFERED_BYTES_MAX),
-            requests: Quota::new(REQUESTS_MAX),
-            config,
-        });
+    pub fn start(config: Config) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            config.validate()?;
+            let metrics = Arc::new(Metrics::new());
+            metrics.audit_only.set(config.audit_only.into());
+            let certificates = Arc::new(Reloader::default());
+            let nodes = Nodes::new(&config.cluster, Arc::clone(&metrics), &certificates)?;
+            let (mut sockets, mut urls) = (Vec::new(), Vec::new());
+            for listener in &config.listeners {
+                let tls =
+                    listener.tls.as_ref().map(|id| tls::acceptor(id, &certificates)).transpose()?;
+                let socket = bind(listener.address).await?;
+                let scheme = if tls.is_some() { "https" } else { "http" };
+                urls.push(format!("{scheme}://{}", socket.local_address()));
+                sockets.push((socket, tls));
+            }
+            let (mut admin, mut admin_url) = (JoinSet::new(), None);
+            if let Some(address) = config.admin_listen {
+                let socket = bind(address).await?;
+                admin_url = Some(format!("http://{}", socket.local_address()));
+                admin.spawn(admin::serve(socket, Arc::clone(&metrics)));
+            }
+            let url = config.url.clone().or_else(|| urls.first()?.parse().ok());
+            let upstream =
+                Upstream::connect(&config.upstream, Arc::clone(&metrics), &certificates).await?;
+            let gateway = Arc::new(Gateway {
+                url: url.ok_or_else(|| StartError::Config("the gateway needs a URL".into()))?,
+                nodes: nodes.with_writer(&config)?,
+                relay: RelayClient::new(&config.cluster, &certificates)?,
+                access_log: AccessLog::open(config.access_log.clone(), Arc::clone(&metrics))?,
+                namespace: Namespace::detect(&upstream, &config.upstream).await,
+                locks: Locks::default(),
+                condition_keys: ConditionKeys::new(&config.services, upstream.profile),
+                upstream,
+                metrics,
+                body_budget: Quota::new(BUFFERED_BYTES_MAX),
+                requests: Quota::new(REQUESTS_MAX),
+                config,
+            });
 
-        admin.spawn(watch_certificates(Arc::clone(&certificates), Arc::clone(&gateway.metrics)));
-        let limiter = ConnectionLimiter::new(CLIENT_CONNECTIONS_MAX);
-        let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
-        for (socket, tls) in sockets {
-            let (gateway, limiter) = (Arc::clone(&gateway), Arc::clone(&limiter));
-            let rejections = Arc::new(RejectionLog::new(socket.local_address()));
-            let draining = draining.subscribe();
-            let acceptor = Acceptor { gateway, tls, rejections, limiter, draining };
-            listeners.spawn(acceptor.run(socket));
-        }
-        let (sender, startup) = watch::channel(Startup::Waiting);
-        let mut health = JoinSet::new();
-        health.spawn(health::monitor(Arc::clone(&gateway), sender));
-        Ok(Self {
-            gateway,
-            urls,
-            admin_url,
-            certificates,
-            startup,
-            draining,
-            listeners,
-            health,
-            admin,
+            admin
+                .spawn(watch_certificates(Arc::clone(&certificates), Arc::clone(&gateway.metrics)));
+            let limiter = ConnectionLimiter::new(CLIENT_CONNECTIONS_MAX);
+            let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
+            for (socket, tls) in sockets {
+                let (gateway, limiter) = (Arc::clone(&gateway), Arc::clone(&limiter));
+                let rejections = Arc::new(RejectionLog::new(socket.local_address()));
+                let draining = draining.subscribe();
+                let acceptor = Acceptor { gateway, tls, rejections, limiter, draining };
+                listeners.spawn(acceptor.run(socket));
+            }
+            let (sender, startup) = watch::channel(Startup::Waiting);
+            let mut health = JoinSet::new();
+            health.spawn(health::monitor(Arc::clone(&gateway), sender));
+            Ok(Self {
+                gateway,
+                urls,
+                admin_url,
+                certificates,
+                startup,
+                draining,
+                listeners,
+                health,
+                admin,
+            })
         })
     }
 

@@ -5,7 +5,7 @@
 //! sample: the format's name and the bytes in hexadecimal.
 //!
 //! Until the first tagged release, formats change in place and the files are regenerated in the
-//! same commit: `TIDEGATE_GOLDEN=update cargo test --workspace --lib golden`.
+//! same commit: `TIDEGATE_GOLDEN=update cargo test --workspace --tests golden`.
 
 mod schema;
 
@@ -86,7 +86,7 @@ fn check_file(file: &Path, formats: &[Format], update: bool) -> Vec<String> {
     if !names.is_empty() {
         problems.push(format!(
             "{}: the format of {names:?} changed. If that is intended, run \
-             `TIDEGATE_GOLDEN=update cargo test --workspace --lib golden`",
+             `TIDEGATE_GOLDEN=update cargo test --workspace --tests golden`",
             file.display()
         ));
     }

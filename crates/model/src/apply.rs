@@ -33,7 +33,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_policy::{AccountId, Context};
+use tidegate_base::AccountId;
+use tidegate_policy::Context;
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use crate::{

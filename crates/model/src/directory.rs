@@ -16,7 +16,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::{GroupId, Record};
 
 use crate::{

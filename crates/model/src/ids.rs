@@ -1,6 +1,6 @@
 //! Unique IDs and access key IDs in AWS format.
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 

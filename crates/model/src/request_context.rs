@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidegate_policy::{Context, UnixMillis, Value};
+use tidegate_base::UnixMillis;
+use tidegate_policy::{Context, Value};
 
 use crate::{
     Envelope,

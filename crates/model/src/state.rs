@@ -15,9 +15,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
+use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
-    AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed,
-    catalog::ServiceDefinitions,
+    CompiledPolicy, PolicyKind, PolicySource, aws_managed, catalog::ServiceDefinitions,
 };
 use tidegate_replica::Record;
 

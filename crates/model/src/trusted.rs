@@ -5,7 +5,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
+use tidegate_base::{AccountId, Arn};
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{
     AccountState, EntityKind,

@@ -184,6 +184,9 @@ impl Handshake {
 const ACCEPT_QUEUE_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The connections that a listener has accepted, after their handshakes.
+pub type Connections = futures::stream::BoxStream<'static, io::Result<AcceptedConnection>>;
+
 /// Returns the stream of connections accepted on `listener`.
 ///
 /// Handshakes run concurrently, so a slow client does not block others. At most `connections_max`
@@ -194,7 +197,7 @@ pub fn incoming(
     handshake: Handshake,
     proxies: TrustedProxies,
     connections_max: usize,
-) -> impl futures::Stream<Item = io::Result<AcceptedConnection>> + Send {
+) -> Connections {
     let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
     let limiter = ConnectionLimiter::new(connections_max);
     let proxies = Arc::new(proxies);
@@ -231,5 +234,5 @@ pub fn incoming(
             }
         }
     });
-    async_stream::stream! { while let Some(connection) = rx.recv().await { yield connection; } }
+    Box::pin(futures::stream::poll_fn(move |cx| rx.poll_recv(cx)))
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use rand::RngCore;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_replica::NodeId;
 pub use tidegate_store::Engine;
 use tidegate_store::MemoryEngine;

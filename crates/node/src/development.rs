@@ -1,10 +1,10 @@
 //! Credentials for services that run in the process of a development cluster.
 
 use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_model::ids;
 use tidegate_net::platform::random_id;
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 

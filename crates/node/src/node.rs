@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use tidegate_api::Api;
 use tidegate_audit_log::{AuditLog, writer};
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, NodeStatus, propagation_delay::PropagationDelay};
 use tidegate_controllers::{Controllers, membership::decommission, rollback_detection};
 use tidegate_net::fault_injection::LinkModel;
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{ServiceError, Token, View};
 
@@ -135,13 +135,19 @@ impl Node {
     /// # Errors
     /// The cluster is not in development mode, or a command is rejected. In the latter case some
     /// accounts may exist, and the cluster should be reset.
-    pub async fn seed(&self, accounts: &[SeedAccount]) -> Result<String, ServiceError> {
-        seed::accounts(&self.cluster, accounts).await
+    pub fn seed<'a>(
+        &'a self,
+        accounts: &'a [SeedAccount],
+    ) -> BoxFuture<'a, Result<String, ServiceError>> {
+        Box::pin(async move { seed::accounts(&self.cluster, accounts).await })
     }
 
     /// Sets the password of the operator's root user, in development mode, unless it has one.
-    pub async fn seed_root_password(&self, password: &str) -> Result<(), ServiceError> {
-        seed::root_password(&self.cluster, password).await
+    pub fn seed_root_password<'a>(
+        &'a self,
+        password: &'a str,
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move { seed::root_password(&self.cluster, password).await })
     }
 
     /// Issues a session for the federated user `name` of the operator account. It is limited to
@@ -180,34 +186,38 @@ impl Node {
 
     /// Stops the node gracefully while its cluster keeps running: transfers leadership, drains
     /// client requests, and then calls [`Node::shutdown`].
-    pub async fn retire(mut self) {
-        self.cluster.health.is_stopping.store(true, Ordering::Release);
-        decommission::before_stop(&self.cluster).await;
-        self.supervisor.begin_shutdown();
-        self.listeners.stop_clients();
-        let drained = self.supervisor.drain_client_listeners();
-        if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-            tracing::info!("drain timed out; aborting in-flight requests");
-        }
-        self.audit_log.before_stop().await;
-        self.shutdown().await;
+    pub fn retire(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.cluster.health.is_stopping.store(true, Ordering::Release);
+            decommission::before_stop(&self.cluster).await;
+            self.supervisor.begin_shutdown();
+            self.listeners.stop_clients();
+            let drained = self.supervisor.drain_client_listeners();
+            if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
+                tracing::info!("drain timed out; aborting in-flight requests");
+            }
+            self.audit_log.before_stop().await;
+            self.shutdown().await;
+        })
     }
 
     /// Stops the listeners, Raft groups and tasks. Acknowledged writes are already durable.
-    pub async fn shutdown(self) {
-        self.api.shutdown();
-        self.supervisor.begin_shutdown();
-        self.listeners.stop_clients();
-        self.listeners.stop_peers();
-        let groups: Vec<_> = self.cluster.groups.read().values().cloned().collect();
-        for group in groups {
-            group.shutdown().await;
-        }
-        self.supervisor.abort_all().await;
-        writer::shutdown(&self.audit_log, self.audit_writer).await;
-        let counters = &self.controllers.store_counters;
-        rollback_detection::announce_shutdown(&self.cluster, counters).await;
-        self.cluster.peers.set(&BTreeMap::new());
-        self.cluster.groups.write().clear();
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.api.shutdown();
+            self.supervisor.begin_shutdown();
+            self.listeners.stop_clients();
+            self.listeners.stop_peers();
+            let groups: Vec<_> = self.cluster.groups.read().values().cloned().collect();
+            for group in groups {
+                group.shutdown().await;
+            }
+            self.supervisor.abort_all().await;
+            writer::shutdown(&self.audit_log, self.audit_writer).await;
+            let counters = &self.controllers.store_counters;
+            rollback_detection::announce_shutdown(&self.cluster, counters).await;
+            self.cluster.peers.set(&BTreeMap::new());
+            self.cluster.groups.write().clear();
+        })
     }
 }

@@ -2,6 +2,7 @@
 
 use futures::future::try_join_all;
 use tidegate_authn::{Secret, hash_password};
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_controllers::bootstrap::system_caller;
 use tidegate_model::{
@@ -13,7 +14,6 @@ use tidegate_model::{
     sign_in::{ChangeSignIn, SignInChange},
 };
 use tidegate_net::{blocking, platform::random_id};
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{Reason, ServiceError};
 

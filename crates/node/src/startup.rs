@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidegate_api::{Api, usage};
 use tidegate_audit_log::{AuditLog, pull, sinks, writer};
 use tidegate_cluster::{
@@ -31,57 +32,66 @@ use crate::{
 
 impl Node {
     /// Starts a node. It listens immediately; [`Node::ready`] reports when it can serve decisions.
-    pub async fn start(
+    pub fn start(
         config: NodeConfig,
         platform: Arc<dyn Platform>,
-    ) -> Result<Self, StartError> {
-        config.check()?;
-        let load = || NodeTls::load(&config.tls, &config.cluster, NodeId(config.node));
-        let tls = platform.tls().then(load).transpose()?;
-        let console_handshake = console::handshake(&config.console, tls.clone())?;
-        let storage = Storage::open(config, platform.as_ref()).await?;
-        check_stored_state(&storage)?;
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            config.check()?;
+            let load = || NodeTls::load(&config.tls, &config.cluster, NodeId(config.node));
+            let tls = platform.tls().then(load).transpose()?;
+            let console_handshake = console::handshake(&config.console, tls.clone())?;
+            let storage = Storage::open(config, platform.as_ref()).await?;
+            check_stored_state(&storage)?;
 
-        let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
-        let controllers = Arc::new(Controllers::open(&cluster).await?);
-        let node_key = Arc::clone(cluster.attestation.key());
-        let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
-        tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
-        let api = Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
-        let api = Arc::new(api);
-        let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
+            let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
+            let controllers = Arc::new(Controllers::open(&cluster).await?);
+            let node_key = Arc::clone(cluster.attestation.key());
+            let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
+            tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
+            let api =
+                Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
+            let api = Arc::new(api);
+            let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
 
-        cluster.peers.set(&topology::peer_addresses(&cluster, &cluster.views.load()));
-        check_with_peers(&cluster, &controllers).await?;
-        cluster.record_keys().await.map_err(StartError::Store)?;
-        let mut supervisor = Supervisor::default();
-        supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
-        let peers = Arc::clone(&cluster.peers);
-        supervisor.spawn("peer_streams", TaskKind::Service, async move { peers.panicked().await });
-        let links =
-            cluster.config.links.iter().map(LinkConfig::to_rule).collect::<Result<_, _>>()?;
-        // Initializing these during the first request would block all others.
-        let _services = catalog::services();
-        grpc::prepare();
-        let admissions = Arc::clone(&controllers.admissions);
-        let topology = TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
-        let listeners =
-            Listeners::start(&cluster, &frontend, tls, console_handshake, &mut supervisor).await?;
+            cluster.peers.set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+            check_with_peers(&cluster, &controllers).await?;
+            cluster.record_keys().await.map_err(StartError::Store)?;
+            let mut supervisor = Supervisor::default();
+            supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
+            let peers = Arc::clone(&cluster.peers);
+            supervisor.spawn(
+                "peer_streams",
+                TaskKind::Service,
+                async move { peers.panicked().await },
+            );
+            let links =
+                cluster.config.links.iter().map(LinkConfig::to_rule).collect::<Result<_, _>>()?;
+            // Initializing these during the first request would block all others.
+            let _services = catalog::services();
+            grpc::prepare();
+            let admissions = Arc::clone(&controllers.admissions);
+            let topology =
+                TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
+            let listeners =
+                Listeners::start(&cluster, &frontend, tls, console_handshake, &mut supervisor)
+                    .await?;
 
-        consistency_check::restore_fences(&cluster, &controllers.fences)?;
-        let log = Arc::clone(&audit_log);
-        let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
-        for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
-            supervisor.spawn(task.name, TaskKind::Controller, task.future);
-        }
-        let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage));
-        supervisor.spawn("usage_writer", TaskKind::Service, task);
-        let audit_writer = writer::Writer::default();
-        let task = writer::run(Arc::clone(&audit_log), audit_writer.clone());
-        supervisor.spawn("audit_writer", TaskKind::Service, task);
-        supervisor.spawn("audit_pull", TaskKind::Service, pull::run(Arc::clone(&audit_log)));
-        supervisor.spawn("audit_sinks", TaskKind::Service, sinks::run(Arc::clone(&audit_log)));
-        Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
+            consistency_check::restore_fences(&cluster, &controllers.fences)?;
+            let log = Arc::clone(&audit_log);
+            let clock_alarms = Box::new(move |message| log.report_wrong_clock(message));
+            for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
+                supervisor.spawn(task.name, TaskKind::Controller, task.future);
+            }
+            let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage));
+            supervisor.spawn("usage_writer", TaskKind::Service, task);
+            let audit_writer = writer::Writer::default();
+            let task = writer::run(Arc::clone(&audit_log), audit_writer.clone());
+            supervisor.spawn("audit_writer", TaskKind::Service, task);
+            supervisor.spawn("audit_pull", TaskKind::Service, pull::run(Arc::clone(&audit_log)));
+            supervisor.spawn("audit_sinks", TaskKind::Service, sinks::run(Arc::clone(&audit_log)));
+            Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
+        })
     }
 }
 

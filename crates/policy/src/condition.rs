@@ -1,5 +1,7 @@
 //! Compiled conditions. Policy values are converted to the operator's type at compile time.
 
+use tidegate_base::parse_date;
+
 use crate::{
     Operator, Request, TagKeyCase, base64,
     document::ConditionEntry,
@@ -9,7 +11,6 @@ use crate::{
     operator::{Comparison, Order, Qualifier},
     rules::Rules,
     template::Template,
-    time::parse_date,
     truth::Truth,
     wildcard::is_arn,
 };

@@ -8,7 +8,6 @@
 #[cfg(feature = "mutation-testing")]
 pub use crate::injected_bugs::undetected_bugs;
 pub use crate::{
-    arn::{PARTITIONS, path_and_name},
     base64::is_valid as is_base64,
     condition::Condition,
     decide::Waived,

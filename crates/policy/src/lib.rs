@@ -84,9 +84,7 @@
 extern crate self as tidegate_policy;
 
 // Core types.
-mod account;
 mod action;
-mod arn;
 mod budget;
 mod context;
 mod organization;
@@ -94,8 +92,6 @@ mod principal;
 mod request;
 mod session;
 mod source;
-mod time;
-pub mod units;
 
 // Parsing and printing.
 pub mod aws;
@@ -105,7 +101,6 @@ mod json;
 mod lint_code;
 mod operator;
 mod parse;
-mod percent;
 mod principal_names;
 mod print;
 
@@ -142,9 +137,7 @@ mod type_results;
 mod typo;
 mod unknown_keys;
 
-pub use account::{AccountId, AccountIdError};
 pub use action::{Action, ActionError};
-pub use arn::{Arn, ArnError};
 pub use budget::{Budget, Exhausted, WorkLimit};
 pub use compile::CompiledPolicy;
 pub use composed::ComposedPolicies;
@@ -160,12 +153,11 @@ pub use grants::grants_service;
 pub use lint_code::{LintCode, LintLevel};
 pub use operator::Operator;
 pub use organization::Organization;
-pub use percent::percent_decode;
 pub use policy_set::PolicySet;
 pub use principal::{Principal, PrincipalKind};
 pub use principal_names::rename_principals;
 pub use request::{Request, ResourceFacts};
 pub use session::SessionContext;
 pub use source::{PolicySource, PolicyType};
-pub use time::{UnixMillis, parse_date};
+pub use tidegate_base::{AccountId, Arn, UnixMillis};
 pub use wildcard::wildcard_matches;

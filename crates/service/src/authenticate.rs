@@ -6,13 +6,12 @@ use tidegate_authn::{
     CachedKey, ClusterKey, IssuerSignature, RequestSignature, Secret, Session, SessionError,
     SessionKind, SessionTag, SigningKey, SigningKeyCache,
 };
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
     command::caller_kind, record::Tag,
 };
-use tidegate_policy::{
-    AccountId, Arn, Budget, Context, Organization, Request, UnixMillis, WorkLimit,
-};
+use tidegate_policy::{Budget, Context, Organization, Request, WorkLimit};
 use tidegate_replica::GroupId;
 
 use crate::{CheckLog, Denial, Reason, ServiceError, View, check_caller_status, federation};

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use tidegate_authn::{CLOCK_SKEW_SECONDS, ClusterKey, JwkSet, Jws};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, CallerRef, federation::OutboundKey};
-use tidegate_policy::{AccountId, Context, UnixMillis};
+use tidegate_policy::Context;
 
 use crate::{Caller, Reason, ServiceError, View, check_caller_status, open_caller_token};
 

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use tidegate_base::{AccountId, Arn};
 use tidegate_model::{
     AccountState, ResolvedCaller,
     node_local::{Claim, Quarantine, ROOT_ENTITY, Target, check_can_quarantine, target_kind},
 };
-use tidegate_policy::{AccountId, Action, Arn, Context, PrincipalKind, Request};
+use tidegate_policy::{Action, Context, PrincipalKind, Request};
 
 use crate::{View, quarantine::operator_account};
 

@@ -1,12 +1,12 @@
 //! Determines which users and access keys a change to an account's controls would affect.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState,
     compliance::{Control, Controls},
     node_local::ROOT_ENTITY,
     sign_in::DAY_MILLIS,
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     View,

@@ -15,12 +15,13 @@ mod web_identity;
 
 use std::sync::{Arc, LazyLock};
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
     node_local::{Quarantine, QuarantineSubject},
 };
 use tidegate_policy::{
-    Action, ActionError, Budget, Context, Decision, Effect, Explanation, Request, UnixMillis,
+    Action, ActionError, Budget, Context, Decision, Effect, Explanation, Request,
 };
 use tidegate_replica::GroupId;
 

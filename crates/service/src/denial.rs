@@ -7,7 +7,8 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value as Json, json};
 use tidegate_authn::{ClusterKey, SealError};
-use tidegate_policy::{AccountId, Decision, Effect, Principal, Request, StatementRef};
+use tidegate_base::AccountId;
+use tidegate_policy::{Decision, Effect, Principal, Request, StatementRef};
 
 /// Maximum length of an encoded message in characters, as in AWS.
 pub const AUTHORIZATION_MESSAGE_MAX: usize = 10_240;

@@ -5,6 +5,7 @@ use tidegate_authn::{
     ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionKind, SessionTag,
     payload_hash,
 };
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, ResourceKind,
     command::ContextEntry,
@@ -14,8 +15,7 @@ use tidegate_model::{
     resource::{OidcProvider, ResourceBody},
 };
 use tidegate_policy::{
-    AccountId, Action, Arn, Budget, Context, PolicySet, Principal, Request, UnixMillis, WorkLimit,
-    authorize,
+    Action, Budget, Context, PolicySet, Principal, Request, WorkLimit, authorize,
 };
 
 use crate::{

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     AccountState, EntityKind, Rejection,
     command::LiftQuarantine,
@@ -13,7 +14,7 @@ use tidegate_model::{
         check_quota, check_reason, revoked_before, target_kind,
     },
 };
-use tidegate_policy::{AccountId, Arn, PrincipalKind, UnixMillis};
+use tidegate_policy::PrincipalKind;
 use tidegate_replica::NodeId;
 
 use crate::{

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, ResolvedCaller,
     command::caller_kind,
@@ -12,9 +13,7 @@ use tidegate_model::{
     node_local::{self, Quarantine, QuarantineSubject, is_session_revoked},
     sign_in::sign_in_session_name,
 };
-use tidegate_policy::{
-    AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, UnixMillis,
-};
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use crate::{Reason, ServiceError, View, claim_validator};
 

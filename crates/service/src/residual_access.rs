@@ -3,6 +3,7 @@
 //! An administrator creates the keys of everyone in an account, so denying all of them
 //! automatically would take the account down. Instead they are listed for a human to review.
 
+use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, RequiredPermission, ResourceKind,
     node_local::{Quarantine, QuarantineSubject, Target, target_kind},
@@ -10,7 +11,6 @@ use tidegate_model::{
     record::AccessKey,
     resource::{Resource, ResourceBody, split_owned_name},
 };
-use tidegate_policy::AccountId;
 
 use crate::{
     Caller, View,

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState,
     compliance::lineage_user,
     node_local::{QuarantineSubject, ROOT_ENTITY},
     sign_in::SIGN_IN_SESSION_MILLIS_MAX,
 };
-use tidegate_policy::{AccountId, Context, PrincipalKind, UnixMillis};
+use tidegate_policy::{Context, PrincipalKind};
 
 use crate::{
     Caller, Reason, ServiceError, View,

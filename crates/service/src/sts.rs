@@ -11,6 +11,7 @@ mod user;
 use std::{sync::Arc, time::Duration};
 
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind};
+use tidegate_base::{Arn, UnixMillis};
 use tidegate_model::{
     AccountState,
     command::caller_kind,
@@ -18,8 +19,8 @@ use tidegate_model::{
     record::{Role, Tag},
 };
 use tidegate_policy::{
-    Action, Arn, Context, Principal, PrincipalKind, Request, ResourceFacts, SessionContext,
-    UnixMillis, WorkLimit, authorize,
+    Action, Context, Principal, PrincipalKind, Request, ResourceFacts, SessionContext, WorkLimit,
+    authorize,
 };
 
 use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};

@@ -3,12 +3,13 @@
 
 mod services;
 
+use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, Command, GroupState, Rejection,
     record::{Role, TrustedPrincipal},
     trusted::{account_of, is_entity},
 };
-use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, rename_principals};
+use tidegate_policy::{PolicyDocument, PolicyKind, rename_principals};
 
 use crate::View;
 

@@ -5,10 +5,11 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
+use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, DirectoryState, GroupState, node_local::NodeLocalState, record::Placement,
 };
-use tidegate_policy::{AccountId, Organization};
+use tidegate_policy::Organization;
 use tidegate_replica::{Clock, Dot, GroupId, Origin};
 
 use crate::{Reason, ServiceError};

@@ -19,6 +19,7 @@ use std::process::ExitCode;
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Parses the process's arguments and runs the command.
+#[tokio::main]
 pub async fn run() -> ExitCode {
     // Connections and the store both need file descriptors, and the usual soft limit of 1,024
     // exists only for select(2). If it cannot be raised, continue with the current limit.

@@ -350,7 +350,7 @@ impl AuditRecord {
     /// Adds the alarm facts that depend on the command.
     fn flag_command(&self, event: &mut Event, envelope: &Envelope) {
         let view = self.api.cluster.views.load();
-        let id = tidegate_policy::AccountId::from_u64(envelope.account).ok();
+        let id = tidegate_base::AccountId::from_u64(envelope.account).ok();
         let account = id.and_then(|id| view.account(id).ok());
         if let Some((account, command)) = account.zip(envelope.command.as_ref()) {
             flag_command(event, account, command);

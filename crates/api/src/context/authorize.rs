@@ -122,7 +122,7 @@ impl Context {
     }
 
     /// Returns the ARN that represents an account in permission checks: that of its root user.
-    pub fn account_arn(&self, account: tidegate_policy::AccountId) -> String {
+    pub fn account_arn(&self, account: tidegate_base::AccountId) -> String {
         tidegate_service::account_arn(&self.api.cluster.views.load(), account)
     }
 

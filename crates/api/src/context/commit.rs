@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidegate_authn::payload_hash;
+use tidegate_base::AccountId;
 use tidegate_cluster::{forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
     AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, ResourceKind,
@@ -11,7 +12,7 @@ use tidegate_model::{
     encode_context, permissions,
 };
 use tidegate_net::telemetry::trace;
-use tidegate_policy::{AccountId, PrincipalKind};
+use tidegate_policy::PrincipalKind;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{
     Caller, Reason, ServiceError, UnknownPrincipal, View, find_principals, find_unknown_principal,

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, truncate_text};
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
-use tidegate_policy::{
-    Decision, Effect, SessionContext, UnixMillis, plan::Filter, wildcard_matches,
-};
+use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
 use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, Plan, open_caller_token};
 
 use super::AuthorizationRequest;

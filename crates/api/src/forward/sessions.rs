@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use tidegate_authn::Session;
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, peer_authz::is_reachable};
-use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{ForwardCallResponse, ForwardedCall};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};

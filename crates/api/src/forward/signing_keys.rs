@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, peer_authz::is_reachable, peers::PeerCallError};
-use tidegate_policy::UnixMillis;
 use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};

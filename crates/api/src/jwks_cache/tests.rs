@@ -13,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer as Authority, KeyP
 use rustls::{ServerConfig, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 use tidegate_authn::{JwsAlgorithm, TokenKey, certificate_thumbprint};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
 

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 /// Maximum failed attempts per secret and period.
 const FAILURES_MAX: u32 = 5;

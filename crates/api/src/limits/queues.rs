@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_net::{fair_limiter::FairQueue, platform::Platform};
-use tidegate_policy::AccountId;
 use tidegate_service::{Reason, ServiceError};
 use tokio::{runtime::Handle, sync::watch};
 

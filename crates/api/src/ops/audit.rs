@@ -12,12 +12,12 @@ use tidegate_audit_log::{
     search::{AuditReader, Search},
     sinks::{self, SinkTarget},
 };
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     Command, ResourceKind,
     command::ResumeSinks,
     resource::{AuditSink, ChangeResource, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1 as pb;
 use tidegate_service::{Reason, ServiceError};
 

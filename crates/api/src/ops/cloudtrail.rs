@@ -15,7 +15,7 @@ use tidegate_audit_log::{
     search::{AuditReader, Search, SearchResults, invalid},
     sinks,
 };
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{context::Context, error::ApiError};

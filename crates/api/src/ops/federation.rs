@@ -11,7 +11,7 @@ pub(crate) mod web_identity;
 
 use tidegate_audit::Identity;
 use tidegate_aws_protocol::{Code, Fields};
-use tidegate_policy::{AccountId, Arn};
+use tidegate_base::{AccountId, Arn};
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeFederated, ProviderAssertion, assume_federated};
 

@@ -10,9 +10,9 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::record::Placement;
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
 use tidegate_replica::{
     Clock, Coverage, CoverageScope, Dot, GroupId, NodeId, PropagationEvent, RegionName,

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tidegate_authn::payload_hash;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::clock_status;
 use tidegate_model::{
     Command,
     node_local::{Claim, NodeLocalKey, Quarantine, target_kind},
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
 use tidegate_replica::{Clock, CoverageScope, GroupId};
 use tidegate_service::{

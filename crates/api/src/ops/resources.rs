@@ -1,6 +1,7 @@
 //! The registry of resources behind a gateway. Only the operator's account can change it, and every
 //! account can read its own entries.
 
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     Command, RegisteredResource, Rejection, Reply, check_resource_policy,
     registered_resource::{
@@ -8,7 +9,7 @@ use tidegate_model::{
         ResourceArn, ResourcePolicy,
     },
 };
-use tidegate_policy::{AccountId, Arn, PolicyKind, UnixMillis, aws};
+use tidegate_policy::{PolicyKind, aws};
 use tidegate_policy_analysis::checks::{self, CheckError, CheckResult};
 use tidegate_proto::{common::v1::ResponseMetadata, resource::v1 as pb};
 use tidegate_replica::GroupId;

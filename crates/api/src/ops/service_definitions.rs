@@ -1,10 +1,11 @@
 //! The definitions of an account's own services.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Rejection, ResourceKind,
     resource::{Resource, StoredDefinition},
 };
-use tidegate_policy::{UnixMillis, catalog::ServiceDefinition};
+use tidegate_policy::catalog::ServiceDefinition;
 use tidegate_proto::definition::v1 as pb;
 use tidegate_service::ServiceError;
 

@@ -7,6 +7,7 @@ pub mod providers;
 
 use std::collections::BTreeMap;
 
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Command,
     node_local::ROOT_ENTITY,
@@ -14,7 +15,6 @@ use tidegate_model::{
         ChangeSignIn, NewProvider, RevokeSignIns, SignInChange, SignInProvider, SignInSession,
     },
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::{common::v1::ResponseMetadata, iam::v1 as pb};
 use tidegate_service::{Caller, ServiceError};
 

@@ -3,8 +3,9 @@
 use http::HeaderName;
 use tidegate_authn::Session;
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::AccountState;
-use tidegate_policy::{AccountId, Arn, UnixMillis, aws_managed};
+use tidegate_policy::aws_managed;
 use tidegate_replica::GroupId;
 use tidegate_service::{
     self as service, AssumeRole, AssumeRoot, GetFederationToken, check_can_assume_roles,

@@ -2,13 +2,13 @@
 
 use tidegate_audit::Identity;
 use tidegate_authn::InstanceSecret;
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Command, Reply, ResourceKind,
     resource::{
         ChangeResource, EC2, Instance, Resource, ResourceBody, ResourceChange, instance_role,
     },
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::{sts::v1::Credentials, workload::v1 as pb};
 use tidegate_replica::{GroupId, RegionName};
 use tidegate_service::{Reason, ServiceError, instance_credentials};

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use tidegate_base::UnixMillis;
 use tidegate_model::node_local::{LastUsed, NodeLocalKey, last_access_key};
-use tidegate_policy::{Principal, UnixMillis, catalog};
+use tidegate_policy::{Principal, catalog};
 use tidegate_service::View;
 
 use super::ById;
@@ -161,7 +162,7 @@ mod tests {
     #[test]
     fn flushes_known_services_once() {
         let (accesses, view) = (Accesses::default(), View::default());
-        let account: tidegate_policy::AccountId = "123456789012".parse().unwrap();
+        let account: tidegate_base::AccountId = "123456789012".parse().unwrap();
         let ada = Principal::user(account, "/", "ada", "AIDA1");
         let now = UnixMillis(600_000_000);
         let operation = Operation::new(Service::Iam, "CreateUser", Kind::Write, &[]);

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, NodeStatus, clock::OFFSET_MAX, clock_status};
 use tidegate_model::{
     AccountState,
@@ -18,7 +19,6 @@ use tidegate_model::{
         CHECKPOINT_MILLIS_MAX, CHECKPOINT_MILLIS_MIN, LastUsed, NodeLocalKey, UsageCheckpoint,
     },
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::Origin;
 use tidegate_service::View;
 

@@ -4,8 +4,8 @@ use tidegate_audit::{
     Event, LoggedEvent,
     alarms::{self, Alarm, Rule},
 };
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, resource::SinkDeletion};
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{check_lineage_accounts, is_creator_quarantined};
 
 use super::Sink;

@@ -127,7 +127,7 @@ async fn digest_key(log: &AuditLog) -> Result<TokenKey, DeliveryError> {
 }
 
 fn account_exists(log: &AuditLog, account: u64) -> bool {
-    tidegate_policy::AccountId::from_u64(account)
+    tidegate_base::AccountId::from_u64(account)
         .is_ok_and(|id| log.cluster.views.load().directory.account(id).is_some())
 }
 

@@ -15,9 +15,9 @@ use tidegate_audit::{
 };
 use tidegate_authn::{Secret, amz_date, payload_hash, sign_put};
 use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_base::UnixMillis;
 use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_net::egress::Fetcher;
-use tidegate_policy::UnixMillis;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Timeout for one file or batch.

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use roxmltree::{Document, Node};
-use tidegate_policy::{UnixMillis, parse_date};
+use tidegate_base::{UnixMillis, parse_date};
 
 use super::{
     SamlError, SamlMetadata, SamlRejection,

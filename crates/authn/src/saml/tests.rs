@@ -11,7 +11,7 @@ use aws_lc_rs::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use proptest::{prelude::*, sample::Index};
 use serde::Deserialize;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{canonical::canonicalize, *};
 

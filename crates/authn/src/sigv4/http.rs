@@ -12,7 +12,7 @@ use super::{
     ALGORITHM, AuthnError, RequestSignature, SigningKey, amz_date, parse_amz_date, payload_hash,
     string_to_sign_for,
 };
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 /// Maximum clock skew of a client: 15 minutes, as in IAM and STS.
 const SKEW_MAX_MILLIS: u64 = 900_000;

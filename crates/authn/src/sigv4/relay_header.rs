@@ -10,7 +10,7 @@
 
 use std::{fmt, net::IpAddr};
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{AuthnError, HttpRequest, SERVICE, SigningKey, amz_date, payload_hash, sign};
 use crate::Secret;

@@ -4,7 +4,7 @@
 //! the credential, so that the time and scope that are checked are the ones that were signed.
 
 use aws_lc_rs::hmac;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{ALGORITHM, AuthnError, RequestSignature, SigningKey, amz_date};
 

@@ -1,7 +1,7 @@
 //! Encodes responses as JSON, which STS returns on request. Kubernetes authenticators rely on this.
 
 use serde_json::{Map, Value as Json, json};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use crate::{AwsError, Fields, Value, api::Operation};
 

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_replica::NodeId;
 
 /// Two clocks disagree if they are certainly further apart than this.

@@ -1,13 +1,13 @@
 //! Determines which commands a peer may forward to a leader.
 
 use bytes::Bytes;
+use tidegate_base::AccountId;
 use tidegate_model::{
     Command, Envelope,
     command::caller_kind,
     membership::{MembershipChange, MigrationStep},
     recovery::RecoverGroups,
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 

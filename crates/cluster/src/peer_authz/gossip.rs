@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_model::{
     DirectoryState, Key,
     record::{ApplyVersion, Placement},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record};
 use tidegate_service::View;
 use tonic::{Status, metadata::MetadataValue};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_model::{
     Command, Envelope, SetQuota,
     command::{ResetTime, caller_kind},
 };
-use tidegate_policy::AccountId;
 use tidegate_service::{
     Caller, Reason, ServiceError, View, account_arn, check_caller_status, check_foreign_lift,
     is_operator,

@@ -6,8 +6,8 @@ use tidegate_authn::{
     merkle::{self, Hash},
     verify_signature,
 };
+use tidegate_base::AccountId;
 use tidegate_model::Key;
-use tidegate_policy::AccountId;
 use tidegate_replica::{Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record};
 use tidegate_service::View;
 

@@ -2,12 +2,12 @@
 
 mod outbox;
 
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, Command, Key,
     command::{CreateUser, InitAccount, caller_kind},
     record::{AccessKey, Placement},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::NodeId;
 use tidegate_service::View;
 use tidegate_store::{Committer, Engine, MemoryEngine, RecordChange};

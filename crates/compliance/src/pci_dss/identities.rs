@@ -1,7 +1,7 @@
 //! The checks of requirements 7 and 8, which depend on the account.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{compliance::Control, resource::PasswordPolicy, sign_in::DAY_MILLIS};
-use tidegate_policy::UnixMillis;
 
 use crate::{
     facts::{Facts, Review, THIRD_PARTY_TAG, User, UserKind},

@@ -4,6 +4,7 @@ use core::{ops::Bound, time::Duration};
 use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::{ChangeMembers, EmptyNode, async_runtime::WatchReceiver};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, Tree};
@@ -47,24 +48,26 @@ impl Group {
     /// # Errors
     ///
     /// Fails if a step takes longer than `step` or this node is not the leader.
-    pub async fn change_voters(
-        &self,
-        voters: &BTreeSet<NodeId>,
+    pub fn change_voters<'a>(
+        &'a self,
+        voters: &'a BTreeSet<NodeId>,
         step: Duration,
-    ) -> Result<bool, MembershipError> {
-        let target: BTreeSet<u64> = voters.iter().map(|v| v.0).collect();
-        let (configs, known) = self.membership();
-        if configs == [target.clone()] {
-            return Ok(true);
-        }
-        let raft = &self.0.raft;
-        for new in target.difference(&known) {
-            let catch_up = raft.add_learner(*new, EmptyNode {}, true);
-            membership(tokio::time::timeout(step, catch_up).await)?;
-        }
-        let change = raft.change_membership(target, true);
-        membership(tokio::time::timeout(step, change).await)?;
-        Ok(false)
+    ) -> BoxFuture<'a, Result<bool, MembershipError>> {
+        Box::pin(async move {
+            let target: BTreeSet<u64> = voters.iter().map(|v| v.0).collect();
+            let (configs, known) = self.membership();
+            if configs == [target.clone()] {
+                return Ok(true);
+            }
+            let raft = &self.0.raft;
+            for new in target.difference(&known) {
+                let catch_up = raft.add_learner(*new, EmptyNode {}, true);
+                membership(tokio::time::timeout(step, catch_up).await)?;
+            }
+            let change = raft.change_membership(target, true);
+            membership(tokio::time::timeout(step, change).await)?;
+            Ok(false)
+        })
     }
 
     /// Stops replicating to these learners.
@@ -72,14 +75,16 @@ impl Group {
     /// # Errors
     ///
     /// See [`Group::change_voters`].
-    pub async fn remove_learners(
-        &self,
-        nodes: &BTreeSet<NodeId>,
+    pub fn remove_learners<'a>(
+        &'a self,
+        nodes: &'a BTreeSet<NodeId>,
         step: Duration,
-    ) -> Result<(), MembershipError> {
-        let nodes = nodes.iter().map(|n| n.0).collect();
-        let change = self.0.raft.change_membership(ChangeMembers::RemoveNodes(nodes), false);
-        membership(tokio::time::timeout(step, change).await)
+    ) -> BoxFuture<'a, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let nodes = nodes.iter().map(|n| n.0).collect();
+            let change = self.0.raft.change_membership(ChangeMembers::RemoveNodes(nodes), false);
+            membership(tokio::time::timeout(step, change).await)
+        })
     }
 
     /// Removes a node that has lost its state. Once this returns, its earlier votes and
@@ -88,22 +93,28 @@ impl Group {
     /// # Errors
     ///
     /// Fails if a step takes longer than `step` or this node is not the leader.
-    pub async fn remove_member(&self, node: NodeId, step: Duration) -> Result<(), MembershipError> {
-        let (configs, known) = self.membership();
-        if known.contains(&node.0) {
-            let is_removable =
-                |config: &BTreeSet<u64>| config.contains(&node.0) && config.len() > 1;
-            if configs.last().is_some_and(is_removable) {
-                let rest = configs.into_iter().next_back().unwrap_or_default();
-                let rest: BTreeSet<u64> = rest.into_iter().filter(|n| *n != node.0).collect();
-                let change = self.0.raft.change_membership(rest, false);
-                membership(tokio::time::timeout(step, change).await)?;
+    pub fn remove_member(
+        &self,
+        node: NodeId,
+        step: Duration,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let (configs, known) = self.membership();
+            if known.contains(&node.0) {
+                let is_removable =
+                    |config: &BTreeSet<u64>| config.contains(&node.0) && config.len() > 1;
+                if configs.last().is_some_and(is_removable) {
+                    let rest = configs.into_iter().next_back().unwrap_or_default();
+                    let rest: BTreeSet<u64> = rest.into_iter().filter(|n| *n != node.0).collect();
+                    let change = self.0.raft.change_membership(rest, false);
+                    membership(tokio::time::timeout(step, change).await)?;
+                }
+                if self.membership().1.contains(&node.0) {
+                    self.remove_learners(&BTreeSet::from([node]), step).await?;
+                }
             }
-            if self.membership().1.contains(&node.0) {
-                self.remove_learners(&BTreeSet::from([node]), step).await?;
-            }
-        }
-        self.confirm_membership(node, step).await
+            self.confirm_membership(node, step).await
+        })
     }
 
     /// Checks that a quorum has committed the node's removal.

@@ -1,7 +1,7 @@
 //! The access key and password sections of a user's page.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::compliance::REQUIRE_MFA_TAG;
-use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use super::create::password::sign_in_link;

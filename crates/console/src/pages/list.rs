@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
+use tidegate_base::UnixMillis;
 use tidegate_model::{EntityKind, compliance::UserStatus};
-use tidegate_policy::UnixMillis;
 
 use super::listing::{self, ListEntry, Manager};
 use crate::{

@@ -2,11 +2,9 @@
 
 use std::sync::LazyLock;
 
+use tidegate_base::UnixMillis;
 use tidegate_model::AccountState;
-use tidegate_policy::{
-    UnixMillis,
-    aws_managed::{self, ManagedPolicy},
-};
+use tidegate_policy::aws_managed::{self, ManagedPolicy};
 
 use crate::{context::PageContext, humanize, kind::Kind};
 

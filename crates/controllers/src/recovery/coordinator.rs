@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use tidegate_cluster::recovery::is_revoked_voter;
 use tidegate_cluster::{Cluster, forks};
 use tidegate_model::{
@@ -371,52 +372,55 @@ fn check_signed_plan(
 }
 
 /// Plans a recovery, and runs it if `execute` is set. An interrupted one can be retried.
-pub async fn recover(
+pub fn recover(
     cluster: Arc<Cluster>,
     admissions: Arc<Admissions>,
     lock: Arc<RecoveryLock>,
     request: RecoveryRequest,
     execute: bool,
-) -> Result<RecoverClusterResponse, ServiceError> {
-    let local = Coordinator { cluster: &cluster, admissions: &admissions, lock: &lock };
-    let survey = survey(&local).await;
-    check_one_history(&survey)?;
-    let mut plans = plans(&cluster, &survey, &request.voters).await;
-    if plans.is_empty() {
-        let message =
-            "nothing to recover: every Raft group either has a quorum or has no surviving data";
-        return Err(ServiceError::new(Reason::ValidationError, message));
-    }
-    // Dry-run the final command now, because the steps before it cannot be undone.
-    let mut directory = cluster.views.load().directory.clone();
-    let dry_run = envelope(&request, &plans, &survey.lost);
-    directory.apply(0, 0, &dry_run).outcome.into_result()?;
-    let secrets_lost = check_sealing_keys(&cluster, &survey, &request)?;
-    let respond = |plans: &[GroupPlan]| {
-        let mut response = response(&cluster, plans, &survey.lost, execute);
-        response.losses.extend(secrets_lost.clone());
-        response
-    };
-    if !execute {
-        return Ok(respond(&plans));
-    }
-    check_signed_plan(&cluster, &request, &plans)?;
-    tracing::warn!(
-        groups = plans.len(),
-        lost = ?survey.lost,
-        "recovering Raft groups that lost their quorum"
-    );
-    halt(&local, &mut plans, &request.signed).await?;
-    wait_for_convergence(&local, &survey.reachable, &mut plans).await?;
-    close(&local, &survey.reachable, &plans, &request.signed).await?;
-    open(&local, &plans, &request.signed).await?;
-    let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT).await;
-    elected.map_err(|e| not_ready(format!("the directory has not restarted yet: {e}; retry")))?;
-    let command = envelope(&request, &plans, &survey.lost);
-    let (index, _) = cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT).await?;
-    let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT).await;
-    Ok(respond(&plans))
+) -> BoxFuture<'static, Result<RecoverClusterResponse, ServiceError>> {
+    Box::pin(async move {
+        let local = Coordinator { cluster: &cluster, admissions: &admissions, lock: &lock };
+        let survey = survey(&local).await;
+        check_one_history(&survey)?;
+        let mut plans = plans(&cluster, &survey, &request.voters).await;
+        if plans.is_empty() {
+            let message =
+                "nothing to recover: every Raft group either has a quorum or has no surviving data";
+            return Err(ServiceError::new(Reason::ValidationError, message));
+        }
+        // Dry-run the final command now, because the steps before it cannot be undone.
+        let mut directory = cluster.views.load().directory.clone();
+        let dry_run = envelope(&request, &plans, &survey.lost);
+        directory.apply(0, 0, &dry_run).outcome.into_result()?;
+        let secrets_lost = check_sealing_keys(&cluster, &survey, &request)?;
+        let respond = |plans: &[GroupPlan]| {
+            let mut response = response(&cluster, plans, &survey.lost, execute);
+            response.losses.extend(secrets_lost.clone());
+            response
+        };
+        if !execute {
+            return Ok(respond(&plans));
+        }
+        check_signed_plan(&cluster, &request, &plans)?;
+        tracing::warn!(
+            groups = plans.len(),
+            lost = ?survey.lost,
+            "recovering Raft groups that lost their quorum"
+        );
+        halt(&local, &mut plans, &request.signed).await?;
+        wait_for_convergence(&local, &survey.reachable, &mut plans).await?;
+        close(&local, &survey.reachable, &plans, &request.signed).await?;
+        open(&local, &plans, &request.signed).await?;
+        let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT).await;
+        elected
+            .map_err(|e| not_ready(format!("the directory has not restarted yet: {e}; retry")))?;
+        let command = envelope(&request, &plans, &survey.lost);
+        let (index, _) = cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT).await?;
+        let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
+        let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT).await;
+        Ok(respond(&plans))
+    })
 }
 
 /// Halts the surviving voters, and commits one of their logs unless a node contradicts it.

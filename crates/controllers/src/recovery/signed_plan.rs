@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use prost::Message;
 use tidegate_authn::{PUBLIC_KEY_BYTES, RECOVERY_PURPOSE, verify_signature};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_replica::NodeId;
 

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tidegate_cluster::recovery::{RecoveryRecord, phase};
 use tidegate_cluster::{
     Cluster,
@@ -53,51 +54,54 @@ fn internal(error: impl core::fmt::Display) -> Status {
 }
 
 /// Runs a step for all requested groups, and returns their state.
-pub async fn handle(
-    cluster: &Cluster,
-    admissions: &Admissions,
-    lock: &RecoveryLock,
+pub fn handle<'a>(
+    cluster: &'a Cluster,
+    admissions: &'a Admissions,
+    lock: &'a RecoveryLock,
     request: RecoverRequest,
-) -> Result<RecoverResponse, Status> {
-    let step = request.step();
-    let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
-    let mut target = request.groups;
-    if step == RecoveryStep::Inspect && target.is_empty() {
-        let view = cluster.views.load();
-        let all = view.directory.placements().map(|p| p.group);
-        target = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
-    }
-    // A read-only step never waits for the lock, or this node would count as lost. Nor can a peer
-    // without a signed command block the operator.
-    let rejection = target.iter().find_map(|group| authorize(cluster, step, group, &signed).err());
-    let is_mutating = step != RecoveryStep::Inspect && rejection.is_none();
-    let guard = if is_mutating { Some(lock.0.lock().await) } else { None };
-    let quorums = target.iter().map(|g| async {
-        // Never end a working Raft group, unless this recovery restarted it.
-        let is_restarted =
-            cluster.recoveries.seed(&cluster.views.load(), GroupId(g.group)).is_some();
-        let is_healthy = is_mutating && !is_restarted;
-        is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT).await.is_ok()
-    });
-    let quorums = futures::future::join_all(quorums).await;
-    let mut groups = Vec::new();
-    for (target, is_healthy) in target.iter().zip(quorums) {
-        let rejection = if is_healthy {
-            format!("g{} has a quorum; there is nothing to recover", target.group)
-        } else if let Some(reason) =
-            rejection.clone().or_else(|| authorize(cluster, step, target, &signed).err())
-        {
-            reason
-        } else {
-            run_step(cluster, step, target, &signed).await?
-        };
-        groups.push(RecoveryState {
-            error: rejection,
-            ..inspect(cluster, admissions, GroupId(target.group))?
+) -> BoxFuture<'a, Result<RecoverResponse, Status>> {
+    Box::pin(async move {
+        let step = request.step();
+        let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
+        let mut target = request.groups;
+        if step == RecoveryStep::Inspect && target.is_empty() {
+            let view = cluster.views.load();
+            let all = view.directory.placements().map(|p| p.group);
+            target = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
+        }
+        // A read-only step never waits for the lock, or this node would count as lost. Nor can a
+        // peer without a signed command block the operator.
+        let rejection =
+            target.iter().find_map(|group| authorize(cluster, step, group, &signed).err());
+        let is_mutating = step != RecoveryStep::Inspect && rejection.is_none();
+        let guard = if is_mutating { Some(lock.0.lock().await) } else { None };
+        let quorums = target.iter().map(|g| async {
+            // Never end a working Raft group, unless this recovery restarted it.
+            let is_restarted =
+                cluster.recoveries.seed(&cluster.views.load(), GroupId(g.group)).is_some();
+            let is_healthy = is_mutating && !is_restarted;
+            is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT).await.is_ok()
         });
-    }
-    drop(guard);
-    Ok(RecoverResponse { groups })
+        let quorums = futures::future::join_all(quorums).await;
+        let mut groups = Vec::new();
+        for (target, is_healthy) in target.iter().zip(quorums) {
+            let rejection = if is_healthy {
+                format!("g{} has a quorum; there is nothing to recover", target.group)
+            } else if let Some(reason) =
+                rejection.clone().or_else(|| authorize(cluster, step, target, &signed).err())
+            {
+                reason
+            } else {
+                run_step(cluster, step, target, &signed).await?
+            };
+            groups.push(RecoveryState {
+                error: rejection,
+                ..inspect(cluster, admissions, GroupId(target.group))?
+            });
+        }
+        drop(guard);
+        Ok(RecoverResponse { groups })
+    })
 }
 
 /// Checks an unsigned step, when no recovery key is configured. `outage` is the time since the

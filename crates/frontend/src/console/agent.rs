@@ -6,13 +6,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source};
+use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
     AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, Permission,
     PermissionHint, ReplicationState, Snapshot, TargetNode, Viewer,
 };
 use tidegate_model::{Collection, EntityKind};
-use tidegate_policy::UnixMillis;
 use tidegate_service::{AuthorizationRequest, is_operator};
 
 use super::history::History;

@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use tidegate_base::AccountId;
 use tidegate_model::GroupState;
-use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, Origin};
 
 use super::replication::gossip_status;

@@ -6,7 +6,7 @@ use prost_reflect::{
 use serde_json::{Map, Value as Json, json};
 use tidegate_api::Context;
 use tidegate_audit::redaction::{self, Redactor};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 /// Records a message as `requestParameters`.
 pub(super) fn record_request(cx: &Context, request: &DynamicMessage) {

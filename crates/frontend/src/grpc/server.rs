@@ -2,7 +2,6 @@
 
 use std::{
     convert::Infallible,
-    io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,12 +9,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, future::BoxFuture};
+use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use tidegate_api::{Api, ApiError, Flag, pipeline, registry::proxies::EXT_AUTHZ, request::Source};
 use tidegate_net::{
-    connection::{AcceptedConnection, PeerIdentity},
+    connection::{Connections, PeerIdentity},
     connection_limiter::{ConnectionLimiter, Slot},
 };
 use tidegate_proto::FILE_DESCRIPTORS;
@@ -41,34 +40,36 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 const STANDARD_SERVICES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
 
 /// Serves clients until `stop` becomes true or `incoming` ends.
-pub async fn serve(
+pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: impl Stream<Item = io::Result<AcceptedConnection>> + Send,
+    incoming: Connections,
     mut stop: watch::Receiver<bool>,
-) {
-    let (reporter, health_service) = tonic_health::server::health_reporter();
-    let router = Router(Arc::new(Shared {
-        api: Arc::clone(&frontend.api),
-        standard_services: with_reflection(Routes::new(health_service)).prepare(),
-        unsigned_requests: ConnectionLimiter::new(UNSIGNED_REQUESTS_MAX),
-    }));
-    let stopped = async move {
-        // A dropped sender also means that the node is stopping.
-        let _ = stop.wait_for(|stop| *stop).await;
-    };
-    let server = Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_concurrent_streams(STREAMS_MAX)
-        .http2_max_header_list_size(HEADERS_BYTES_MAX)
-        .serve_with_incoming_shutdown(router, incoming, stopped);
-    tokio::select! {
-        biased;
-        never = health::report(&frontend.api.cluster, reporter) => match never {},
-        result = server => if let Err(error) = result {
-            tracing::error!(%error, "the gRPC listener failed");
-        },
-    }
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (reporter, health_service) = tonic_health::server::health_reporter();
+        let router = Router(Arc::new(Shared {
+            api: Arc::clone(&frontend.api),
+            standard_services: with_reflection(Routes::new(health_service)).prepare(),
+            unsigned_requests: ConnectionLimiter::new(UNSIGNED_REQUESTS_MAX),
+        }));
+        let stopped = async move {
+            // A dropped sender also means that the node is stopping.
+            let _ = stop.wait_for(|stop| *stop).await;
+        };
+        let server = Server::builder()
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .max_concurrent_streams(STREAMS_MAX)
+            .http2_max_header_list_size(HEADERS_BYTES_MAX)
+            .serve_with_incoming_shutdown(router, incoming, stopped);
+        tokio::select! {
+            biased;
+            never = health::report(&frontend.api.cluster, reporter) => match never {},
+            result = server => if let Err(error) = result {
+                tracing::error!(%error, "the gRPC listener failed");
+            },
+        }
+    })
 }
 
 fn with_reflection(routes: Routes) -> Routes {

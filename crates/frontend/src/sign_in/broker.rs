@@ -16,6 +16,7 @@ use serde_json::json;
 use tidegate_api::registry::browser;
 use tidegate_audit::{Identity, truncate_text};
 use tidegate_authn::{Session as Credentials, SessionKind};
+use tidegate_base::UnixMillis;
 use tidegate_console::sign_in::ConfirmBrokered;
 use tidegate_model::{
     ResourceKind,
@@ -24,7 +25,6 @@ use tidegate_model::{
     node_local::{QuarantineSubject, ROOT_ENTITY},
     sign_in::{FederatedSignIn, SIGN_IN_SESSION_MILLIS_MAX, SignInSession, SignInStep},
 };
-use tidegate_policy::UnixMillis;
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 use url::Url;
 

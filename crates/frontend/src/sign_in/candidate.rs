@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_authn::Seed;
+use tidegate_base::UnixMillis;
 use tidegate_console::sign_in::{Enrollment, NewPassword, Notice, ReasonStep, SignInName};
 use tidegate_model::{
     AccountState,
@@ -12,7 +13,6 @@ use tidegate_model::{
         Factor, PendingSignIn, SIGN_IN_REASON_CHARS_MAX, SignInAttempt, SignInSession, SignInStep,
     },
 };
-use tidegate_policy::UnixMillis;
 use tidegate_service::{ServiceError, sign_in};
 
 use super::{

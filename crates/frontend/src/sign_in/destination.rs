@@ -46,7 +46,7 @@ fn iam_page(fragment: &str) -> Option<String> {
         _ => return None,
     };
     let name = rest.strip_prefix("details/").and_then(|rest| rest.split('/').next());
-    Some(match name.and_then(tidegate_policy::percent_decode) {
+    Some(match name.and_then(tidegate_base::percent_decode) {
         Some(name) => with_query(detail, &[("name", &name)]),
         None => list.to_owned(),
     })

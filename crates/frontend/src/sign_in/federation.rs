@@ -16,6 +16,7 @@ use tidegate_authn::{
     FederatedIdentity, IdentityToken, SamlExpected, SamlRejection, pkce_challenge, verify_saml,
 };
 use tidegate_aws_protocol::percent_encode;
+use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_console::sign_in::{Providers, Roles};
 use tidegate_model::{
@@ -24,7 +25,6 @@ use tidegate_model::{
     sign_in::{FederatedSignIn, SignInProvider, SignInSession, SignInStep},
 };
 use tidegate_net::egress::{FetchError, Post};
-use tidegate_policy::UnixMillis;
 use tidegate_service::{
     AssumeFederated, AssumedRole, ProviderAssertion, ServiceError, assume_federated,
     derived_session_name,

@@ -6,12 +6,12 @@ use serde_json::json;
 use tidegate_api::passwords;
 use tidegate_audit::alarms;
 use tidegate_authn::{ROOT_RECOVERY_PURPOSE, payload_hash, verify_signature};
+use tidegate_base::UnixMillis;
 use tidegate_console::sign_in::RecoverRoot;
 use tidegate_model::{
     AccountState,
     sign_in::{DAY_MILLIS, FRESH_MILLIS, RootRecovery, SignInStep},
 };
-use tidegate_policy::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 use super::{

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tidegate_api::consistency::{parse_tokens, wait_for_positions};
 use tidegate_authn::{ClusterKey, Mac, merkle};
+use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_model::{AccountState, ResourceKind};
 use tidegate_net::platform::random_id;
-use tidegate_policy::AccountId;
 use tidegate_service::ServiceError;
 
 use super::{

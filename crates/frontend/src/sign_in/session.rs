@@ -6,9 +6,9 @@
 use serde::{Deserialize, Serialize};
 use tidegate_authn::Session as Credentials;
 use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_console::IDENTITY_FIELD;
 use tidegate_model::sign_in::{SignInSession, SignInStep};
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_service::{Caller, Reason, ServiceError, sign_in};
 
 use super::{

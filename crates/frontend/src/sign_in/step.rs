@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 
 use tidegate_api::{Context, consistency::wait_for_positions, request::TOKEN_HEADER};
 use tidegate_audit::Identity;
+use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, Reply,
     command::caller_kind,
     sign_in::{SignIn, SignInStep},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 

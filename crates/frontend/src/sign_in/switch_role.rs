@@ -12,6 +12,7 @@ use http_body_util::BodyExt as _;
 use serde::{Deserialize, Serialize};
 use tidegate_api::request::Source;
 use tidegate_authn::Session as Credentials;
+use tidegate_base::AccountId;
 use tidegate_console::{
     sign_in::Notice,
     switch_role::{RoleLink, SwitchRolePage, SwitchedRole, complete_user_page, session_token},
@@ -20,7 +21,7 @@ use tidegate_model::{
     TargetResource,
     sign_in::{SetSessionRole, SignInStep},
 };
-use tidegate_policy::{AccountId, PrincipalKind};
+use tidegate_policy::PrincipalKind;
 use tidegate_service::{AssumeRole, Caller, Reason, ServiceError, assume_role, sign_in};
 
 use super::{

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tidegate_base::Arn;
 use tidegate_policy::{
-    Arn, CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySet, PolicySource,
+    CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySet, PolicySource,
     Principal, Request, authorize,
 };
 

@@ -11,7 +11,7 @@ use http::{
     header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 use tidegate_authn::UNSIGNED_PAYLOAD;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{
     forward::{Forward, unbuildable, unexpected_response},

@@ -1,6 +1,6 @@
 //! The query parameters and headers that each operation accepts, and their canonical values.
 
-use tidegate_policy::parse_date;
+use tidegate_base::parse_date;
 
 use super::{
     error::{acls_disabled, bad_request, invalid_argument, not_implemented},

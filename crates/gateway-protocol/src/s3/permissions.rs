@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::{UnixMillis, parse_date};
+use tidegate_base::{UnixMillis, parse_date};
 
 use super::{
     document::{self, Document},

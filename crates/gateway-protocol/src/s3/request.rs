@@ -1,7 +1,7 @@
 //! A complete request, and the application of decisions to it.
 
 use bytes::Bytes;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{
     document::Document,

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use http::request::Parts;
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::*;
 use crate::{Error, UpstreamBody, signature::normalized};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use http::{header::HOST, request::Parts, uri::Authority};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use tidegate_policy::percent_decode;
+use tidegate_base::percent_decode;
 
 use super::error::{bad_request, invalid_argument};
 use crate::{Error, syntax::RESERVED};

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use tidegate_policy::{UnixMillis, parse_date};
+use tidegate_base::{UnixMillis, parse_date};
 
 use super::{
     bucket::{document, request},

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, header::CONTENT_TYPE};
 use serde_json::{Value as Json, json};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{
     lookup::{Found, Subject},

@@ -5,7 +5,7 @@
 use http::request::Parts;
 use percent_encoding::{percent_decode_str, percent_encode};
 use tidegate_authn::{amz_date, payload_hash};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{ALGORITHM, FIELDS_MAX, S3, incomplete, invalid};
 use crate::{

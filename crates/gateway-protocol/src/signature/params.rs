@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
 use tidegate_authn::{Secret, amz_date};
-use tidegate_policy::{UnixMillis, parse_date};
+use tidegate_base::{UnixMillis, parse_date};
 
 use super::{ALGORITHM, Credential, DATE, Query, SECURITY_TOKEN, incomplete, single};
 use crate::{

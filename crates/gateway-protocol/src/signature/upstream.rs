@@ -6,7 +6,7 @@ use http::{
     header::{CONTENT_LENGTH, HOST},
 };
 use tidegate_authn::{Secret, SigningKey, amz_date, payload_hash};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{
     ALGORITHM, CONTENT_SHA256, DATE, Query, S3, SECURITY_TOKEN, canonical, invalid, single,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 use tidegate_gateway_protocol::{
     Error,
     s3::{Head, bucket},
     signature::Signature,
 };
-use tidegate_policy::UnixMillis;
 use tokio::time::Instant;
 
 use super::{bucket_arn, registry::is_active};

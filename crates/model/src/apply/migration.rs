@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::{Dot, Record, Stamp};
 
 use super::{check_sizes, origin, records};

@@ -2,9 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::UnixMillis;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, SessionContext,
-    UnixMillis, aws_managed,
+    aws_managed,
 };
 
 use super::ResolvedCaller;

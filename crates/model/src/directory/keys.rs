@@ -4,7 +4,7 @@
 //! here. Two rules keep IDs unique across accounts: a custom ID must not encode another existing
 //! account, and an account cannot be created if another account's custom ID encodes it.
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use super::DirectoryState;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use super::{DirectoryState, VALID_VOTER_COUNTS};
 use crate::{

@@ -5,7 +5,7 @@ mod policy;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use super::DirectoryState;
 use crate::{

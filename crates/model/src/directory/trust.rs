@@ -1,7 +1,7 @@
 //! Determines which nodes are authoritative for an account, based on signing keys, current and
 //! former voters, and node revocations.
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::GroupId;
 
 use super::DirectoryState;

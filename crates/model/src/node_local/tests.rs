@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp, lattice::Lattice};
 
 use super::*;

@@ -1,6 +1,7 @@
 //! The resource that a permission is checked against.
 
-use tidegate_policy::{Arn, TagKeyCase};
+use tidegate_base::Arn;
+use tidegate_policy::TagKeyCase;
 
 use crate::{
     AccountState, EntityKind, ResourceKind,

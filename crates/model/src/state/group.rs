@@ -4,7 +4,7 @@ use core::cmp::Ordering;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::{GroupId, Record};
 
 use super::{AccountState, BadRecord, LocalPlacement, LocalRow, decode};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use super::{AccountState, GroupState};
 use crate::record::{Fence, MigrationSource};

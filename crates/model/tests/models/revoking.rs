@@ -10,6 +10,7 @@ use core::hash::{Hash, Hasher};
 
 use prost::Message as _;
 use stateright::{Model, Property};
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState,
     command::{ImportLocalRecords, InitAccount, LiftQuarantine, caller_kind},
@@ -19,7 +20,6 @@ use tidegate_model::{
     },
     record::AccessKey,
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp};
 
 use crate::check::{assert_holds, assert_violates};

@@ -40,29 +40,35 @@ pub enum Check {
 pub type HealthChecks = Arc<dyn Fn(Check) -> BoxFuture<Vec<String>> + Send + Sync>;
 
 /// Serves requests until the task is aborted.
-pub async fn serve(mut listener: Box<dyn Listener>, metrics: Arc<Metrics>, checks: HealthChecks) {
-    let slots = ConnectionLimiter::new(CONNECTIONS_MAX);
-    let mut connections = JoinSet::new();
-    loop {
-        let (io, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a metrics connection");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
-        };
-        while connections.try_join_next().is_some() {}
-        let Some(slot) = slots.try_acquire(address) else { continue };
-        let connection = serve_connection(io, Arc::clone(&metrics), Arc::clone(&checks));
-        connections.spawn(async move {
-            tokio::select! {
-                () = connection => {}
-                () = slot.evicted() => {}
-                () = tokio::time::sleep(CONNECTION_TIMEOUT) => {}
-            }
-        });
-    }
+pub fn serve(
+    mut listener: Box<dyn Listener>,
+    metrics: Arc<Metrics>,
+    checks: HealthChecks,
+) -> BoxFuture<()> {
+    Box::pin(async move {
+        let slots = ConnectionLimiter::new(CONNECTIONS_MAX);
+        let mut connections = JoinSet::new();
+        loop {
+            let (io, address) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a metrics connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    continue;
+                }
+            };
+            while connections.try_join_next().is_some() {}
+            let Some(slot) = slots.try_acquire(address) else { continue };
+            let connection = serve_connection(io, Arc::clone(&metrics), Arc::clone(&checks));
+            connections.spawn(async move {
+                tokio::select! {
+                    () = connection => {}
+                    () = slot.evicted() => {}
+                    () = tokio::time::sleep(CONNECTION_TIMEOUT) => {}
+                }
+            });
+        }
+    })
 }
 
 async fn serve_connection(io: BoxedIo, metrics: Arc<Metrics>, checks: HealthChecks) {

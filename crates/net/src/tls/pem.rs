@@ -13,7 +13,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use tidegate_authn::certificate_thumbprint;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::{TlsError, provider};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tokio::sync::{Notify, watch};
 
 use super::{PemFile, TlsError};

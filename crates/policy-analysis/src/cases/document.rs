@@ -6,8 +6,9 @@ use std::sync::Arc;
 use serde_yaml_ng::Value as Yaml;
 
 use super::schema::{KindSpec, OrderedMap};
+use tidegate_base::Arn;
 use tidegate_policy::{
-    Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed,
 };
 
 /// Returns the contents of a file that a test refers to, or a human-readable error.

@@ -4,7 +4,8 @@ use serde::Deserialize;
 use serde_yaml_ng::Value as Yaml;
 
 use super::schema::{OneOrMany, OrderedMap, OrgSpec};
-use tidegate_policy::{AccountId, Arn, Principal, internals::path_and_name};
+use tidegate_base::{AccountId, Arn, path_and_name};
+use tidegate_policy::Principal;
 
 /// A principal (an ARN, a service name or `anonymous`) with its tags and session context.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

@@ -10,9 +10,10 @@ use super::{
     principal::PrincipalSpec,
     schema::{CaseSpec, FileSpec, OneOrMany, OrderedMap, PrincipalRef},
 };
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal,
-    Request, ResourceFacts, SessionContext, Value,
+    Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal, Request,
+    ResourceFacts, SessionContext, Value,
 };
 
 /// Maximum requests per case (actions times resources).

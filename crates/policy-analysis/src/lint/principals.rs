@@ -5,7 +5,8 @@ use super::{
     view::{SpannedPrincipal, SpannedStr, StatementView},
 };
 use crate::shared_providers;
-use tidegate_policy::{AccountId, Arn, PolicyKind, PrincipalBlock};
+use tidegate_base::{AccountId, Arn};
+use tidegate_policy::{PolicyKind, PrincipalBlock};
 
 /// The actions that a trust policy governs.
 const TRUST_ACTIONS: [&str; 6] = [

@@ -4,7 +4,8 @@ use super::{
     Diagnostics, Fix, LintCode,
     view::{SpannedStr, StatementView},
 };
-use tidegate_policy::{Arn, Span, Statement, internals::wildcard_covers};
+use tidegate_base::Arn;
+use tidegate_policy::{Span, Statement, internals::wildcard_covers};
 
 /// Maximum list items compared, since the comparison is quadratic.
 const COMPARED_MAX: usize = 500;

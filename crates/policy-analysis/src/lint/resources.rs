@@ -7,10 +7,10 @@ use super::{
     suggest::nearest,
     view::{SpannedStr, StatementView, is_star},
 };
+use tidegate_base::{AccountId, PARTITIONS};
 use tidegate_policy::{
-    AccountId,
     catalog::{self, ArnPattern, Catalog, ResourceType},
-    internals::{PARTITIONS, without_variables},
+    internals::without_variables,
     wildcard_matches,
 };
 

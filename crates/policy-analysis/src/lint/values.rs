@@ -7,10 +7,10 @@ use super::{
     Diagnostics, Fix, LintCode,
     view::{SpannedCondition, SpannedStr, StatementView},
 };
+use tidegate_base::parse_date;
 use tidegate_policy::{
     Operator, Version,
     internals::{Comparison, Network, Template},
-    parse_date,
 };
 
 pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use tidegate_base::{AccountId, Arn, ArnError};
 use tidegate_policy::{
-    AccountId, Arn, ArnError, CompiledPolicy, Organization, PolicyDocument, PolicyError,
-    PolicyKind, PolicySet, PolicySource, Principal, aws_managed, catalog::ServiceDefinitions,
+    CompiledPolicy, Organization, PolicyDocument, PolicyError, PolicyKind, PolicySet, PolicySource,
+    Principal, aws_managed, catalog::ServiceDefinitions,
 };
 
 mod details;

@@ -8,9 +8,8 @@ use super::{
     prove::CallerClass,
 };
 use crate::cases::PrincipalSpec;
-use tidegate_policy::{
-    AccountId, Arn, CompiledPolicy, Principal, PrincipalBlock, PrincipalKind, PrincipalPair,
-};
+use tidegate_base::{AccountId, Arn};
+use tidegate_policy::{CompiledPolicy, Principal, PrincipalBlock, PrincipalKind, PrincipalPair};
 
 /// The class of principals that a [`Caller`] represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -30,8 +30,9 @@ use super::{
     who_can::foreign_set,
     witness::{Assignment, BaseRequest, Witness},
 };
+use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
-    AccountId, Action, Arn, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
+    Action, CompiledPolicy, PolicySet, PolicyType, StatementRef, authorize,
     catalog::{Catalog, ResourceType},
 };
 

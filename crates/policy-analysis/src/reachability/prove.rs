@@ -14,8 +14,9 @@
 use core::cell::Cell;
 use std::collections::BTreeSet;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, ConditionEntry, PolicySet, StatementRef, authorize,
+    ConditionEntry, PolicySet, StatementRef, authorize,
     internals::{Condition, Qualifier, Truth},
 };
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, ResourceBlock, Statement,
+    ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, ResourceBlock, Statement,
     StatementEffect, StatementRef, Version,
 };
 

@@ -12,9 +12,10 @@ use super::{
     known::{PartialRequest, PatternMatch, Unknowns},
     witness::Witness,
 };
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal,
-    PrincipalKind, Request, ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
+    Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal, PrincipalKind,
+    Request, ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
     internals::{
         CompiledStatement, LEVELS_MAX, PrincipalMatch, Truth, Waived, rcps_apply,
         resource_must_allow, resource_type, scps_apply,

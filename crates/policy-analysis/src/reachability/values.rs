@@ -2,11 +2,8 @@
 
 use core::net::{Ipv4Addr, Ipv6Addr};
 
-use tidegate_policy::{
-    UnixMillis,
-    internals::{Comparison, Network},
-    parse_date,
-};
+use tidegate_base::{UnixMillis, parse_date};
+use tidegate_policy::internals::{Comparison, Network};
 
 /// Returns values that produce every outcome of a comparison with `listed`: each listed value, and
 /// values between and beyond them. String and ARN operators return nothing, because their values

@@ -13,8 +13,9 @@ use super::{
     symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with},
     witness::Witness,
 };
+use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
-    AccountId, Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType,
 };
 
 /// The action and resource to analyze.

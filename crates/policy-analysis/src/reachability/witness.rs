@@ -8,9 +8,10 @@ use super::{
     dimension::{Dimension, DimensionValue},
     who_can::allow_all_policy,
 };
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Action, Context, Organization, PolicySet, Principal, PrincipalKind, Request,
-    ResourceFacts, SessionContext, Value, catalog, internals::Key,
+    Action, Context, Organization, PolicySet, Principal, PrincipalKind, Request, ResourceFacts,
+    SessionContext, Value, catalog, internals::Key,
 };
 
 /// An example request.

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
+use tidegate_base::PARTITIONS;
+
 use super::{CheckResult, LEGACY, reject};
-use crate::{
-    LintCode, arn::PARTITIONS, json::Located, template::without_variables,
-    wildcard::wildcard_matches,
-};
+use crate::{LintCode, json::Located, template::without_variables, wildcard::wildcard_matches};
 
 /// Valid prefixes of the resource field of an IAM ARN.
 const IAM_RESOURCE_PREFIXES: [&str; 13] = [

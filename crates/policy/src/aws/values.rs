@@ -2,10 +2,12 @@
 
 use core::net::IpAddr;
 
+use tidegate_base::parse_date;
+
 use super::{CheckResult, LEGACY, reject, variables};
 use crate::{
     LintCode, Operator, Version, condition::number, json::Located, operator::Comparison,
-    parse::scalar, time::parse_date, wildcard::wildcard_matches,
+    parse::scalar, wildcard::wildcard_matches,
 };
 
 /// Rejects values that are invalid for their operator.

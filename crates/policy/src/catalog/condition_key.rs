@@ -3,8 +3,10 @@
 use core::fmt;
 use std::{collections::BTreeMap, sync::LazyLock};
 
+use tidegate_base::parse_date;
+
 use super::{SERVICES, global_key};
-use crate::{condition, network::parse_address, time::parse_date, wildcard};
+use crate::{condition, network::parse_address, wildcard};
 
 /// Maximum key length in bytes, enough for a prefix plus a 128-character tag key. Keys can come
 /// from untrusted input.

@@ -1,7 +1,9 @@
 //! Determines the caller of a simulation.
 
+use tidegate_base::path_and_name;
+
 use super::{SimulationError, SimulationRequest};
-use crate::{Arn, Principal, PrincipalKind, arn::path_and_name};
+use crate::{Arn, Principal, PrincipalKind};
 
 /// Returns the request's `CallerArn`, or else the simulated principal, or else an unspecified
 /// caller.

@@ -2,11 +2,12 @@
 
 use core::net::IpAddr;
 
+use tidegate_base::parse_date;
+
 use super::{ContextEntry, SimulationError};
 use crate::{
     Context, Value, base64,
     condition::{boolean, number},
-    parse_date,
 };
 
 /// Valid lengths of a condition key name.

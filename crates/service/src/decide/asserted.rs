@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, ResolvedCaller, ResourceKind, record::Tag};
-use tidegate_policy::{Budget, Context, Principal, PrincipalKind, SessionContext, UnixMillis};
+use tidegate_policy::{Budget, Context, Principal, PrincipalKind, SessionContext};
 
 use super::{AuthorizationRequest, invalid};
 use crate::{

@@ -8,10 +8,11 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{CallerRef, RequiredPermission, ResolvedCaller, TargetResource};
 use tidegate_policy::{
-    AccountId, Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, PolicySet,
-    PolicyType, Principal, Request, SessionContext, UnixMillis, authorize,
+    Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
+    Principal, Request, SessionContext, authorize,
     explain::{Check, Suggestion},
 };
 

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use tidegate_authn::is_own_service;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{RegisteredResource, registered_resource::ResourceArn};
 use tidegate_policy::{
-    AccountId, Action, Assumption, Budget, CompiledPolicy, Context, Decision, PolicySet, Principal,
-    PrincipalKind, Request, ResourceFacts, UnixMillis, UnknownKeys, authorize, catalog,
+    Action, Assumption, Budget, CompiledPolicy, Context, Decision, PolicySet, Principal,
+    PrincipalKind, Request, ResourceFacts, UnknownKeys, authorize, catalog,
 };
 
 use super::{

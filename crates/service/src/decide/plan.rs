@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidegate_base::UnixMillis;
 use tidegate_model::registered_resource::ResourceArn;
 use tidegate_policy::{
-    Action, Budget, Request, UnixMillis,
+    Action, Budget, Request,
     plan::{self, Filter, PlanError},
 };
 

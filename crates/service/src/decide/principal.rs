@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use tidegate_base::{Arn, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
     node_local::QuarantineSubject,
 };
-use tidegate_policy::{Arn, Budget, UnixMillis};
+use tidegate_policy::Budget;
 use tidegate_replica::GroupId;
 
 use super::{AuthorizationRequest, Veto, asserted, invalid, web_identity};

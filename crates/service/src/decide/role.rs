@@ -5,11 +5,12 @@
 //! from one that does not trust the principal. A trust policy can contain an external ID, so the
 //! same applies to an explanation of any role that the caller is not allowed to read.
 
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, RequiredPermission, TargetResource, permissions::is_resource_tag, record::Tag,
 };
 use tidegate_policy::{
-    AccountId, Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
+    Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
     explain::{Check, CheckOutcome, Exemption},
 };
 

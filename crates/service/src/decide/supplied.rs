@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_model::{RegisteredResource, Rejection};
 use tidegate_policy::{
-    AccountId, Action, Budget, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, aws,
+    Action, Budget, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, aws,
 };
 
 use super::{AuthorizationRequest, invalid};

@@ -4,11 +4,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_authn::{FederatedIdentity, IdentityToken, JwkSet, OidcError};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, ResolvedCaller, ResourceKind, command::caller_kind,
     federation::to_condition_value,
 };
-use tidegate_policy::{AccountId, Budget, PrincipalKind, SessionContext, UnixMillis};
+use tidegate_policy::{Budget, PrincipalKind, SessionContext};
 
 use super::{Veto, asserted::role_session, invalid};
 use crate::{

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_replica::{Clock, Dot, Origin};
 
 use crate::{Reason, ServiceError, View};

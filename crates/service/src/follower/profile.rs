@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef,
     command::caller_kind,
@@ -10,7 +11,7 @@ use tidegate_model::{
     record::Cluster,
     sign_in::sign_in_session_name,
 };
-use tidegate_policy::{AccountId, Context};
+use tidegate_policy::Context;
 
 use crate::{Caller, View, is_operator};
 

@@ -7,12 +7,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, DirectoryState, Key,
     node_local::{Quarantine, quarantine_claims},
     registered_resource::Registration,
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_replica::{GroupId, Origin};
 
 use super::{

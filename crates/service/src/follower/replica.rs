@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Envelope, ResolvedCaller, command::caller_kind, registered_resource::ResourceArn,
 };
-use tidegate_policy::{AccountId, Context, Decision, UnixMillis, wildcard_matches};
+use tidegate_policy::{Context, Decision, wildcard_matches};
 
 use super::{
     FoldError,

@@ -3,6 +3,7 @@
 mod parity;
 mod world;
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     CallerRef, Key, ResourceKind,
     command::caller_kind,
@@ -11,7 +12,7 @@ use tidegate_model::{
     registered_resource::{ClaimState, Registration},
     resource::{Instance, LoginProfile, Resource, ResourceBody},
 };
-use tidegate_policy::{Budget, UnixMillis};
+use tidegate_policy::Budget;
 
 use self::world::{ACCOUNT, NOW, OTHER, Stream, World, account, user};
 use super::*;

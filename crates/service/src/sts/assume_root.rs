@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState,
     node_local::{QuarantineSubject, ROOT_ENTITY},
 };
 use tidegate_policy::{
-    AccountId, Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    Request, UnixMillis, authorize,
+    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Request,
+    authorize,
     aws_managed::{self, ManagedPolicy},
 };
 

@@ -2,12 +2,12 @@
 //! them.
 
 use tidegate_authn::{ClusterKey, InstanceSecret, Session, SessionAttributes, SessionKind};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
     node_local::QuarantineSubject,
     resource::{EC2, Instance, Resource, ResourceBody, instance_role, trusts_service},
 };
-use tidegate_policy::UnixMillis;
 
 use super::{
     issue::{IssuedSession, SessionSpec, issue},

@@ -4,8 +4,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{
     ClusterKey, Secret, Session, SessionAttributes, SessionFederation, SessionKind,
 };
+use tidegate_base::AccountId;
 use tidegate_model::ids;
-use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, aws, aws_managed};
+use tidegate_policy::{PolicyDocument, PolicyKind, aws, aws_managed};
 
 use crate::{
     Reason, ServiceError, View, authenticate::is_valid_everywhere, sts::SESSION_SECONDS_MIN,

@@ -1,12 +1,13 @@
 //! Tests who can create a session, its attributes and its permissions.
 
 use tidegate_authn::{ClusterKey, NodeKey};
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, Command, EntityKind, Envelope, GroupState, Key,
     command::{CreateAccessKey, CreateRole, CreateUser, InitAccount, PutInline},
     record::{AccessKey, AccountPlacement, Placement},
 };
-use tidegate_policy::{AccountId, Value};
+use tidegate_policy::Value;
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 mod decisions;

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use tidegate_authn::SessionAttributes;
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, node_local::QuarantineSubject, record::Role};
 use tidegate_policy::{
-    AccountId, Action, Arn, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet,
-    PolicySource, Principal, Request, ResourceFacts, UnixMillis,
+    Action, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet, PolicySource,
+    Principal, Request, ResourceFacts,
 };
 
 use crate::{

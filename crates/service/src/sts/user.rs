@@ -1,8 +1,9 @@
 //! `GetSessionToken` and `GetFederationToken`: sessions created with long-term credentials.
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
+use tidegate_base::UnixMillis;
 use tidegate_model::{CallerRef, command::caller_kind, node_local::QuarantineSubject, record::Tag};
-use tidegate_policy::{PrincipalKind, UnixMillis};
+use tidegate_policy::PrincipalKind;
 
 use super::{
     attributes::{self, add_session_context_keys},

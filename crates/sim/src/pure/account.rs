@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, Command, DirectoryState, Envelope, GroupState, Key,
     command::{CreateUser, InitAccount, OutcomeResult, UpdateUser, caller_kind},
     membership::MigratedRow,
     record::{AccessKey, AccountPlacement, Placement},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{Dot, GroupId, Record, Stamp};
 use tidegate_service::View;
 

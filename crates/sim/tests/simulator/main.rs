@@ -2,6 +2,5 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod bugs;
-mod nodes;
+mod optimized;
 mod pure;

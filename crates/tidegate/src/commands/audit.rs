@@ -142,7 +142,7 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
     if let Ok(ago) = humantime::parse_duration(text) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
-    let millis = tidegate_policy::parse_date(text)
+    let millis = tidegate_base::parse_date(text)
         .filter(|_| text.contains('-'))
         .and_then(|ms| u64::try_from(ms).ok());
     let millis =

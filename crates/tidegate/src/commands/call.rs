@@ -128,7 +128,7 @@ fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxErr
             Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
         }
         FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Timestamp" => {
-            let millis = tidegate_policy::parse_date(text)
+            let millis = tidegate_base::parse_date(text)
                 .ok_or_else(|| invalid("date such as 2030-03-31 or 2030-03-31T17:00Z"))?;
             let time = prost_types::Timestamp { seconds: millis / 1000, nanos: 0 };
             let bytes = time.encode_to_vec();

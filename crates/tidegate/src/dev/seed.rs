@@ -8,13 +8,13 @@ mod entities;
 use std::{fs, path::Path};
 
 use serde::Deserialize;
+use tidegate_base::AccountId;
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState,
     command::{CreateAccessKey, InitAccount, caller_kind},
     record::AccountPlacement,
 };
 use tidegate_node::{SeedAccount, SeedKey};
-use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use toml::Spanned;
 

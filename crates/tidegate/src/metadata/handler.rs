@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 
 use super::{
     source::{CredentialState, Workload},

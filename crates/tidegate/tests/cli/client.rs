@@ -31,8 +31,11 @@ impl Drop for DevProcess {
     }
 }
 
+/// Returns a command for the `tidegate` binary, or for `TIDEGATE_PROGRAM` if it is set.
 fn tidegate() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_tidegate"))
+    Command::new(
+        std::env::var_os("TIDEGATE_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_tidegate").into()),
+    )
 }
 
 fn start_dev(dir: &Path) -> DevProcess {
@@ -76,6 +79,7 @@ const ALLOW_S3_POLICY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#;
 
 #[test]
+#[ignore = "integration tier"]
 fn client_commands_end_to_end() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

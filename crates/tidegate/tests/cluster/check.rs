@@ -92,10 +92,10 @@ fn all_guarantees_hold_under_kills_pauses_partitions_and_delays() {
     check_under_faults("5", "12s");
 }
 
-mod release {
+mod soak {
     #[test]
-    #[ignore = "release check"]
-    fn all_guarantees_hold_on_nine_nodes_for_ten_minutes() {
-        super::check_under_faults("9", "10m");
+    #[ignore = "soak test"]
+    fn all_guarantees_hold_on_nine_nodes() {
+        super::check_under_faults("9", &format!("{}s", crate::harness::soak_duration().as_secs()));
     }
 }

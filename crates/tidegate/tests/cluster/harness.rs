@@ -118,6 +118,12 @@ impl Drop for Cluster {
     }
 }
 
+/// Returns how long a soak test runs: ten minutes, scaled by `SOAK_PERCENT`, but at least one.
+pub(crate) fn soak_duration() -> Duration {
+    let percent: u32 = std::env::var("SOAK_PERCENT").map_or(100, |text| text.parse().unwrap());
+    (Duration::from_mins(10) * percent / 100).max(Duration::from_mins(1))
+}
+
 /// Returns a command for the `tidegate` binary, or for `TIDEGATE_PROGRAM` if it is set.
 pub(crate) fn tidegate() -> Command {
     Command::new(

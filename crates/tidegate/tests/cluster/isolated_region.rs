@@ -168,12 +168,12 @@ async fn isolated_region_serves_and_reports_staleness() {
     serves_while_partitioned(Duration::from_secs(3)).await;
 }
 
-mod release {
+mod soak {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "release check"]
-    async fn a_region_serves_through_a_ten_minute_partition() {
-        serves_while_partitioned(Duration::from_secs(600)).await;
+    #[ignore = "soak test"]
+    async fn a_region_serves_through_a_long_partition() {
+        serves_while_partitioned(crate::harness::soak_duration()).await;
     }
 }

@@ -6,8 +6,9 @@
 //! | tests | command |
 //! |---|---|
 //! | smoke tests | `cargo test --workspace --test cluster` |
-//! | integration tier | `... -- --ignored --skip release:: --test-threads=4` |
-//! | release checks | `... --release -- --ignored release:: --test-threads=1` |
+//! | integration tier | `cargo xtask integration cluster disk-faults` |
+//! | release checks | `cargo xtask release-checks cluster disk-faults` |
+//! | soak tests | `cargo xtask soak cluster` |
 //!
 //! Tests with `privileged::` in their path need root, loop devices and e2fsprogs. Randomized tests
 //! print their seed and read it from `TIDEGATE_TEST_SEED`. `TIDEGATE_PROGRAM` selects another

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use tidegate_audit::{Event, Identity, truncate_text};
+use tidegate_base::AccountId;
 use tidegate_net::platform::random_id;
 use tidegate_policy::{
-    AccountId, PolicySource,
+    PolicySource,
     catalog::{self, AccessLevel},
 };
 use tidegate_service::{Caller, GatewayDecision, PermissionCheck, ServiceError};

@@ -3,13 +3,13 @@
 //! A request commits one command to the directory. The directory's leader then creates or erases
 //! the account in its Raft group, and the handler waits for that.
 
+use tidegate_base::{AccountId, AccountIdError, UnixMillis};
 use tidegate_model::{
     Command, Reply,
     command::{CloseAccount, ReserveAccount},
     ids,
     record::{AccessKey, AccountPlacement},
 };
-use tidegate_policy::{AccountId, AccountIdError, UnixMillis};
 use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View, creators_in_account};

@@ -6,13 +6,13 @@ mod summary;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, propagation_delay::UnknownPropagationModel};
 use tidegate_model::{
     Command,
     command::{SetClock, clock_run},
 };
 use tidegate_net::fault_injection::{Delay, Link};
-use tidegate_policy::UnixMillis;
 use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::{Clock, RegionName};
 use tidegate_service::{Reason, ServiceError};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::join_token::{self, JoinToken};
 use tidegate_controllers::membership::decommission;
 use tidegate_model::{
@@ -9,7 +10,6 @@ use tidegate_model::{
     membership::{AddGroup, DrainNode, EvictNode, MembershipChange, MigrateAccount, RetireNode},
     record::{self, node_state},
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::{GroupId, NodeId, RegionName};
 use tidegate_service::{GetFederationToken, View, get_federation_token, is_operator};

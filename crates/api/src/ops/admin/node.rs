@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{
     Cluster, clock_status, config::audit::Keep, forks, propagation_delay::PropagationModel,
 };
 use tidegate_controllers::{consistency_check::FencedAccount, key_rotation};
 use tidegate_model::GroupState;
 use tidegate_net::tls::NodeTls;
-use tidegate_policy::UnixMillis;
 use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, is_operator};

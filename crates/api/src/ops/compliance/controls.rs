@@ -1,12 +1,12 @@
 //! An account's controls, and the cluster-wide minimum.
 
 use tidegate_audit::alarms;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Command, Rejection, RejectionKind,
     compliance::{Control, ControlOperation, ControlUpdate, Controls, SetControlMinimum},
     resource::ResourceBody,
 };
-use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::compliance::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, View, control_preview, inactivity::Coverage};

@@ -2,11 +2,11 @@
 
 use core::cmp::Reverse;
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     compliance::{Control, ControlOperation, Exception, NewException},
     resource::ResourceBody,
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Lists the users and access keys that the inactivity control affects.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::sign_in::DAY_MILLIS;
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 use tidegate_service::inactivity::{AccountActivity, Inactive, Stage};
 

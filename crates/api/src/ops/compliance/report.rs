@@ -5,12 +5,12 @@ mod audit;
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, clock_status, config::audit::OnFailure};
 use tidegate_compliance::{
     facts::{AuditSettings, Facts, Observed},
     pci_dss,
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{

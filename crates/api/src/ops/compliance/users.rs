@@ -1,11 +1,11 @@
 //! Disables and enables users, and manages their end dates and types.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     Command,
     compliance::{ChangeUserStatus, DisableCause, StatusChange, StatusUpdate},
     record::User,
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use crate::{

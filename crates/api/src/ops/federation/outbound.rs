@@ -3,12 +3,12 @@
 use serde_json::{Map, Value, json};
 use tidegate_authn::{JwsAlgorithm, SIGNING_ALGORITHMS, TokenKey};
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     Command,
     federation::{ChangeOutbound, Outbound, OutboundKey},
 };
 use tidegate_net::blocking;
-use tidegate_policy::UnixMillis;
 use tidegate_service::{CALLER_CLAIM, STS_CLAIM, add_session_context_keys, check, check_tags};
 
 use super::published;

@@ -5,8 +5,8 @@ use http::{HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::Full;
 use serde_json::{Value, json};
 use tidegate_authn::{JwsAlgorithm, SIGNING_ALGORITHMS};
+use tidegate_base::AccountId;
 use tidegate_model::federation::Outbound;
-use tidegate_policy::AccountId;
 
 use crate::state::Api;
 

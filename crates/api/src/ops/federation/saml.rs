@@ -3,11 +3,11 @@
 use tidegate_audit::Identity;
 use tidegate_authn::{SamlExpected, SamlRejection, saml_recipients, verify_saml};
 use tidegate_aws_protocol::{AwsError, Code, Fields};
+use tidegate_base::AccountId;
 use tidegate_model::{
     ResourceKind,
     resource::{ResourceBody, SamlProvider},
 };
-use tidegate_policy::AccountId;
 use tidegate_service::ProviderAssertion;
 
 use super::{account_of, identify, invalid_token, issue_session, saml_metadata, view_of_account};

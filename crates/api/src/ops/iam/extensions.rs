@@ -3,8 +3,8 @@
 //! They are [extensions](Fields::with_extension), which never reach an AWS client.
 
 use tidegate_aws_protocol::Fields;
+use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, node_local::LastUses, record};
-use tidegate_policy::UnixMillis;
 
 use super::shapes;
 

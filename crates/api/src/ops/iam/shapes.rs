@@ -4,8 +4,9 @@
 //! for shapes that have all of the members it can set.
 
 use tidegate_aws_protocol::{Fields, Value};
+use tidegate_base::{Arn, UnixMillis, parse_date};
 use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses, record};
-use tidegate_policy::{Arn, UnixMillis, aws_managed, parse_date};
+use tidegate_policy::aws_managed;
 use tidegate_service::display_trust_policy;
 
 /// The `PermissionsBoundaryType` of every boundary.

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, future::join_all};
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 use tidegate_proto::{
     peer::v1::{FollowerStream, OriginPosition, ReadFollowersRequest, ReadFollowersResponse},
     propagation::v1 as pb,

@@ -1,13 +1,13 @@
 //! Resolves the endpoints of the identity providers that console users sign in with.
 
 use tidegate_authn::Discovery;
+use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     AccountState, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody},
     sign_in::SignInProvider,
 };
-use tidegate_policy::AccountId;
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_base::UnixMillis;
 use tidegate_compliance::render::csv_cell;
-use tidegate_policy::UnixMillis;
 
 use super::filter::{self, Filter};
 use crate::{

@@ -1,6 +1,6 @@
 //! The filters of an audit log search, which the search page and the export share.
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use crate::{

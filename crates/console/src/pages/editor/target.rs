@@ -1,6 +1,7 @@
 //! The policy being edited and the operation that saves it.
 
-use tidegate_policy::{Arn, PolicyKind, PolicySource};
+use tidegate_base::Arn;
+use tidegate_policy::{PolicyKind, PolicySource};
 
 use crate::{
     command::{Command, option},

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_policy::{Action, PolicySet, Request, UnixMillis, authorize};
+use tidegate_base::UnixMillis;
+use tidegate_policy::{Action, PolicySet, Request, authorize};
 use tidegate_policy_analysis::reachability::{Difference, Verdict};
 use tidegate_proto::audit::v1::LookupEventsRequest;
 

@@ -1,7 +1,7 @@
 //! Calls to the access review service, and conversions that all review pages share.
 
 use prost::Message;
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use crate::{context::PageContext, humanize, node::ConsoleError};

@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use tidegate_base::AccountId;
 use tidegate_model::{AccountState, ResolvedCaller};
 use tidegate_policy::{
-    AccountId, CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    Principal, Statement, Version,
+    CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
+    Statement, Version,
 };
 use tidegate_policy_analysis::reachability::{
     Account, Caller, CallerKind, Member, Outcome, PrincipalAccess, Registered, Target, Verdict,

@@ -1,10 +1,8 @@
 //! Turns the form's fields into the pairs of action and resource to analyze.
 
+use tidegate_base::{AccountId, Arn};
 use tidegate_model::{AccountState, EntityKind, registered_resource::ResourceArn};
-use tidegate_policy::{
-    AccountId, Arn,
-    catalog::{self, AccessLevel, Catalog},
-};
+use tidegate_policy::catalog::{self, AccessLevel, Catalog};
 use tidegate_policy_analysis::checks::validate_action;
 
 use crate::{humanize::short_name, node::ConsoleError};

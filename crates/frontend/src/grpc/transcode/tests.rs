@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_policy::UnixMillis;
+use tidegate_base::UnixMillis;
 use tidegate_proto::{iam::v1 as iam, sts::v1 as sts};
 
 use super::*;

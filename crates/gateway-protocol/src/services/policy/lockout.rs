@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Action, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
-    PolicySource, Principal, ResourceFacts, authorize,
+    Action, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet, PolicySource,
+    Principal, ResourceFacts, authorize,
 };
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Tests for outbound federation and federated sessions.
 
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 use super::*;
 use crate::{

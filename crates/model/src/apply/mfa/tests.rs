@@ -8,7 +8,7 @@ use crate::{
     mfa::MFA_STEP_MILLIS,
     resource::{ChangeResource, PasswordPolicy, ResourceChange},
 };
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 /// The TOTP time step at which these tests start.
 const STEP: u64 = 1_000;

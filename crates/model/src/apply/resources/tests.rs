@@ -12,7 +12,7 @@ use crate::{
         PasswordPolicy, UpdateGroup,
     },
 };
-use tidegate_policy::AccountId;
+use tidegate_base::AccountId;
 
 fn change(name: &str, kind: ResourceKind, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))

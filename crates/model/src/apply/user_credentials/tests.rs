@@ -1,6 +1,7 @@
 //! Tests for user credentials, service-linked roles, reports, account properties and resource tags.
 
-use tidegate_policy::{AccountId, Context, Value};
+use tidegate_base::AccountId;
+use tidegate_policy::{Context, Value};
 
 use super::*;
 use crate::{

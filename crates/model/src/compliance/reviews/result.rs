@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tidegate_policy::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, UnixMillis};
 
 use super::{
     access::to_hex,

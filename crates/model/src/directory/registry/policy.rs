@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use tidegate_policy::{
-    AccountId, ActionBlock, CompiledPolicy, PolicyKind, PolicySource, ResourceBlock,
-};
+use tidegate_base::AccountId;
+use tidegate_policy::{ActionBlock, CompiledPolicy, PolicyKind, PolicySource, ResourceBlock};
 
 use crate::{
     BadRecord, Rejection, RejectionKind,

@@ -127,7 +127,7 @@ impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = match Yaml::deserialize(deserializer)? {
             Yaml::String(text) if text.trim_start().starts_with('{') => Ok(text),
-            Yaml::String(text) => tidegate_policy::percent_decode(&text)
+            Yaml::String(text) => tidegate_base::percent_decode(&text)
                 .ok_or_else(|| "a policy document is neither JSON nor percent-encoded".to_owned()),
             value => crate::cases::to_json(&value),
         };

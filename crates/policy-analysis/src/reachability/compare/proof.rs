@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use tidegate_policy::{
-    AccountId, CompiledPolicy, PolicySet, PrincipalKind, StatementEffect, StatementRef,
-};
+use tidegate_base::AccountId;
+use tidegate_policy::{CompiledPolicy, PolicySet, PrincipalKind, StatementEffect, StatementRef};
 
 use super::{AccessChange, CompareScope, Comparison, Difference, SearchLimit, literal_glob};
 use crate::reachability::{

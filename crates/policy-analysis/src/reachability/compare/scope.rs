@@ -12,8 +12,9 @@ use crate::reachability::{
     known::Unknowns,
     who_can::allow_all_policy,
 };
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
+    CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
     catalog::ServiceDefinitions,
 };
 

@@ -3,8 +3,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, CompiledPolicy, ConditionEntry, Operator, PolicySet, PolicyType, PrincipalKind,
+    CompiledPolicy, ConditionEntry, Operator, PolicySet, PolicyType, PrincipalKind,
 };
 
 use super::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, restricting_conditions};

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, ConditionEntry, PolicyDocument,
+    ConditionEntry, PolicyDocument,
     internals::{Comparison, Network},
 };
 

@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use tidegate_policy::{
-    AccountId, Arn, PolicyDocument, Principal, PrincipalKind,
-    internals::{Key, PARTITIONS},
-};
+use tidegate_base::{AccountId, Arn, PARTITIONS};
+use tidegate_policy::{PolicyDocument, Principal, PrincipalKind, internals::Key};
 
 use crate::{
     reachability::{

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Action, Context, Principal, PrincipalKind, Request, TagKeyCase, Value,
-    internals::Key,
+    Action, Context, Principal, PrincipalKind, Request, TagKeyCase, Value, internals::Key,
 };
 
 use super::{

@@ -6,12 +6,10 @@ use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, Visitor},
 };
+use tidegate_base::PARTITIONS;
 
 use super::ServiceDefinition;
-use crate::{
-    arn::PARTITIONS,
-    catalog::{AccessLevel, ConditionKey},
-};
+use crate::catalog::{AccessLevel, ConditionKey};
 
 const PREFIX_BYTES_MAX: usize = 32;
 /// Maximum length of the name of an action, resource type or condition key.

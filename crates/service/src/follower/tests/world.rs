@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
     node_local::{NodeLocalKey, Quarantine, Target, target_kind},
     record::{AccessKey, Account, AccountPlacement, Cluster, Placement, User},
 };
-use tidegate_policy::{AccountId, Context, UnixMillis};
+use tidegate_policy::Context;
 use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp};
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use tidegate_base::AccountId;
 use tidegate_gateway::{AdoptOutcome, Adopter};
-use tidegate_policy::AccountId;
 
 use super::{BoxError, GlobalOptions, UpstreamArgs, cluster_config, output};
 

@@ -9,9 +9,8 @@ use std::{
 };
 
 use serde_json::Value;
-use tidegate_policy::{
-    AccountId, CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource,
-};
+use tidegate_base::AccountId;
+use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::reachability::{
     Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
     ManagedPolicyDetail, PolicyLevels, RoleDetail, UserDetail, VersionDetail,

@@ -9,9 +9,9 @@ use std::{
 };
 
 use serde_json::{Value as Json, json};
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value,
-    catalog::ServiceDefinitions,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value, catalog::ServiceDefinitions,
 };
 use tidegate_policy_analysis::{
     cases::PrincipalSpec,

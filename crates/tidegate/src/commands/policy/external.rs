@@ -7,7 +7,8 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::{AccountId, PolicyKind, PolicySource, catalog::ServiceDefinitions};
+use tidegate_base::AccountId;
+use tidegate_policy::{PolicyKind, PolicySource, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
     Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, TrustZone, external_access,
 };

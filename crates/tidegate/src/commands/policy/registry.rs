@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidegate_base::AccountId;
 use tidegate_client::Client;
 use tidegate_model::registered_resource::ResourceArn;
-use tidegate_policy::{AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::reachability::Registered;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason},

@@ -8,8 +8,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, PolicyKind, PolicySource,
+    PolicyKind, PolicySource,
     catalog::{Catalog, ServiceDefinitions},
 };
 use tidegate_policy_analysis::{

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
+use tidegate_base::AccountId;
 use tidegate_model::{AccountState, Key, record};
-use tidegate_policy::AccountId;
 use tidegate_replica::Record;
 use tidegate_service::View;
 

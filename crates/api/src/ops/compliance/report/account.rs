@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::UnixMillis;
 use tidegate_compliance::{
     facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind},
     pci_dss::INACTIVE_DAYS_MAX,
@@ -16,7 +17,6 @@ use tidegate_model::{
     resource::PasswordState,
     sign_in::DAY_MILLIS,
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1::FindingIdentity;
 use tidegate_service::{
     Reason, ServiceError, View,

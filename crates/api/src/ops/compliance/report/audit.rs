@@ -9,12 +9,12 @@ use tidegate_audit_log::{
     pull,
     search::{AuditReader, Search, SearchResults},
 };
+use tidegate_base::UnixMillis;
 use tidegate_compliance::{
     facts::{self, Evidence, Observed, Sink, SinkHealth},
     pci_dss,
 };
 use tidegate_model::AccountState;
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1::FindingRecord;
 use tidegate_service::{Reason, ServiceError};
 

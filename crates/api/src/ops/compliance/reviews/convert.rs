@@ -1,9 +1,9 @@
 //! Conversions between stored reviews and their protobuf messages.
 
+use tidegate_base::UnixMillis;
 use tidegate_model::compliance::reviews::{
     Access, Change, Counts, IdentityKind, Review, ReviewState, Reviewer, Schedule, Scope, Verdict,
 };
-use tidegate_policy::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{error::ApiError, ops::wire};

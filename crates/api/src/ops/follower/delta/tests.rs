@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use prost::Message as _;
+use tidegate_base::AccountId;
 use tidegate_model::{
     GroupState,
     record::{Account, User},
 };
-use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId, Record, Stamp};
 use tidegate_store::{Batch, Committer, Engine, MemoryEngine};
 

@@ -1,8 +1,8 @@
 //! The cluster as an organization, with the operator's account as its management account.
 
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::AccountId;
 use tidegate_model::{Command, command::ChangeFeatures};
-use tidegate_policy::AccountId;
 use tidegate_service::View;
 
 use crate::{

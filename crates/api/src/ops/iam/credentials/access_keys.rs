@@ -1,8 +1,8 @@
 //! Access keys.
 
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, Collection, Command, command, ids};
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Context, ResourceRef},

@@ -2,6 +2,7 @@
 
 use tidegate_authn::{Certificate, CertificateError};
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
     ids::{self, IdKind},
@@ -10,7 +11,6 @@ use tidegate_model::{
         split_owned_name,
     },
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Context, ResourceRef},

@@ -1,12 +1,12 @@
 //! Login profiles (console passwords) and `ChangePassword`.
 
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Command, ResourceKind,
     mfa::ChangePassword,
     resource::{LoginProfile, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Authorized, Context, ResourceRef},

@@ -4,6 +4,7 @@ use core::ops::RangeInclusive;
 
 use tidegate_authn::{SEED_BYTES, Seed, qr_code_png};
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Command, Rejection, ResourceKind,
     mfa::{
@@ -13,7 +14,6 @@ use tidegate_model::{
     resource::{Resource, ResourceBody, ResourceChange},
     sign_in::{ChangeSignIn, SignInChange},
 };
-use tidegate_policy::UnixMillis;
 use tidegate_service::Caller;
 
 use crate::{

@@ -3,6 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use tidegate_authn::{Secret, hash_password};
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
     ids::{self, IdKind},
@@ -11,7 +12,6 @@ use tidegate_model::{
     },
 };
 use tidegate_net::blocking;
-use tidegate_policy::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{

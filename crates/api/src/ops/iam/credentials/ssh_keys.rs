@@ -2,6 +2,7 @@
 
 use tidegate_authn::{SshKey, SshKeyError};
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     ResourceKind,
     ids::{self, IdKind},
@@ -9,7 +10,6 @@ use tidegate_model::{
         Resource, ResourceBody, ResourceChange, SshPublicKey, owned_name, split_owned_name,
     },
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Context, ResourceRef},

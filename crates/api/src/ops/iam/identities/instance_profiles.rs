@@ -1,12 +1,12 @@
 //! Instance profiles.
 
 use tidegate_aws_protocol::{Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
     ids::{self, IdKind},
     resource::{InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Context, ResourceRef},

@@ -2,11 +2,11 @@
 
 use tidegate_authn::SamlMetadata;
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, Rejection, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody, ResourceChange, SamlProvider},
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Authorized, Context, ResourceRef},

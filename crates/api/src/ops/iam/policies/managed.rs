@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::Arn;
 use tidegate_model::{
     AccountState, Collection, Command, EntityKind, ObjectKind, PolicyState, Rejection, command,
     ids::{self, IdKind},
     record,
 };
-use tidegate_policy::{Arn, aws_managed};
+use tidegate_policy::aws_managed;
 
 use crate::{
     context::{Context, ResourceRef},
@@ -144,7 +145,7 @@ pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Field
     let fields = Fields::new()
         .with("VersionId", format!("v{}", version.number))
         .with("IsDefaultVersion", set_default)
-        .with("CreateDate", tidegate_policy::UnixMillis(version.created));
+        .with("CreateDate", tidegate_base::UnixMillis(version.created));
     Ok(Fields::new().with("PolicyVersion", extensions::document(fields, &version.document)))
 }
 

@@ -1,9 +1,10 @@
 //! The policy simulator, and the listing of the condition keys that policies use.
 
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::{Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
-    Arn, Budget, PolicySet, UnixMillis, WorkLimit,
+    Budget, PolicySet, WorkLimit,
     simulate::{
         self, ContextEntry, SimulationError, SimulationRequest, SimulationResponse,
         SimulationSource, context_keys, principal_context_keys,

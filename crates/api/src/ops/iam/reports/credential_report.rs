@@ -4,6 +4,7 @@
 //! computed from the current view when it is fetched.
 
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
     node_local::LastUses,
@@ -12,7 +13,6 @@ use tidegate_model::{
         CredentialReport, LoginProfile, PasswordPolicy, Resource, ResourceBody, ResourceChange,
     },
 };
-use tidegate_policy::UnixMillis;
 
 use crate::{
     context::{Context, ResourceRef},

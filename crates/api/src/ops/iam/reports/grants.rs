@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use tidegate_aws_protocol::{Code, Fields};
+use tidegate_base::Arn;
 use tidegate_model::{AccountState, EntityKind};
-use tidegate_policy::{Arn, PolicyDocument, PolicyKind, aws_managed};
+use tidegate_policy::{PolicyDocument, PolicyKind, aws_managed};
 
 use crate::{error::ApiError, ops::iam::support::no_such};
 

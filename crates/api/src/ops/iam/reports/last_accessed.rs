@@ -6,12 +6,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
     node_local::{LastUsed, LastUses, last_access_key},
     resource::{AccessReport, ReportKind, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::{UnixMillis, catalog, grants_service};
+use tidegate_policy::{catalog, grants_service};
 
 use crate::{
     consistency::ReadView,

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_base::AccountId;
 use tidegate_policy::{
-    AccountId, Context, PrincipalKind, Request, Value, catalog,
+    Context, PrincipalKind, Request, Value, catalog,
     internals::{Key, Values},
 };
 

@@ -55,7 +55,7 @@ fn sink_name(path: &str) -> Option<&str> {
 }
 
 fn parse_time(text: &str) -> Option<SystemTime> {
-    let millis = u64::try_from(tidegate_policy::parse_date(text)?).ok()?;
+    let millis = u64::try_from(tidegate_base::parse_date(text)?).ok()?;
     Some(UNIX_EPOCH + Duration::from_millis(millis))
 }
 

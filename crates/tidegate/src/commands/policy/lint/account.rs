@@ -3,7 +3,8 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_policy::{PolicyKind, percent_decode};
+use tidegate_base::percent_decode;
+use tidegate_policy::PolicyKind;
 
 /// One policy from an account export.
 #[derive(Debug)]

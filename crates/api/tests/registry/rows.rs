@@ -2,8 +2,10 @@
 
 use std::{fmt::Write as _, fs, path::Path};
 
-use super::{access_analyzer, authzen, aws, browser, cloudtrail, proxies, rpc};
-use crate::operation::{Flag, Kind, Operation};
+use tidegate_api::{
+    Flag, Kind, Operation,
+    registry::{access_analyzer, authzen, aws, browser, cloudtrail, proxies, rpc},
+};
 
 /// Returns every row with the name of its table.
 fn rows() -> Vec<(&'static str, Operation)> {

@@ -98,6 +98,7 @@ fn first_failure(
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn detects_every_injected_bug() {
     assert!(Bug::all().all(|bug| BUGS.iter().any(|(listed, ..)| *listed == bug)));
     std::thread::scope(|scope| {
@@ -119,6 +120,7 @@ fn detects_every_injected_bug() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn each_invariant_detects_a_bug() {
     std::thread::scope(|scope| {
         for half in INVARIANT_BUGS.chunks(INVARIANT_BUGS.len().div_ceil(2)) {

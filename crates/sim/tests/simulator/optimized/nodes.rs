@@ -9,13 +9,11 @@ use tidegate_sim::counts::Counts;
 /// the retry.
 const REGRESSIONS: [u64; 1] = [2];
 
-/// Runs the simulator once per argument list, in parallel. `TIDEGATE_SIM` selects another build.
+/// Runs the simulator once per argument list, in parallel.
 fn run_parallel<const N: usize>(runs: [&[&str]; N]) -> [Output; N] {
-    let program =
-        std::env::var_os("TIDEGATE_SIM").unwrap_or(env!("CARGO_BIN_EXE_tidegate-sim").into());
     let started = runs.map(|args| {
         println!("cd crates/sim && cargo run --package tidegate-sim -- {}", args.join(" "));
-        let mut command = Command::new(&program);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"));
         command.args(args).stdout(std::process::Stdio::piped()).spawn().unwrap()
     });
     started.map(|child| child.wait_with_output().unwrap())
@@ -32,6 +30,7 @@ fn violation_count(stdout: &str) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn runs_are_deterministic() {
     let args = ["--in-process", "--seed", "3", "--seconds", "9", "--trace", "debug"];
     let [first, second] = run_parallel([&args, &args]);

@@ -35,7 +35,7 @@ impl AccountId {
     }
 
     /// Returns the account ID field of an ARN if it has 12 digits.
-    pub(crate) fn digits_in_arn(arn: &str) -> Option<&str> {
+    pub fn digits_in_arn(arn: &str) -> Option<&str> {
         let mut colons = arn.bytes().enumerate().filter(|(_, byte)| *byte == b':');
         let (colon, _) = colons.nth(3)?;
         let digits = arn.get(colon + 1..colon + 13)?;

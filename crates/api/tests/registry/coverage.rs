@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_api::{Service, registry::aws::ROUTES};
 use tidegate_aws_protocol::Service as AwsService;
-
-use super::aws::ROUTES;
-use crate::operation::Service;
 
 /// Operations that are not served on purpose, each with the reason.
 const EXCEPTIONS: &str = include_str!("coverage/exceptions.txt");

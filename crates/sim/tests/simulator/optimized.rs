@@ -1,0 +1,4 @@
+//! Tests that are too slow without optimization. `cargo xtask integration simulator` runs them.
+
+mod bugs;
+mod nodes;
