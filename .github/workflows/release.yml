@@ -1,5 +1,5 @@
 # Builds the packages for a version tag and attaches them to a draft release. Publishes nothing to
-# a registry. Run `cargo xtask release-checks` before you push the tag.
+# a registry. Run `cargo xtask release-checks` and `cargo xtask soak` before you push the tag.
 name: Release
 
 on:

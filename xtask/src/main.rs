@@ -34,10 +34,24 @@ enum Command {
         /// Run only these steps
         steps: Vec<String>,
     },
-    /// Run the release checks: advisories, timing, floods, long simulations and benchmarks
+    /// Run the standard release checks: advisories, timing, floods, packages and real tools
     ReleaseChecks {
         /// Run only these steps
         steps: Vec<String>,
+    },
+    /// Run the release checks that take hours: long simulations, long faults and benchmarks
+    ///
+    /// For a shorter run, set `SOAK_PERCENT` to a number from 1 to 100.
+    Soak {
+        /// Run only these steps
+        steps: Vec<String>,
+    },
+    /// Run an optimized build of the simulator
+    #[command(disable_help_flag = true)]
+    Sim {
+        /// Arguments of the simulator; see `cargo xtask sim --help`
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        args: Vec<String>,
     },
     /// Compare Tidegate with etcd, OPA and Cerbos, and update the performance page
     #[command(disable_help_flag = true)]
@@ -82,8 +96,13 @@ fn main() -> ExitCode {
     let success = match Cli::parse().command {
         Command::Check => run(&[tiers::QUICK], &[], true),
         Command::Integration { steps } => run(&[tiers::QUICK, tiers::INTEGRATION], &steps, true),
-        // These take hours, so one run should report every failure.
+        // These are slow, so one run should report every failure.
         Command::ReleaseChecks { steps } => run(&[tiers::RELEASE], &steps, false),
+        Command::Soak { steps } => run(&[tiers::SOAK], &steps, false),
+        Command::Sim { args } => {
+            let runner = Runner { root: &root, fail_fast: true, deny_skips };
+            return runner.simulate(&args).map_or(ExitCode::FAILURE, ExitCode::from);
+        }
         Command::Bench { args } => runner::run_script(&root.join("tests/bench"), &args),
         Command::Dist { args } => runner::run_script(&root.join("deploy/dist"), &args),
         Command::Fix => run(&[tiers::FIX], &[], true),

@@ -1,24 +1,14 @@
-//! Runs a list of checks and reports each as passed, failed or skipped.
+//! Runs a list of checks and reports each as passed, failed or not run.
 
 use std::{
-    env,
-    ffi::OsString,
-    fmt,
-    path::{Path, PathBuf},
+    env, fmt,
+    path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
 /// Shell functions that every step can call.
-///
-/// `build PROFILE` builds `tidegate` and the simulator, and makes the tests use those builds.
-const PRELUDE: &str = r#"
-    build() {
-      cargo build --quiet --workspace --bin tidegate --bin tidegate-sim --profile "$1"
-      export TIDEGATE=$TARGET/$1/tidegate TIDEGATE_PROGRAM=$TARGET/$1/tidegate
-      export TIDEGATE_SIM=$TARGET/$1/tidegate-sim
-    }
-"#;
+const PRELUDE: &str = include_str!("prelude.sh");
 
 /// One check of a test tier.
 #[derive(Debug)]
@@ -56,7 +46,7 @@ impl fmt::Display for Outcome {
         match self {
             Self::Passed => f.write_str("passed"),
             Self::Failed => f.write_str("FAILED"),
-            Self::Skipped(missing) => write!(f, "SKIPPED, did not run: requires {missing}"),
+            Self::Skipped(missing) => write!(f, "NOT RUN: requires {missing}"),
             Self::NotReached => f.write_str("not run: an earlier step failed"),
         }
     }
@@ -97,10 +87,25 @@ impl Runner<'_> {
             results.push((step.name, started.elapsed(), outcome));
         }
         println!("== summary");
-        for (name, elapsed, outcome) in results {
-            println!("{name:<20}{:>13}  {outcome}", format_duration(elapsed));
+        for (name, elapsed, outcome) in &results {
+            println!("{name:<20}{:>13}  {outcome}", format_duration(*elapsed));
         }
+        let count = |wanted| results.iter().filter(|(.., outcome)| *outcome == wanted).count();
+        let (passed, failed) = (count(Outcome::Passed), count(Outcome::Failed));
+        println!(
+            "{:<20}{:>13}  {passed} passed, {failed} failed, {} not run",
+            "total",
+            format_duration(results.iter().map(|(_, elapsed, _)| *elapsed).sum()),
+            results.len() - passed - failed
+        );
         success
+    }
+
+    /// Builds the simulator as the integration tier does, and runs it in the workspace root.
+    /// Returns its exit code, or `None` if it could not be started or was killed.
+    pub(crate) fn simulate(&self, args: &[String]) -> Option<u8> {
+        let mut command = self.bash(r#"use_integration; exec "$TIDEGATE_SIM" "$@""#);
+        command.arg("sim").args(args).status().ok()?.code()?.try_into().ok()
     }
 
     fn run_step(&self, step: &Step) -> Outcome {
@@ -122,7 +127,7 @@ impl Runner<'_> {
         command
             .args(["-euo", "pipefail", "-c", &format!("{PRELUDE}{script}")])
             .current_dir(self.root);
-        command.env("PATH", path_with(target.join("tools/venv/bin"))).env("TARGET", target);
+        command.env("TARGET", target);
         remove_package_variables(&mut command);
         command
     }
@@ -147,13 +152,6 @@ fn remove_package_variables(command: &mut Command) {
             command.env_remove(name);
         }
     }
-}
-
-/// Returns `$PATH` with `directory` in front.
-fn path_with(directory: PathBuf) -> OsString {
-    let current = env::var_os("PATH").unwrap_or_default();
-    let entries = std::iter::once(directory).chain(env::split_paths(&current));
-    env::join_paths(entries).unwrap_or_else(|_| current.clone())
 }
 
 fn succeeds(command: &mut Command) -> bool {

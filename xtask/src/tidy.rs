@@ -288,7 +288,7 @@ fn undocumented_limits(sources: &[Source]) -> Vec<String> {
     };
     let server_files = rust_sources(sources).filter_map(|source| {
         let (name, file) = source.path.to_str()?.strip_prefix("crates/")?.split_once("/src/")?;
-        let is_test = file.contains("tests") || file == "registry/coverage.rs";
+        let is_test = file.contains("tests");
         (SERVER_CRATES.contains(&name) && !is_test).then(|| (format!("{name}/{file}"), source))
     });
     let all = server_files

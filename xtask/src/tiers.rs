@@ -1,7 +1,8 @@
 //! The steps of the integration tier and the release checks. CONTRIBUTING.md explains the tiers.
 //!
-//! Cargo commands use `--workspace` even for a single target. With `--package`, Cargo selects
-//! different features and compiles the dependencies again.
+//! Cargo selects features from the packages that a command names, and compiles the dependencies
+//! again if they differ. The integration tier therefore always uses `--workspace`. The release
+//! checks never do, because they test the binary that is shipped, without test-only features.
 
 use crate::runner::{Requirement, Step};
 
@@ -51,37 +52,39 @@ pub(crate) const INTEGRATION: &[Step] = &[
         script: "cargo clippy --workspace --all-targets --quiet -- -D warnings",
         requires: &[],
     },
-    Step { name: "build", script: "build integration", requires: &[] },
+    Step { name: "build", script: "use_integration", requires: &[] },
     Step {
-        name: "seeds",
-        script: "build integration
+        name: "simulator",
+        script: "use_integration
+                 cargo test --profile integration --workspace --test simulator -- --ignored
                  $TIDEGATE_SIM --world nodes --seeds 0..20 --seconds 60 --jobs 2",
         requires: &[],
     },
     Step {
         name: "cluster",
         // Each test runs five processes that mostly wait, so use more threads than cores.
-        script: "build integration
+        script: "use_integration
                  cargo test --workspace --tests --quiet -- --ignored --test-threads=4 \
-                   --skip release:: --skip privileged::",
+                   --skip release:: --skip soak:: --skip privileged:: --skip optimized::",
         requires: &[],
     },
     Step {
         name: "disk-faults",
-        script: "build integration
+        script: "use_integration
                  cargo test --workspace --test cluster -- --ignored --test-threads=4 \
                    --skip release:: privileged::",
         requires: &[LOOP_DEVICES],
     },
     Step {
         name: "python",
-        script: "build integration; cd tests/python; pytest -n 3 --dist loadfile --durations 10",
+        script: "use_integration; cd tests/python; pytest -n 3 --dist loadfile --durations 10",
         requires: &[TEST_TOOLS],
     },
 ];
 
-/// Checks that measure time, take hours or need network access.
+/// The standard release checks. Together they take less than an hour after a release build.
 pub(crate) const RELEASE: &[Step] = &[
+    Step { name: "build", script: "use_release", requires: &[] },
     Step {
         name: "advisories",
         script: "cargo deny --locked check advisories",
@@ -94,32 +97,49 @@ pub(crate) const RELEASE: &[Step] = &[
         ],
     },
     Step {
-        name: "property-tests",
-        script: r#"export PROPTEST_RNG_SEED=$RANDOM$RANDOM
-                   echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
-                   cargo test --workspace --tests"#,
+        name: "workflows",
+        script: "actionlint",
+        requires: &[Requirement {
+            description: "actionlint and ShellCheck",
+            probe: "hash actionlint shellcheck",
+        }],
+    },
+    Step {
+        name: "fuzz-targets",
+        script: "check_crate fuzz",
+        requires: &[Requirement { description: "a C++ compiler", probe: "hash c++" }],
+    },
+    Step { name: "peers", script: "check_crate peers", requires: &[] },
+    Step {
+        name: "policy-analysis",
+        script: "cargo test --release -p tidegate-policy-analysis --lib -- --ignored --nocapture",
         requires: &[],
     },
     Step {
-        name: "timing",
-        script: "cargo test --release --workspace --tests --no-fail-fast -- --ignored \
-                 --test-threads=1 --nocapture --skip privileged:: release::",
+        name: "cluster",
+        script: "release_cluster_tests --nocapture --skip privileged:: release::",
         requires: &[],
     },
     Step {
         name: "disk-faults",
-        script: "cargo test --release --workspace --test cluster -- --ignored \
-                 --test-threads=1 privileged::",
+        script: "release_cluster_tests privileged::release::",
         requires: &[LOOP_DEVICES],
     },
     Step {
         name: "python",
-        script: "build release; cd tests/python; pytest -s release",
+        script: "use_release; cd tests/python
+                 pytest -n 3 --durations 20 -m 'not timing and not soak' release",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "python-timing",
+        script: "use_release; cd tests/python
+                 pytest -s --durations 20 -m 'timing and not soak' release",
         requires: &[TEST_TOOLS],
     },
     Step {
         name: "packages",
-        script: "build release; cd tests/python; pytest packages",
+        script: "use_release; cd tests/python; pytest packages",
         requires: &[
             TEST_TOOLS,
             Requirement { description: "maturin", probe: "maturin --version" },
@@ -136,25 +156,17 @@ pub(crate) const RELEASE: &[Step] = &[
         ],
     },
     Step {
-        name: "workflows",
-        script: "actionlint",
-        requires: &[Requirement {
-            description: "actionlint and ShellCheck",
-            probe: "hash actionlint shellcheck",
-        }],
-    },
-    Step {
         name: "terraform",
-        script: "build release; tests/terraform/all",
+        script: "use_release; tests/terraform/all",
         requires: &[
             TEST_TOOLS,
             Requirement { description: "Terraform", probe: "terraform version" },
         ],
     },
-    Step { name: "auditors", script: "build release; tests/auditors/run", requires: &[TEST_TOOLS] },
+    Step { name: "auditors", script: "use_release; tests/auditors/run", requires: &[TEST_TOOLS] },
     Step {
         name: "audit-log-tools",
-        script: "build release; tests/auditors/run trail",
+        script: "use_release; tests/auditors/run trail",
         requires: &[
             TEST_TOOLS,
             Requirement {
@@ -163,38 +175,73 @@ pub(crate) const RELEASE: &[Step] = &[
             },
         ],
     },
+];
+
+/// The release checks that take as long as they need. `$SOAK_PERCENT` scales the numbers of
+/// seeds and cases, and the duration of the cluster tests.
+pub(crate) const SOAK: &[Step] = &[
+    Step {
+        name: "property-tests",
+        script: r#"export PROPTEST_RNG_SEED=$RANDOM$RANDOM
+                   echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+                   cargo test --workspace --tests --no-fail-fast"#,
+        requires: &[],
+    },
+    Step {
+        name: "evaluator",
+        script: "export PROPTEST_CASES=$(scaled 200000)
+                 cargo test --release -p tidegate-policy --test evaluation -- --ignored",
+        requires: &[],
+    },
     Step {
         name: "seeds",
-        script: r#"sim() { cargo run --profile seeds --package tidegate-sim -- --jobs 2 "$@"; }
-                   sim --world pure --seeds 0..100000 --require-coverage
-                   sim --world nodes --seeds 0..2000 --seconds 300 --require-coverage
+        // A shortened search cannot be expected to reach every situation.
+        script: r#"use_integration
+                   sim() { each $TIDEGATE_SIM --jobs 2 --seeds 0..$(scaled $1) "${@:2}"; }
+                   coverage=$([ $SOAK_PERCENT -lt 100 ] || echo --require-coverage)
+                   sim 100000 --world pure $coverage
+                   sim 2000 --world nodes --seconds 300 $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
                        password-guessing wrong-clocks inactivity power-loss; do
-                     sim --scenario crates/sim/scenarios/$name.toml --seeds 0..500
+                     sim 500 --scenario crates/sim/scenarios/$name.toml
                    done"#,
         requires: &[],
     },
+    Step { name: "cluster", script: "release_cluster_tests --nocapture soak::", requires: &[] },
+    Step {
+        name: "disk-faults",
+        script: "release_cluster_tests --skip release:: privileged::",
+        requires: &[LOOP_DEVICES],
+    },
+    Step {
+        name: "python",
+        script: "use_release; cd tests/python; pytest -s --durations 20 -m soak release",
+        requires: &[TEST_TOOLS],
+    },
     Step {
         name: "benchmarks",
-        script: "cargo build --release --workspace
-                 for name in aws propagation urgent backup audit; do
-                   $TARGET/release/bench $name
-                 done
-                 cargo bench --workspace --bench '*'",
+        script: "use_bench
+                 for name in aws propagation urgent backup audit; do each $BENCH $name; done",
         requires: &[],
     },
     Step {
+        name: "gateway-benchmark",
+        script: "use_bench; $BENCH gateway",
+        requires: &[Requirement { description: "Garage", probe: "garage --version" }],
+    },
+    Step {
         name: "comparison",
-        script: "tests/bench --no-update",
+        script: "tests/bench --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
         requires: &[Requirement {
             description: "micromamba, npm and strace",
             probe: "hash micromamba npm strace",
         }],
     },
     Step {
-        name: "gateway-benchmark",
-        script: "cargo build --release --workspace; $TARGET/release/bench gateway",
-        requires: &[Requirement { description: "Garage", probe: "garage --version" }],
+        name: "microbenchmarks",
+        script: "each cargo bench --workspace --bench '*'
+                 each cargo test --release -p tidegate-cluster --lib -- --ignored --nocapture",
+        requires: &[],
     },
 ];
 

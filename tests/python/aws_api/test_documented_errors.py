@@ -25,7 +25,7 @@ def lines(path: pathlib.Path) -> list[str]:
 
 def documented_errors() -> dict[tuple[str, str], tuple[str, int]]:
     """Maps each supported operation and error code to the service and the HTTP status."""
-    folder = REPOSITORY / "crates/api/src/registry/coverage"
+    folder = REPOSITORY / "crates/api/tests/registry/coverage"
     unsupported = {
         line.split(":")[0].strip()
         for name in ("exceptions", "not-yet")

@@ -5,9 +5,13 @@ import os
 import statistics
 import sys
 
+import pytest
+
 from support import drivers
 from support.clients import READ, ClientCluster
 from support.cluster import dev_cluster
+
+pytestmark = pytest.mark.timing
 
 BASELINE = "unary recipe"
 COUNT = int(os.environ.get("BENCH_DECISIONS", 10_000))

@@ -17,7 +17,7 @@ from support.cluster import ACCOUNT, dev_cluster
 from support.grpc import GrpcClient, generate_stubs
 from support.sign_in import Browser, ConsoleCluster
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.timing, pytest.mark.timeout(3600)]
 
 EVENTS = 1_000_000
 ARN = f"arn:aws:iam::{ACCOUNT}"

@@ -2,7 +2,11 @@
 
 import time
 
+import pytest
+
 from support.seeded import ADA, seeded_cluster
+
+pytestmark = pytest.mark.timing
 
 
 def test_aws_like_model_delays_changes_by_seconds(cluster):

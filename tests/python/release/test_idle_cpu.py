@@ -7,7 +7,11 @@ import re
 import subprocess
 import time
 
+import pytest
+
 from support.wait import wait_until
+
+pytestmark = pytest.mark.timing
 
 SETTLE_SECONDS, MEASURE_SECONDS = 3, 10
 

@@ -9,6 +9,8 @@ from support.callers import Connection, Key, policy_document
 from support.escalation import Environment
 from support.flood import hostile_account, measure_latency, memory_mib, process_pool
 
+pytestmark = pytest.mark.timing
+
 P99_GROWTH_MAX = 3
 # Other load on the machine can skew a measurement, so the best attempt is used.
 ATTEMPTS = 6

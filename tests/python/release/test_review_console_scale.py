@@ -14,7 +14,7 @@ from support.cluster import ACCOUNT, dev_cluster
 from support.console import Console
 from support.sign_in import ConsoleCluster
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.timing, pytest.mark.timeout(1800)]
 
 # The time that the reviewer may spend waiting for the console, which leaves most of a few minutes
 # for reading and typing.

@@ -11,6 +11,8 @@ import pytest
 from support.cluster import NODES, dev_cluster
 from support.sign_in import PASSWORD, Browser, ConsoleCluster, fail_sign_ins, user_with_mfa
 
+pytestmark = pytest.mark.timing
+
 # The flood: wrong passwords per second, its duration, and its spread. Half of the names exist.
 RATE = 100
 SECONDS = 30

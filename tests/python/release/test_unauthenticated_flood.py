@@ -21,6 +21,8 @@ from support.flood import (
 from support.identity_providers import SamlProvider
 from support.wait import wait_until
 
+pytestmark = pytest.mark.timing
+
 IDLE_CONNECTIONS, SLOW_CONNECTIONS, EXPENSIVE_PER_SECOND = 2_000, 50, 20
 P99_MS_MAX = 100
 PEER_CONNECT_SECONDS_MAX = 2

@@ -80,7 +80,7 @@ GROUPS = {
 }
 # Limits for a page that hangs. The first is below pytest's timeout, to report which block it was.
 TIMEOUT_SECONDS = 800
-RELEASE_TIMEOUT_SECONDS = 7200
+RELEASE_TIMEOUT_SECONDS = 1800
 FENCE = re.compile(r"^( *)(`{3,})([^`]*)$")
 UNSHARE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 UNSHARE += ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]

@@ -1,8 +1,8 @@
 //! Benchmarks that need a running cluster.
 //!
-//! `cargo xtask bench` runs `compare`. For the others, run `cargo build --release --workspace`,
-//! then `target/release/bench <benchmark>`. Each prints Markdown tables. Baselines are measured in
-//! the same run, in alternating rounds.
+//! `cargo xtask bench` runs `compare`. For the others, run
+//! `cargo build --release -p tidegate -p tidegate-tests`, then `target/release/bench <benchmark>`.
+//! Each prints Markdown tables. Baselines are measured in the same run, in alternating rounds.
 
 mod audit;
 mod aws;

@@ -31,6 +31,14 @@ fn a_later_success_does_not_hide_a_failure() {
 }
 
 #[test]
+fn a_step_continues_after_a_failure_under_each_and_then_fails() {
+    let step = |script| Step { name: "each", script, requires: &[] };
+    let (failing, passing) = (step("each false; each echo next >>log"), step("each true"));
+    assert_eq!(run(&[&failing], &[], true, false), (false, "next\n".into()));
+    assert_eq!(run(&[&passing], &[], true, false), (true, String::new()));
+}
+
+#[test]
 fn a_skipped_step_fails_only_when_skips_are_denied() {
     assert_eq!(run(&[&SKIP, &PASS], &[], true, false), (true, "pass\n".into()));
     assert_eq!(run(&[&SKIP, &PASS], &[], true, true), (false, String::new()));

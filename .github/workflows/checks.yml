@@ -1,0 +1,50 @@
+# Runs the standard release checks every week, and the advisory check every day.
+name: Scheduled checks
+
+on:
+  schedule:
+    - cron: "17 3 * * 1-6"
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  advisories:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          command: check advisories
+
+  release-checks:
+    if: github.event_name == 'workflow_dispatch' || github.event.schedule == '17 3 * * 0'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: rust:1.95-bookworm
+      # The checks use loop devices and network namespaces, and leave orphans for init to reap.
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Fetch the Sigma rules
+        run: |
+          git config --global --add safe.directory "$PWD"
+          git clone --depth 1 https://github.com/SigmaHQ/sigma "$RUNNER_TEMP/sigma"
+          echo "SIGMA_RULES=$RUNNER_TEMP/sigma/rules/cloud/aws/cloudtrail" >>"$GITHUB_ENV"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/install --release-checks
+      # GitHub sets CI, so a step that cannot run fails the job.
+      - run: cargo xtask release-checks

@@ -1,0 +1,50 @@
+# Functions and variables for the scripts of all steps in tiers.rs.
+
+: "${SOAK_PERCENT:=100}"
+export SOAK_PERCENT
+
+# Prefer the tools from `.ci/install`.
+export PATH=$TARGET/tools/venv/bin:$TARGET/tools/bin:$PATH
+if [ -d "$TARGET/tools/conda/plugins" ]; then
+  export TF_CLI_ARGS_init=-plugin-dir=$TARGET/tools/conda/plugins
+fi
+
+# Builds `tidegate`, the simulator and its tests with assertions, and makes the tests use them.
+use_integration() {
+  cargo build --quiet --profile integration --workspace --bin tidegate --test simulator
+  export TIDEGATE=$TARGET/integration/tidegate TIDEGATE_SIM=$TARGET/integration/tidegate-sim
+  export TIDEGATE_PROGRAM=$TIDEGATE
+}
+
+# Builds the binary that is shipped, and makes the tests use it.
+use_release() {
+  cargo build --quiet --release --package tidegate
+  export TIDEGATE=$TARGET/release/tidegate TIDEGATE_PROGRAM=$TARGET/release/tidegate
+}
+
+# Builds the benchmark driver, and the binary that it measures.
+use_bench() {
+  cargo build --quiet --release --package tidegate --package tidegate-tests
+  BENCH=$TARGET/release/bench
+}
+
+# Runs the ignored cluster tests that match the arguments, one at a time, on a release build.
+release_cluster_tests() {
+  cargo test --release --package tidegate --test cluster -- --ignored --test-threads=1 "$@"
+}
+
+# Checks that a crate outside the workspace compiles, and that its lock file is current.
+check_crate() {
+  cargo check --quiet --locked --manifest-path "$1/Cargo.toml" --target-dir "$TARGET"
+}
+
+# Prints SOAK_PERCENT percent of a number, rounded up.
+scaled() { echo $((($1 * SOAK_PERCENT + 99) / 100)); }
+
+# Runs a command. If it fails, the step continues, and fails when it ends.
+each() {
+  "$@" || {
+    echo "FAILED: $*" >&2
+    trap 'exit 1' EXIT
+  }
+}
