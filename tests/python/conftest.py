@@ -50,7 +50,7 @@ def tidegate() -> str:
     target = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
     path = pathlib.Path(os.environ.get("TIDEGATE") or target / "debug/tidegate").absolute()
     if not path.is_file():
-        pytest.fail(f"{path} does not exist: run `cargo build`, or set TIDEGATE", pytrace=False)
+        pytest.fail(f"{path} does not exist: run `cargo demo`, or set TIDEGATE", pytrace=False)
     return str(path)
 
 

@@ -86,6 +86,16 @@ fn root() -> PathBuf {
     here.parent().unwrap_or(here).to_path_buf()
 }
 
+/// Reports an invalid `SOAK_PERCENT`, with which the steps would test nothing.
+fn check_soak_percent() -> bool {
+    let Ok(text) = env::var("SOAK_PERCENT") else { return true };
+    let is_valid = (1..=100).any(|percent: u8| percent.to_string() == text);
+    if !is_valid {
+        eprintln!("invalid SOAK_PERCENT `{text}`: expected a whole number from 1 to 100");
+    }
+    is_valid
+}
+
 fn main() -> ExitCode {
     let root = root();
     let deny_skips = env::var_os("CI").is_some_and(|value| !value.is_empty());
@@ -98,7 +108,7 @@ fn main() -> ExitCode {
         Command::Integration { steps } => run(&[tiers::QUICK, tiers::INTEGRATION], &steps, true),
         // These are slow, so one run should report every failure.
         Command::ReleaseChecks { steps } => run(&[tiers::RELEASE], &steps, false),
-        Command::Soak { steps } => run(&[tiers::SOAK], &steps, false),
+        Command::Soak { steps } => check_soak_percent() && run(&[tiers::SOAK], &steps, false),
         Command::Sim { args } => {
             let runner = Runner { root: &root, fail_fast: true, deny_skips };
             return runner.simulate(&args).map_or(ExitCode::FAILURE, ExitCode::from);

@@ -399,6 +399,21 @@ fn disabled_tests(sources: &[Source]) -> Vec<String> {
     violations
 }
 
+/// Reports slow tests that are outside the targets which their tier's steps run.
+fn unselected_tests(sources: &[Source]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (reason, folders) in crate::tiers::TEST_FOLDERS {
+        let attribute = format!("#[ignore = \"{reason}\"]");
+        let is_unselected = |source: &&Source| {
+            source.text.contains(&attribute) && !folders.iter().any(|f| source.path.starts_with(f))
+        };
+        violations.extend(rust_sources(sources).filter(is_unselected).map(|source| {
+            format!("{}: no step in xtask/src/tiers.rs runs this {reason}", source.path.display())
+        }));
+    }
+    violations
+}
+
 /// Runs all checks and returns one line per violation.
 fn violations(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
@@ -420,6 +435,7 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(undocumented_peer_rpcs(&sources));
     all.extend(lints(&sources));
     all.extend(disabled_tests(&sources));
+    all.extend(unselected_tests(&sources));
     Ok(all)
 }
 

@@ -17,6 +17,16 @@ const LOOP_DEVICES: Requirement = Requirement {
     probe: "[ $(id -u) = 0 ] && losetup --find && command -v mkfs.ext4",
 };
 
+/// Where the steps below look for Rust tests with each `#[ignore]` reason. Building all test
+/// targets with optimization would take longer than the checks. Tidy reports such a test elsewhere.
+pub(crate) const TEST_FOLDERS: [(&str, &[&str]); 2] = [
+    ("release check", &["crates/tidegate/tests/cluster", "crates/policy-analysis/src"]),
+    (
+        "soak test",
+        &["crates/tidegate/tests/cluster", "crates/policy/tests/evaluation", "crates/cluster/src"],
+    ),
+];
+
 /// Checks that take seconds and compile nothing.
 pub(crate) const QUICK: &[Step] = &[
     Step { name: "tidy", script: "cargo xtask tidy", requires: &[] },
@@ -72,7 +82,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
         name: "disk-faults",
         script: "use_integration
                  cargo test --workspace --test cluster -- --ignored --test-threads=4 \
-                   --skip release:: privileged::",
+                   --skip release:: --skip soak:: privileged::",
         requires: &[LOOP_DEVICES],
     },
     Step {
@@ -207,7 +217,11 @@ pub(crate) const SOAK: &[Step] = &[
                    done"#,
         requires: &[],
     },
-    Step { name: "cluster", script: "release_cluster_tests --nocapture soak::", requires: &[] },
+    Step {
+        name: "cluster",
+        script: "release_cluster_tests --nocapture --skip privileged:: soak::",
+        requires: &[],
+    },
     Step {
         name: "disk-faults",
         script: "release_cluster_tests --skip release:: privileged::",

@@ -25,6 +25,7 @@ from support.follower import FOLLOW, USER, RawFollower
 from support.wait import wait_until
 
 
+@pytest.mark.timing
 def test_a_stalled_follower_is_disconnected_and_its_uses_count(cluster):
     root, _ = Connection(cluster).create_account("slow")
     ada = root.call_ok("iam CreateUser", UserName="ada")["User"]

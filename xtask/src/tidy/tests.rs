@@ -23,6 +23,14 @@ fn reports_missing_header_and_long_file() {
 }
 
 #[test]
+fn reports_slow_tests_that_no_step_runs() {
+    let text = "#[ignore = \"soak test\"]";
+    let tree = ["crates/tidegate/tests/cluster/a.rs", "crates/model/src/a.rs"];
+    let found = unselected_tests(&tree.map(|path| source(path, text)));
+    assert_eq!(found, ["crates/model/src/a.rs: no step in xtask/src/tiers.rs runs this soak test"]);
+}
+
+#[test]
 fn reports_leftover_markers() {
     let tree = [source("a.rs", concat!("//! A.\n// TO", "DO: later"))];
     assert_eq!(leftover_markers(&tree), [concat!("a.rs:2: leftover `TO", "DO`")]);

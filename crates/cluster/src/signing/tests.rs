@@ -346,12 +346,12 @@ fn signed_value_still_decodes() {
     assert_eq!(tidegate_model::node_local::Quarantine::decode(value).unwrap(), quarantine);
 }
 
-mod release {
+mod soak {
     use super::*;
 
     /// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 9).
     #[test]
-    #[ignore = "release check"]
+    #[ignore = "soak test"]
     #[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "benchmark")]
     fn costs() {
         let (voter, victim) = (attestation(VOTER, &ALL), attestation(VICTIM, &ALL));

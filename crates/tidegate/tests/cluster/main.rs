@@ -8,7 +8,7 @@
 //! | smoke tests | `cargo test --workspace --test cluster` |
 //! | integration tier | `cargo xtask integration cluster disk-faults` |
 //! | release checks | `cargo xtask release-checks cluster disk-faults` |
-//! | soak tests | `cargo xtask soak cluster` |
+//! | soak tests | `cargo xtask soak cluster disk-faults` |
 //!
 //! Tests with `privileged::` in their path need root, loop devices and e2fsprogs. Randomized tests
 //! print their seed and read it from `TIDEGATE_TEST_SEED`. `TIDEGATE_PROGRAM` selects another
