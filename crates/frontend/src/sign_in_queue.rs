@@ -37,7 +37,7 @@ const STEP: Duration = Duration::from_millis(100);
 const FORGIVEN_MAX: u32 = 256;
 /// The counts of all sources are halved this often.
 const HALF_LIFE: Duration = Duration::from_mins(5);
-/// A source that tries again within this time goes behind those that have paused.
+/// How long a source must have been quiet for one of its failures not to count.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The origin of an attempt.
@@ -73,10 +73,9 @@ impl History {
     /// Returns the place in the queue of the source's next attempt. The lowest goes first.
     ///
     /// One failure is free, or everyone who has made a typo would wait behind each new address of a
-    /// flood. An overloaded node checks too few attempts to recognize a flood by its failures, so
-    /// the pace of a source counts too.
+    /// flood. It is free only after a pause, so that a fast flood does not benefit.
     fn rank(&self, now: Duration) -> u32 {
-        self.attempts.saturating_sub(1) + u32::from(now < self.pause_ends_at)
+        if now < self.pause_ends_at { self.attempts } else { self.attempts.saturating_sub(1) }
     }
 }
 
@@ -231,7 +230,7 @@ mod tests {
         });
         let _permits = join_all((0..CHECKS_MAX).map(|_| queue.acquire(&bad, now))).await;
         assert!(queue.acquire(&good, now).await.is_none());
-        assert_eq!(queue.state.lock().sources[&good].attempts, 0);
+        assert_eq!(queue.state.lock().sources[&good].rank(now), 0);
     }
 
     #[tokio::test(start_paused = true)]
