@@ -86,7 +86,7 @@ fn hostile_peer_exercises_every_rpc_without_breach() {
     ]]);
     let stdout = stdout_text(&output);
     assert!(output.status.success(), "{stdout}");
-    let protocol = include_str!("../../../../proto/tidegate/peer/v1/peer.proto");
+    let protocol = include_str!("../../../../../proto/tidegate/peer/v1/peer.proto");
     for (rpc, _) in
         protocol.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('))
     {
