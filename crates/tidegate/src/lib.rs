@@ -19,6 +19,10 @@ use std::process::ExitCode;
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Parses the process's arguments and runs the command.
+///
+/// # Panics
+///
+/// Panics if the async runtime cannot be started.
 #[tokio::main]
 pub async fn run() -> ExitCode {
     // Connections and the store both need file descriptors, and the usual soft limit of 1,024
