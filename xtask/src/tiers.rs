@@ -92,7 +92,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
     },
 ];
 
-/// The standard release checks. Together they take less than an hour after a release build.
+/// The standard release checks. Their budget is one hour after a release build.
 pub(crate) const RELEASE: &[Step] = &[
     Step { name: "build", script: "use_release", requires: &[] },
     Step {
