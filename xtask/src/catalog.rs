@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 use serde_json::{Map, Value};
 
 /// The file that the policy crate embeds.
-const OUTPUT_PATH: &str = "crates/policy/data/service-authorization.txt.zlib";
+const OUTPUT_PATH: &str = "crates/policy/engine/data/service-authorization.txt.zlib";
 
 /// The highest zlib compression level.
 const COMPRESSION_LEVEL: u8 = 9;

@@ -20,11 +20,18 @@ const LINES_MAX: usize = 600;
 const IMPURE: [&str; 6] = ["tokio", "tonic", "sled", "openraft", "hyper-util", "tempfile"];
 
 /// The output of `cargo xtask generate`, which is exempt from all checks.
-const GENERATED: &str = "crates/proto/src/generated";
+const GENERATED: &str = "crates/sdk/proto/src/generated";
 
 /// The crates that make up a running node.
-const SERVER_CRATES: [&str; 7] =
-    ["net", "cluster", "audit-log", "controllers", "api", "frontend", "node"];
+const SERVER_CRATES: [&str; 7] = [
+    "server/net",
+    "replication/cluster",
+    "audit/log",
+    "replication/controllers",
+    "server/api",
+    "server/frontend",
+    "server/node",
+];
 
 /// A file in the repository. The path is relative to the root.
 struct Source {
@@ -226,7 +233,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
         };
         for import in internal.difference(&allowed) {
             violations.push(format!(
-                "crates/{name}: imports `{import}`, which docs/reference/crates.md does not allow"
+                "{name}: imports `{import}`, which docs/reference/crates.md does not allow"
             ));
         }
         for import in allowed.difference(&internal).filter(|_| imports != "all above") {
@@ -234,7 +241,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
                 .push(format!("docs/reference/crates.md: `{name}` does not import `{import}`"));
         }
         for impure in IMPURE.iter().filter(|impure| kind == "pure" && depends.contains(**impure)) {
-            violations.push(format!("crates/{name}: a pure crate cannot depend on `{impure}`"));
+            violations.push(format!("{name}: a pure crate cannot depend on `{impure}`"));
         }
         above.insert(name);
     }
@@ -250,7 +257,8 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
     let is_listed = |page: &str, name: &str| {
         page.contains(&format!("`{name}`")) || page.contains(&format!("`{name}_total`"))
     };
-    let metrics = text("crates/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
+    let metrics =
+        text("crates/server/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
     let metrics =
         metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
     let field = |line: &str| {
@@ -258,8 +266,12 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
         (!name.contains(' ')).then(|| name.to_owned())
     };
     // Fields that serde skips are set on the command line, not in the config file.
-    let file = text("crates/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
-    let tls = text("crates/net/src/tls.rs").split("pub struct TlsFiles").nth(1).unwrap_or_default();
+    let file =
+        text("crates/replication/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
+    let tls = text("crates/server/net/src/tls.rs")
+        .split("pub struct TlsFiles")
+        .nth(1)
+        .unwrap_or_default();
     let file = file + tls.split("\n}").next().unwrap_or_default();
     let settings = file.lines().filter_map(field).map(|s| ("setting", s));
     let metrics = metrics.map(|metric| ("docs/guides/monitoring.md", metric));
@@ -272,7 +284,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
 }
 
 /// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`,
-/// with its name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
+/// with its name and its file. `crates/server/net/src/tls.rs` is written as `net/tls.rs` there.
 fn undocumented_limits(sources: &[Source]) -> Vec<String> {
     let page = sources.iter().find(|s| s.path == Path::new("docs/reference/limits.md"));
     let page = page.map_or("", |page| page.text.as_str());
@@ -289,7 +301,10 @@ fn undocumented_limits(sources: &[Source]) -> Vec<String> {
     let server_files = rust_sources(sources).filter_map(|source| {
         let (name, file) = source.path.to_str()?.strip_prefix("crates/")?.split_once("/src/")?;
         let is_test = file.contains("tests");
-        (SERVER_CRATES.contains(&name) && !is_test).then(|| (format!("{name}/{file}"), source))
+        let short_name = name.rsplit('/').next()?;
+        let short_name = if name == "audit/log" { "audit-log" } else { short_name };
+        (SERVER_CRATES.contains(&name) && !is_test)
+            .then(|| (format!("{short_name}/{file}"), source))
     });
     let all = server_files
         .flat_map(|(file, s)| s.text.lines().filter_map(constant).map(move |n| (file.clone(), n)));
@@ -346,7 +361,9 @@ fn lints(sources: &[Source]) -> Vec<String> {
         sources.iter().filter(|s| s.path.ends_with("Cargo.toml") && s.text.contains("[package]"));
     let unlinted = manifests.filter(|s| {
         !s.text.contains("[lints]\nworkspace = true")
-            && !["fuzz", "peers", "crates/proto"].iter().any(|p| s.path.starts_with(p))
+            && !["tests/fuzz", "tests/peers", "crates/sdk/proto"]
+                .iter()
+                .any(|p| s.path.starts_with(p))
     });
     unlinted
         .map(|s| format!("{}: does not inherit the workspace lints", s.path.display()))

@@ -20,10 +20,14 @@ const LOOP_DEVICES: Requirement = Requirement {
 /// Where the steps below look for Rust tests with each `#[ignore]` reason. Building all test
 /// targets with optimization would take longer than the checks. Tidy reports such a test elsewhere.
 pub(crate) const TEST_FOLDERS: [(&str, &[&str]); 2] = [
-    ("release check", &["crates/tidegate/tests/cluster", "crates/policy-analysis/src"]),
+    ("release check", &["crates/tidegate/tests/cluster", "crates/policy/analysis/src"]),
     (
         "soak test",
-        &["crates/tidegate/tests/cluster", "crates/policy/tests/evaluation", "crates/cluster/src"],
+        &[
+            "crates/tidegate/tests/cluster",
+            "crates/policy/engine/tests/evaluation",
+            "crates/replication/cluster/src",
+        ],
     ),
 ];
 
@@ -116,10 +120,10 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "fuzz-targets",
-        script: "check_crate fuzz",
+        script: "check_crate tests/fuzz",
         requires: &[Requirement { description: "a C++ compiler", probe: "hash c++" }],
     },
-    Step { name: "peers", script: "check_crate peers", requires: &[] },
+    Step { name: "peers", script: "check_crate tests/peers", requires: &[] },
     Step {
         name: "policy-analysis",
         script: "cargo test --release -p tidegate-policy-analysis --lib -- --ignored --nocapture",
@@ -213,7 +217,7 @@ pub(crate) const SOAK: &[Step] = &[
                    sim 2000 --world nodes --seconds 300 $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
                        password-guessing wrong-clocks inactivity power-loss; do
-                     sim 500 --scenario crates/sim/scenarios/$name.toml
+                     sim 500 --scenario tests/sim/scenarios/$name.toml
                    done"#,
         requires: &[],
     },

@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use tidegate_authn::{Certificate, SshKey};
 
 /// The certificate that keys and chains are checked against.
-const FIXED_CERTIFICATE: &str = include_str!("../../tests/python/aws_api/expired.pem");
+const FIXED_CERTIFICATE: &str = include_str!("../../python/aws_api/expired.pem");
 
 fuzz_target!(|data: &[u8]| {
     // The first byte selects the input type.

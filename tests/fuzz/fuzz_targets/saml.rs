@@ -12,7 +12,7 @@ use tidegate_policy::UnixMillis;
 
 /// The provider's private keys were discarded, so only the seed corpus has valid signatures.
 static METADATA: LazyLock<SamlMetadata> = LazyLock::new(|| {
-    let text = include_str!("../../crates/authn/testdata/saml/metadata.xml");
+    let text = include_str!("../../../crates/iam/authn/testdata/saml/metadata.xml");
     SamlMetadata::parse(text).expect("the test metadata is valid")
 });
 static RECIPIENTS: LazyLock<Vec<String>> = LazyLock::new(|| {

@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     let flags =
         if cfg!(feature = "rustfs") { " --ignore-rust-version --features rustfs" } else { "" };
     let command = format!(
-        "cargo run --release{flags} --manifest-path peers/Cargo.toml -- --requests {} --rounds \
+        "cargo run --release{flags} --manifest-path tests/peers/Cargo.toml -- --requests {} --rounds \
          {} --seconds {} --seed {}",
         plan.requests, plan.rounds, options.seconds, plan.seed
     );

@@ -39,7 +39,7 @@ SECRET_FIELD = re.compile(
     r"|^(session|web_identity|trade_in)_token$|png$"
 )
 CANARY = "CANARY-"
-ALLOWLIST = (REPOSITORY / "crates/audit/src/allowlist.txt").read_text().lower().split()
+ALLOWLIST = (REPOSITORY / "crates/audit/events/src/allowlist.txt").read_text().lower().split()
 DOCUMENT_PADDING = " \t\r\n" * 4_000
 INVALID_PADDING = "~" * 3_000
 # Operations that are also recorded in the account that they act on.
@@ -83,7 +83,7 @@ class Workload:
         operations = list(grpc_methods())
         for service, model in self.models.items():
             implemented = json.loads(
-                (REPOSITORY / f"crates/aws-protocol/data/{service}.json").read_text()
+                (REPOSITORY / f"crates/server/aws-protocol/data/{service}.json").read_text()
             )
             operations += [
                 f"{service} {name}"

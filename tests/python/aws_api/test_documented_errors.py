@@ -25,7 +25,7 @@ def lines(path: pathlib.Path) -> list[str]:
 
 def documented_errors() -> dict[tuple[str, str], tuple[str, int]]:
     """Maps each supported operation and error code to the service and the HTTP status."""
-    folder = REPOSITORY / "crates/api/tests/registry/coverage"
+    folder = REPOSITORY / "crates/server/api/tests/registry/coverage"
     unsupported = {
         line.split(":")[0].strip()
         for name in ("exceptions", "not-yet")
@@ -33,7 +33,7 @@ def documented_errors() -> dict[tuple[str, str], tuple[str, int]]:
     }
     errors = {}
     for service in ("iam", "sts"):
-        model = json.loads((REPOSITORY / f"crates/aws-protocol/data/{service}.json").read_text())
+        model = json.loads((REPOSITORY / f"crates/server/aws-protocol/data/{service}.json").read_text())
         for name, operation in model["operations"].items():
             if f"{service} {name}" in unsupported:
                 continue

@@ -17,7 +17,7 @@ from support.cluster import ACCOUNT
 from support.tools import REPOSITORY
 
 SERVICE_LINKED_ROLES = json.loads(
-    (REPOSITORY / "crates/model/testdata/service-linked-roles.json").read_text()
+    (REPOSITORY / "crates/iam/model/testdata/service-linked-roles.json").read_text()
 )
 MUST = "failed to satisfy constraint: Member must"
 # AWS publishes this policy under its older name.

@@ -217,7 +217,7 @@ def test_console_shows_every_entity(matrix, administrator, entities, node):
 
 
 def test_every_read_in_the_registry_is_called():
-    registry = (REPOSITORY / "crates/api/testdata/operations.txt").read_text()
+    registry = (REPOSITORY / "crates/server/api/testdata/operations.txt").read_text()
     registry = registry.replace("access-analyzer", "accessanalyzer")
     rows = re.findall(r"(?m)^(aws|json|rest|rpc) (\w+):(\w+) (?:Read|Decision)\b", registry)
     called = {operation.split("/")[-1] for operation in (*READS, *CLOUDTRAIL_READS)}

@@ -18,7 +18,7 @@ HEADER = "x-tidegate-hint"
 BROKEN = '{"Version": "2012-10-17", "Statement": {"Effect": "Alow"}}'
 DOCUMENTS = [
     json.loads(line)
-    for line in (REPOSITORY / "crates/policy/testdata/policy-documents.jsonl").open()
+    for line in (REPOSITORY / "crates/policy/engine/testdata/policy-documents.jsonl").open()
 ]
 
 

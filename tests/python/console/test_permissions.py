@@ -16,7 +16,7 @@ from support.sign_in import PASSWORD, SESSION_COOKIE, Browser, ConsoleCluster, P
 from support.tools import REPOSITORY
 from support.wait import wait_until
 
-SOURCES = REPOSITORY / "crates/console/src"
+SOURCES = REPOSITORY / "crates/server/console/src"
 EVERYTHING = {"Action": ["*", "tidegate:*"]}
 # n3 serves the console over TLS, under this name. The other nodes serve plain HTTP.
 TLS_HOST = "n4.dev.tidegate"

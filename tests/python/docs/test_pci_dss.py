@@ -10,7 +10,7 @@ TEST = re.compile(r"`([\w/-]+\.(py|rs))::(\w+)`")
 
 
 def test_every_reported_requirement_has_a_row():
-    table = (REPOSITORY / "crates/compliance/src/pci_dss/requirements.rs").read_text()
+    table = (REPOSITORY / "crates/iam/compliance/src/pci_dss/requirements.rs").read_text()
     assert [row[0] for row in ROWS] == re.findall(r'row\(\s*"([\d.]+)"', table) != []
 
 

@@ -23,14 +23,14 @@ pub(super) struct Exception {
 /// The cycles that are tolerated. Prefer moving a definition down to adding an entry.
 pub(super) const EXCEPTIONS: &[Exception] = &[
     Exception {
-        directory: "crates/consensus",
+        directory: "crates/replication/consensus",
         modules: &["durability", "history", "machine", "stored", "types", "wire"],
         justification: "openraft's type configuration names the state machine's snapshot type, \
             which every other module is generic over; `history` also reads the state machine's \
             applied position",
     },
     Exception {
-        directory: "crates/model",
+        directory: "crates/iam/model",
         modules: &[
             "apply",
             "caller",
@@ -57,12 +57,12 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             separating them needs a reorganization of the crate",
     },
     Exception {
-        directory: "crates/policy",
+        directory: "crates/policy/engine",
         modules: &["action", "action_matcher"],
         justification: "an `Action` caches the prefix that action patterns are matched against",
     },
     Exception {
-        directory: "crates/policy",
+        directory: "crates/policy/engine",
         modules: &[
             "aws",
             "catalog",
@@ -84,13 +84,13 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             the catalog, which checks values with `condition`",
     },
     Exception {
-        directory: "crates/policy",
+        directory: "crates/policy/engine",
         modules: &["compile", "index"],
         justification: "a compiled policy owns its index, whose candidates refer back to \
             compiled policies",
     },
     Exception {
-        directory: "crates/service",
+        directory: "crates/iam/service",
         modules: &[
             "authenticate",
             "claims",

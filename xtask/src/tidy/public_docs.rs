@@ -10,7 +10,10 @@ pub(super) fn undocumented_items(sources: &[Source]) -> Vec<String> {
     const KEYWORDS: [&str; 8] =
         ["async", "const", "enum", "fn", "static", "struct", "trait", "type"];
     let mut violations = Vec::new();
-    for source in rust_sources(sources).filter(|source| source.path.starts_with("crates")) {
+    let is_library = |source: &&Source| {
+        ["crates", "tests/golden", "tests/sim"].iter().any(|dir| source.path.starts_with(dir))
+    };
+    for source in rust_sources(sources).filter(is_library) {
         let mut is_documented = false;
         let mut in_attribute = false;
         for (number, line) in (1..).zip(source.text.lines().map(str::trim)) {

@@ -25,9 +25,12 @@ fn reports_missing_header_and_long_file() {
 #[test]
 fn reports_slow_tests_that_no_step_runs() {
     let text = "#[ignore = \"soak test\"]";
-    let tree = ["crates/tidegate/tests/cluster/a.rs", "crates/model/src/a.rs"];
+    let tree = ["crates/tidegate/tests/cluster/a.rs", "crates/iam/model/src/a.rs"];
     let found = unselected_tests(&tree.map(|path| source(path, text)));
-    assert_eq!(found, ["crates/model/src/a.rs: no step in xtask/src/tiers.rs runs this soak test"]);
+    assert_eq!(
+        found,
+        ["crates/iam/model/src/a.rs: no step in xtask/src/tiers.rs runs this soak test"]
+    );
 }
 
 #[test]
@@ -50,8 +53,8 @@ fn undocumented_limits_of_server_crates_are_reported() {
     let code = "const LISTED_MAX: usize = 1;\nconst NEW_MAX: usize = 1;";
     let tree = [
         source("docs/reference/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
-        source("crates/net/src/a.rs", code),
-        source("crates/policy/src/a.rs", code),
+        source("crates/server/net/src/a.rs", code),
+        source("crates/policy/engine/src/a.rs", code),
     ];
     assert_eq!(
         undocumented_limits(&tree),
@@ -87,11 +90,11 @@ fn reports_undocumented_metrics_and_settings() {
         source("docs/guides/monitoring.md", "`tidegate_known_total`"),
         source("docs/guides/operations.md", "`node`"),
         source(
-            "crates/net/src/telemetry/metrics.rs",
+            "crates/server/net/src/telemetry/metrics.rs",
             "registry.register(\"known\", \"\"); registry.register(\n\"new\", \"\");",
         ),
         source(
-            "crates/cluster/src/config.rs",
+            "crates/replication/cluster/src/config.rs",
             "    pub node: u64,\n    pub fresh: u64,\n    pub fn check(&self: x) {}",
         ),
     ];

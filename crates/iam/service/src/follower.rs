@@ -3,7 +3,7 @@
 //! A node projects its [`View`](crate::View) into [`Entry`] values: the account's records with
 //! [`snapshot`] or [`project`], and everything else with a [`Projector`]. The follower passes them
 //! to a [`Fold`], which yields a [`Replica`] at each checkpoint. See
-//! `docs/adr/0041-stream-a-projection-to-followers.md`.
+//! `docs/adr/0035-stream-a-projection-to-followers.md`.
 //!
 //! # Invariants
 //!

@@ -1,7 +1,7 @@
 //! The last activity of users and access keys, and who the inactivity control affects.
 //!
 //! Times are in milliseconds since the Unix epoch. See
-//! `docs/adr/0040-disable-inactive-users-only-on-complete-data.md`.
+//! `docs/adr/0034-disable-inactive-users-only-on-complete-data.md`.
 
 mod coverage;
 mod plan;

@@ -1,5 +1,5 @@
 //! Tests of the analyses against the evaluator, and of the evaluator against the conformance
-//! corpus in `crates/policy/testdata`. They are unit tests to avoid linking another binary.
+//! corpus in `crates/policy/engine/testdata`. They are unit tests to avoid linking another binary.
 
 mod account_queries;
 mod corpus;
@@ -10,13 +10,13 @@ mod soundness;
 
 // The generators and the reference evaluator are shared with the evaluator's own tests.
 #[allow(dead_code, reason = "only partly used by this crate")]
-#[path = "../../policy/tests/evaluation/case.rs"]
+#[path = "../../engine/tests/evaluation/case.rs"]
 mod case;
-#[path = "../../policy/tests/evaluation/generate.rs"]
+#[path = "../../engine/tests/evaluation/generate.rs"]
 mod generate;
-#[path = "../../policy/tests/evaluation/language.rs"]
+#[path = "../../engine/tests/evaluation/language.rs"]
 mod language;
-#[path = "../../policy/tests/evaluation/oracle.rs"]
+#[path = "../../engine/tests/evaluation/oracle.rs"]
 mod oracle;
-#[path = "../../policy/tests/evaluation/words.rs"]
+#[path = "../../engine/tests/evaluation/words.rs"]
 mod words;

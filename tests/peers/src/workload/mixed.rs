@@ -1,4 +1,4 @@
-//! An exact port of the workload in `crates/policy/testdata/decision-workload/generate.py`.
+//! An exact port of the workload in `crates/policy/engine/testdata/decision-workload/generate.py`.
 
 use super::RequestBuilder;
 use crate::policy::{Effect, Policy, Statement};

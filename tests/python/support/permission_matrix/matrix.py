@@ -25,7 +25,7 @@ GOLDEN = REPOSITORY / "tests/python/permissions/required_permissions.txt"
 NODE = os.environ.get("MATRIX_NODE", "n1")
 TIDEGATE_ACTIONS = [
     f"tidegate:{line.split()[1]}"
-    for line in (REPOSITORY / "crates/policy/data/tidegate.txt").read_text().splitlines()
+    for line in (REPOSITORY / "crates/policy/engine/data/tidegate.txt").read_text().splitlines()
     if line.startswith("A\t")
 ]
 PERMISSIONS_MAX = 6

@@ -49,7 +49,7 @@ fn verifies_published_and_recorded_requests() {
 
 #[test]
 fn passes_aws_test_suite() {
-    let suite = include_str!("../../../authn/testdata/aws-signing-test-suite.txt");
+    let suite = include_str!("../../../../iam/authn/testdata/aws-signing-test-suite.txt");
     let mut count = 0;
     for vector in suite.split("==== vector ").skip(1) {
         let (name, rest) = vector.split_once('\n').unwrap();

@@ -3,7 +3,7 @@
 //!
 //! Last-used data is not part of a Raft group's state, so a controller decides who is inactive. Its
 //! commands say what it saw, and are checked against everything that the account's log knows. See
-//! `docs/adr/0040-disable-inactive-users-only-on-complete-data.md`.
+//! `docs/adr/0034-disable-inactive-users-only-on-complete-data.md`.
 
 use prost::{Enumeration, Message};
 

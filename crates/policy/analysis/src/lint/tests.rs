@@ -397,7 +397,7 @@ fn expected_tables() -> String {
 
 #[test]
 fn reference_doc_lists_all_codes() {
-    let document = include_str!("../../../../docs/reference/lint.md");
+    let document = include_str!("../../../../../docs/reference/lint.md");
     let rows =
         document.lines().filter(|row| row.starts_with('|') && *row != "| code | what it means |");
     let rows: Vec<&str> = rows.collect();

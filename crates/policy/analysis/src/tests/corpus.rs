@@ -16,7 +16,7 @@ use crate::cases::{CaseFile, Report};
 const CASES_MIN: usize = 600;
 
 fn testdata() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../policy/testdata")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../engine/testdata")
 }
 
 /// Loads a `file:` reference, relative to the cases directory.

@@ -71,9 +71,17 @@ fn sources(dir: &Path, found: &mut Vec<String>) {
 #[test]
 fn lists_every_checked_tidegate_action() {
     let mut all_strings = Vec::new();
-    for dir in ["model", "service", "cluster", "audit-log", "controllers", "api", "frontend"] {
+    for dir in [
+        "iam/model",
+        "iam/service",
+        "replication/cluster",
+        "audit/log",
+        "replication/controllers",
+        "server/api",
+        "server/frontend",
+    ] {
         sources(
-            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{dir}/src")),
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../{dir}/src")),
             &mut all_strings,
         );
     }
@@ -88,7 +96,8 @@ fn lists_every_checked_tidegate_action() {
         service("tidegate").unwrap().actions().iter().map(|action| action.name).collect();
     assert_eq!(checked.difference(&listed).collect::<Vec<_>>(), [&""; 0], "not in the catalog");
     // `Context::read` and the resource registry check the action that has the operation's name.
-    let rows = Path::new(env!("CARGO_MANIFEST_DIR")).join("../api/testdata/operations.txt");
+    let rows =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../server/api/testdata/operations.txt");
     let rows = fs::read_to_string(rows).unwrap();
     let is_unused = |name: &&&str| !rows.contains(&format!(" tidegate:{name} "));
     let unused: Vec<_> = listed.difference(&checked).filter(is_unused).collect();
@@ -98,7 +107,7 @@ fn lists_every_checked_tidegate_action() {
 #[test]
 fn permissions_doc_lists_all_tidegate_actions() {
     let page = fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/permissions.md"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/permissions.md"),
     );
     let page = page.unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `tidegate:"));

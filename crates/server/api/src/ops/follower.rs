@@ -1,4 +1,4 @@
-//! `Follow`: streams the caller's account to a follower (ADR 41).
+//! `Follow`: streams the caller's account to a follower (ADR 35).
 
 mod delta;
 mod session;

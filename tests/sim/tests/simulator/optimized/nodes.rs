@@ -12,7 +12,7 @@ const REGRESSIONS: [u64; 1] = [2];
 /// Runs the simulator once per argument list, in parallel.
 fn run_parallel<const N: usize>(runs: [&[&str]; N]) -> [Output; N] {
     let started = runs.map(|args| {
-        println!("cd crates/sim && cargo run --package tidegate-sim -- {}", args.join(" "));
+        println!("cd tests/sim && cargo run --package tidegate-sim -- {}", args.join(" "));
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"));
         command.args(args).stdout(std::process::Stdio::piped()).spawn().unwrap()
     });

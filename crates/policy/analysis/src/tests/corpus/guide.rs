@@ -8,7 +8,7 @@ use super::load;
 
 fn guide() -> String {
     fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/policy-tests.md"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/policy-tests.md"),
     )
     .unwrap()
 }
