@@ -247,6 +247,10 @@ impl Operator {
                 self.register(node).await?;
                 self.wait_until_serving(node).await
             }
+            // The node lost its store while its removal was in progress, so it never returns.
+            TopologyChange::Readmit { node } if self.roster.lock().removed.contains(&node) => {
+                Ok(())
+            }
             TopologyChange::Readmit { node } => {
                 let client = client(node, REQUEST_TIMEOUT)?;
                 while !client
