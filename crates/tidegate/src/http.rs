@@ -1,12 +1,14 @@
 //! A minimal HTTP/1.1 server for the metadata service and the development admin endpoint.
 
-use std::{convert::Infallible, future::Future, io, sync::Arc, time::Duration};
+use std::{future::Future, io, time::Duration};
 
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header::HeaderName};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tidegate_net::{connection_limiter::ConnectionLimiter, linger::LingeringIo};
+use tidegate_net::{
+    connection::Acceptor,
+    http_server::{Incoming, Server, Versions},
+    platform::{AcceptFuture, BoxedIo, Listener},
+};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Maximum concurrent connections. At the limit, the oldest one without a successful request is
@@ -18,7 +20,6 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 16 << 10;
 /// Placeholder account for connection limits, since these endpoints have no accounts.
 const NO_ACCOUNT: u64 = 0;
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A fully buffered HTTP request.
 #[derive(Clone, Debug)]
@@ -117,6 +118,23 @@ fn limit_hops(stream: &TcpStream, hops: u8) -> io::Result<()> {
     stream.set_ttl(u32::from(hops))
 }
 
+/// A listener whose connections have a hop limit.
+struct HopLimited(TcpListener, u8);
+
+impl Listener for HopLimited {
+    fn accept(&mut self) -> AcceptFuture<'_> {
+        Box::pin(async move {
+            let (stream, peer) = self.0.accept().await?;
+            limit_hops(&stream, self.1)?;
+            Ok((Box::new(stream) as BoxedIo, peer.ip()))
+        })
+    }
+
+    fn local_address(&self) -> String {
+        self.0.local_address()
+    }
+}
+
 /// Serves until the future is dropped. `hops` is the hop limit of responses, or `None` for the
 /// system default.
 pub(crate) async fn serve<H, F>(listener: TcpListener, hops: Option<u8>, handler: H)
@@ -124,51 +142,23 @@ where
     H: Fn(HttpRequest) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = HttpResponse> + Send,
 {
-    let limiter = ConnectionLimiter::new(CONNECTIONS_MAX);
-    let mut connections = tokio::task::JoinSet::new();
-    loop {
-        while connections.try_join_next().is_some() {}
-        let accepted = match listener.accept().await {
-            Ok((stream, peer)) => {
-                hops.map_or(Ok(()), |n| limit_hops(&stream, n)).map(|()| (stream, peer))
+    let mut server = Server::new(Versions::Http1, move |request, peer| {
+        let handler = handler.clone();
+        async move {
+            let response = match read_request(request).await {
+                Ok(parsed) => handler(parsed).await,
+                Err(response) => response,
+            };
+            if let Some(slot) = peer.slot.as_ref().filter(|_| response.status < 400) {
+                slot.assign_to_account(NO_ACCOUNT);
             }
-            Err(error) => Err(error),
-        };
-        let (stream, peer) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
-        let Some(permit) = limiter.try_acquire(peer.ip()).map(Arc::new) else { continue };
-        let (handler, task_permit) = (handler.clone(), Arc::clone(&permit));
-        connections.spawn(async move {
-            let service = service_fn(move |request: Request<Incoming>| {
-                let (handler, permit) = (handler.clone(), Arc::clone(&permit));
-                async move {
-                    let response = match read_request(request).await {
-                        Ok(parsed) => handler(parsed).await,
-                        Err(response) => response,
-                    };
-                    if response.status < 400 {
-                        permit.assign_to_account(NO_ACCOUNT);
-                    }
-                    Ok::<_, Infallible>(response.into_hyper())
-                }
-            });
-            let (stream, _) = LingeringIo::new(stream);
-            let connection = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIMEOUT)
-                .serve_connection(TokioIo::new(stream), service);
-            tokio::select! {
-                connection = connection => if let Err(error) = connection {
-                    tracing::debug!(%error, "connection failed");
-                },
-                () = task_permit.evicted() => {}
-            }
-        });
-    }
+            Ok(response.into_hyper())
+        }
+    });
+    server.protocols.http1().header_read_timeout(HEADER_TIMEOUT);
+    let listener: Box<dyn Listener> = match hops {
+        Some(hops) => Box::new(HopLimited(listener, hops)),
+        None => Box::new(listener),
+    };
+    server.serve(Acceptor::plain(listener, CONNECTIONS_MAX)).await;
 }

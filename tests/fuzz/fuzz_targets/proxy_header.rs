@@ -46,15 +46,18 @@ fn reference(data: &[u8]) -> Option<(usize, Option<IpAddr>)> {
             "TCP6" => Some(IpAddr::V6(words.next()?.parse().ok()?)),
             _ => return None,
         };
-        return Some((end + 2, source));
+        let is_port = |word: &str| word.parse::<u16>().is_ok_and(|port| port.to_string() == word);
+        let ports: Vec<_> = words.skip(1).collect();
+        let is_valid = source.is_none() || (ports.len() == 2 && ports.into_iter().all(is_port));
+        return is_valid.then_some((end + 2, source));
     }
     let rest = data.strip_prefix(b"\r\n\r\n\0\r\nQUIT\n")?;
     let (&[command, family, high, low], rest) = rest.split_first_chunk::<4>()?;
     let payload = rest.get(..usize::from(u16::from_be_bytes([high, low])))?;
     let source = match (command, family >> 4) {
         (0x20, _) => None,
-        (0x21, 1) => Some(IpAddr::from(*payload.first_chunk::<4>()?)),
-        (0x21, 2) => Some(IpAddr::from(*payload.first_chunk::<16>()?)),
+        (0x21, 1) if payload.len() >= 12 => Some(IpAddr::from(*payload.first_chunk::<4>()?)),
+        (0x21, 2) if payload.len() >= 36 => Some(IpAddr::from(*payload.first_chunk::<16>()?)),
         _ => return None,
     };
     Some((FIXED_BYTES + payload.len(), source))

@@ -114,7 +114,7 @@ pub(crate) async fn decide(
     let facts = RequestFacts {
         operation: &cx.record.operation,
         signature,
-        tls_version: cx.peer.tls_version,
+        tls_version: cx.peer.tls_version(),
         now: now(),
     };
     let keys_of = |permission: &&Permission| cx.gateway.condition_keys.of(permission, &facts);
@@ -233,7 +233,7 @@ async fn call(
         client_request: Some(pb::ClientRequest {
             operation: cx.record.operation.clone(),
             source_ip: cx.record.source_ip.clone(),
-            secure_transport: cx.peer.is_secure,
+            secure_transport: cx.peer.tls_version().is_some(),
             user_agent: cx.user_agent.clone(),
             referer: cx.referer.clone(),
             request_id: cx.record.request_id.clone(),
@@ -266,7 +266,10 @@ async fn call(
     }
     if let Some(signer) = &response.signer {
         cx.record.principal = Some(signer.arn.clone());
-        cx.peer.slot.assign_to_account(signer.account_id.parse().unwrap_or_default());
+        let account = signer.account_id.parse().map_err(|_| invalid_response())?;
+        if let Some(slot) = &cx.peer.slot {
+            slot.assign_to_account(account);
+        }
         // The signer's `Deny` statements would name another partition, and so would never match.
         if signer.arn.split(':').nth(1) != Some(PARTITION) {
             let message = format!("The gateway serves only accounts in the {PARTITION} partition");
@@ -380,7 +383,8 @@ fn slow_down() -> Error {
     Error::new(ErrorKind::Unavailable, "Please reduce your request rate.")
 }
 
-fn invalid_response() -> Error {
+/// Returns the error for a node's response that lacks a required value or contradicts the request.
+pub(crate) fn invalid_response() -> Error {
     Error::new(ErrorKind::Unavailable, "The authorization service returned an invalid response")
 }
 

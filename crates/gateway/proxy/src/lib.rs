@@ -19,7 +19,6 @@
 //! - Every request runs in its own task, which a disconnecting client does not cancel and which
 //!   shutdown waits for. A sequence of registry and upstream calls therefore runs to its end.
 
-mod accept;
 mod authorize;
 mod body;
 mod buckets;

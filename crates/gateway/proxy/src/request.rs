@@ -15,12 +15,13 @@ use tidegate_gateway_protocol::{
     services::ErrorFormat,
     signature::{self, Authentication, Parsed},
 };
+use tidegate_net::connection::PeerIdentity;
 use tracing::{Instrument, field::Empty};
 
 use crate::{
     body::{self, ClientBody, Response},
     buckets, relay, s3, services,
-    state::{Gateway, Peer, RequestContext, now},
+    state::{Gateway, RequestContext, now},
 };
 
 /// Requests in progress, including those whose client has disconnected. It is twice the
@@ -34,7 +35,7 @@ const MOTO_RESET: &str = "/moto-api/reset";
 /// Serves one request. The response has a `connection` header only if the body was not read.
 pub(crate) async fn handle(
     gateway: Arc<Gateway>,
-    peer: Peer,
+    peer: PeerIdentity,
     request: Request<Incoming>,
 ) -> Response {
     let start = Instant::now();
@@ -85,7 +86,7 @@ pub(crate) async fn handle(
 
 fn new_context(
     gateway: Arc<Gateway>,
-    peer: Peer,
+    peer: PeerIdentity,
     head: &Parts,
     claim: Option<&Claim>,
 ) -> RequestContext {

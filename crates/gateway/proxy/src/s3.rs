@@ -11,6 +11,7 @@ use tidegate_gateway_protocol::{
     s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Preflight, StreamedCopy},
     signature::Signature,
 };
+use tidegate_net::connection::PeerIdentity;
 use tokio::time::timeout;
 
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
     config::{PARTITION, s3_arn},
     moto,
     s3_replies::{access_denied, denial, region},
-    state::{Gateway, Peer, RequestContext, now},
+    state::{Gateway, RequestContext, now},
     tags,
     upstream::{Upstream, WRITE_TIMEOUT},
 };
@@ -176,7 +177,7 @@ async fn check_owners(gateway: &Gateway, expected: &[(String, String)]) -> Resul
 /// Sends an authorized request, and replaces the upstream's region and address in the response.
 async fn execute(
     gateway: &Gateway,
-    peer: &Peer,
+    peer: &PeerIdentity,
     forward: &Forward,
     decisions: &Decisions,
     payload: Payload<'_>,

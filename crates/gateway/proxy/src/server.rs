@@ -11,7 +11,6 @@ use tidegate_gateway_protocol::s3::Profile;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform, TokioPlatform},
-    rejection_log::RejectionLog,
     tls::Reloader,
 };
 use tokio::{sync::watch, task::JoinSet};
@@ -19,7 +18,7 @@ use tokio::{sync::watch, task::JoinSet};
 use crate::{
     Config, StartError,
     body::BUFFERED_BYTES_MAX,
-    listener::{Acceptor, CLIENT_CONNECTIONS_MAX, tls},
+    listener::{self, CLIENT_CONNECTIONS_MAX, tls},
     locks::Locks,
     namespace::Namespace,
     nodes::Nodes,
@@ -115,10 +114,13 @@ impl Server {
             let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
             for (socket, tls) in sockets {
                 let (gateway, limiter) = (Arc::clone(&gateway), Arc::clone(&limiter));
-                let rejections = Arc::new(RejectionLog::new(socket.local_address()));
-                let draining = draining.subscribe();
-                let acceptor = Acceptor { gateway, tls, rejections, limiter, draining };
-                listeners.spawn(acceptor.run(socket));
+                listeners.spawn(listener::serve(
+                    gateway,
+                    socket,
+                    tls,
+                    limiter,
+                    draining.subscribe(),
+                ));
             }
             let (sender, startup) = watch::channel(Startup::Waiting);
             let mut health = JoinSet::new();

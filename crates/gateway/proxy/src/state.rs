@@ -1,10 +1,10 @@
 //! The state that all requests share, and the state of one request.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use http::{Uri, uri::Authority};
 use tidegate_gateway_protocol::{Error, access_log::Record, condition_keys::ConditionKeys};
-use tidegate_net::connection_limiter::Slot;
+use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::resource::v1::Resource;
 
 pub(crate) use crate::clock::now;
@@ -54,28 +54,22 @@ impl Gateway {
     }
 
     /// Returns the scheme, host and port of the URLs in responses to `peer`.
-    pub(crate) fn origin(&self, peer: &Peer) -> String {
-        let url = self.config.http_url.as_ref().filter(|_| !peer.is_secure).unwrap_or(&self.url);
+    pub(crate) fn origin(&self, peer: &PeerIdentity) -> String {
+        let url = self
+            .config
+            .http_url
+            .as_ref()
+            .filter(|_| peer.tls_version().is_none())
+            .unwrap_or(&self.url);
         let authority = url.authority().map_or("", Authority::as_str);
         format!("{}://{authority}", url.scheme_str().unwrap_or_default())
     }
 }
 
-/// The client's end of a connection.
-#[derive(Clone, Debug)]
-pub(crate) struct Peer {
-    pub(crate) address: IpAddr,
-    /// True if the connection uses TLS.
-    pub(crate) is_secure: bool,
-    /// The TLS version, such as `1.3`.
-    pub(crate) tls_version: Option<&'static str>,
-    pub(crate) slot: Arc<Slot>,
-}
-
 /// The state of one request.
 pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
-    pub(crate) peer: Peer,
+    pub(crate) peer: PeerIdentity,
     pub(crate) user_agent: String,
     pub(crate) referer: String,
     /// The access log record, which also has the request ID. A handler sets `operation` before it

@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode, request::Parts};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use hyper::body::Incoming;
 use serde_json::Value;
 use tidegate_authzen::{
     Account, CONTENT_TYPE, Endpoint, Evaluation, Metadata, Outcome, Principal, Request, Route,
@@ -13,6 +12,7 @@ use tidegate_authzen::{
 };
 use tidegate_decision_protocol::{duration, parse_duration};
 use tidegate_follower::Follower;
+use tidegate_net::http_server::Incoming;
 use tidegate_policy::Effect;
 use tidegate_proto::{
     common::v1::{Consistency, ConsistencyMetadata, consistency::Mode},
@@ -153,8 +153,10 @@ async fn catch_up(
 ) -> Result<(), ServiceError> {
     if let Some(strong @ Consistency { mode: Some(Mode::Strong(true)) }) = consistency {
         let latest = decide_batch(follower, tokens, [], Some(strong.clone())).await?;
-        let token = latest.consistency_metadata.unwrap_or_default().token;
-        follower.wait_for(&[token]).await.map_err(from_call)
+        let metadata = latest.consistency_metadata.ok_or_else(|| {
+            ServiceError::new(Reason::Internal, "a node returned no consistency token")
+        })?;
+        follower.wait_for(&[metadata.token]).await.map_err(from_call)
     } else if tokens.is_empty() {
         Ok(())
     } else {

@@ -3,16 +3,14 @@
 use std::{
     fs::{self, DirBuilder, File, Permissions, TryLockError},
     io::{self, ErrorKind},
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use rustix::fs::{Mode, OFlags};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, UnixListener, UnixSocket, UnixStream},
-};
+use tidegate_net::platform::{AcceptFuture, BoxedIo, Listener};
+use tokio::net::{TcpListener, UnixListener, UnixSocket, UnixStream};
 
 use crate::config::StartError;
 
@@ -20,19 +18,27 @@ const BACKLOG: u32 = 1_024;
 const WRITABLE_BY_OTHERS: u32 = 0o002;
 const STICKY: u32 = 0o1000;
 
-/// An accepted connection.
-pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+/// A listening Unix socket.
+struct SocketListener {
+    listener: UnixListener,
+    file: SocketFile,
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+impl Listener for SocketListener {
+    fn accept(&mut self) -> AcceptFuture<'_> {
+        Box::pin(async move {
+            let (stream, _) = self.listener.accept().await?;
+            Ok((Box::new(stream) as BoxedIo, Ipv4Addr::LOCALHOST.into()))
+        })
+    }
 
-/// A listening socket.
-pub(crate) enum Listener {
-    Tcp(TcpListener),
-    Unix { listener: UnixListener, _file: SocketFile },
+    fn local_address(&self) -> String {
+        self.file.path.display().to_string()
+    }
 }
 
 /// Exclusive ownership of a socket's path. Dropping it removes the socket.
-pub(crate) struct SocketFile {
+struct SocketFile {
     path: PathBuf,
     _lock: File,
 }
@@ -44,40 +50,29 @@ impl Drop for SocketFile {
     }
 }
 
-impl Listener {
-    /// Listens on `address`, and returns the address with the port that was assigned.
-    pub(crate) async fn tcp(address: SocketAddr) -> Result<(Self, SocketAddr), StartError> {
-        let fail = |source| StartError::Io { action: format!("listen on {address}"), source };
-        let listener = TcpListener::bind(address).await.map_err(fail)?;
-        let bound = listener.local_addr().map_err(fail)?;
-        Ok((Self::Tcp(listener), bound))
-    }
+/// Listens on `address`, and returns the address with the port that was assigned.
+pub(crate) async fn tcp(
+    address: SocketAddr,
+) -> Result<(Box<dyn Listener>, SocketAddr), StartError> {
+    let fail = |source| StartError::Io { action: format!("listen on {address}"), source };
+    let listener = TcpListener::bind(address).await.map_err(fail)?;
+    let bound = listener.local_addr().map_err(fail)?;
+    Ok((Box::new(listener), bound))
+}
 
-    /// Listens on a socket with the permissions `mode`, replacing one that no process serves.
-    pub(crate) async fn unix(path: &Path, mode: u32) -> Result<Self, StartError> {
-        prepare_directory(path)?;
-        let lock = lock(path)?;
-        remove_stale(path).await?;
-        let socket = UnixSocket::new_stream().map_err(StartError::file("create", path))?;
-        socket.bind(path).map_err(StartError::file("create", path))?;
-        let file = SocketFile { path: path.to_owned(), _lock: lock };
-        // Connections are refused until `listen`, so none is made under the default permissions.
-        fs::set_permissions(path, Permissions::from_mode(mode))
-            .map_err(StartError::file("set the permissions of", path))?;
-        let listener = socket.listen(BACKLOG).map_err(StartError::file("listen on", path))?;
-        Ok(Self::Unix { listener, _file: file })
-    }
-
-    pub(crate) async fn accept(&self) -> io::Result<Box<dyn Connection>> {
-        match self {
-            Self::Tcp(listener) => {
-                let (stream, _) = listener.accept().await?;
-                stream.set_nodelay(true)?;
-                Ok(Box::new(stream))
-            }
-            Self::Unix { listener, .. } => Ok(Box::new(listener.accept().await?.0)),
-        }
-    }
+/// Listens on a socket with the permissions `mode`, replacing one that no process serves.
+pub(crate) async fn unix(path: &Path, mode: u32) -> Result<Box<dyn Listener>, StartError> {
+    prepare_directory(path)?;
+    let lock = lock(path)?;
+    remove_stale(path).await?;
+    let socket = UnixSocket::new_stream().map_err(StartError::file("create", path))?;
+    socket.bind(path).map_err(StartError::file("create", path))?;
+    let file = SocketFile { path: path.to_owned(), _lock: lock };
+    // Connections are refused until `listen`, so none is made under the default permissions.
+    fs::set_permissions(path, Permissions::from_mode(mode))
+        .map_err(StartError::file("set the permissions of", path))?;
+    let listener = socket.listen(BACKLOG).map_err(StartError::file("listen on", path))?;
+    Ok(Box::new(SocketListener { listener, file }))
 }
 
 /// Creates the socket's directory if necessary, and checks its permissions. A user who can replace

@@ -12,6 +12,7 @@ use prometheus_client::{
 use tidegate_follower::Status;
 
 /// The measurements that the follower's status does not include.
+#[derive(Clone)]
 pub(crate) struct Metrics {
     pub(crate) request_duration: Histogram,
     pub(crate) unauthenticated: Counter,

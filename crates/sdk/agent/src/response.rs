@@ -23,11 +23,6 @@ pub(crate) fn full(status: StatusCode, content_type: &'static str, body: String)
     response
 }
 
-/// Returns a plain text response.
-pub(crate) fn text(status: StatusCode, body: String) -> Response {
-    full(status, "text/plain; version=0.0.4", body)
-}
-
 /// Sets a header, unless `value` is not valid in one.
 pub(crate) fn set_header(response: &mut Response, name: &'static str, value: &str) {
     if let Ok(value) = HeaderValue::try_from(value) {

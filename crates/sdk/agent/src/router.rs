@@ -1,13 +1,14 @@
 //! Authenticates each request, and passes it to gRPC, `AuthZEN`, or the health and metrics pages.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Instant,
-};
+use std::time::Instant;
 
-use http::{Request, StatusCode, header::CONTENT_TYPE, request::Parts};
-use hyper::body::Incoming;
+use http::{Request, header::CONTENT_TYPE, request::Parts};
 use tidegate_follower::Follower;
+use tidegate_net::{
+    connection::PeerIdentity,
+    http_server::Incoming,
+    telemetry::server::{Endpoints, Health},
+};
 use tidegate_proto::decision::v1::decision_service_server::DecisionServiceServer;
 use tidegate_service::{Reason, ServiceError};
 use tokio::sync::{Semaphore, watch};
@@ -24,7 +25,7 @@ use crate::{
     decisions::MESSAGE_BYTES_MAX,
     grpc::Decisions,
     metrics::Metrics,
-    response::{Response, status, text},
+    response::{Response, status},
 };
 
 /// Requests in progress. An open stream does not count.
@@ -46,6 +47,7 @@ pub(crate) struct Router {
     health: HealthServer<HealthService>,
     requests: Semaphore,
     pub(crate) metrics: Metrics,
+    pub(crate) endpoints: Endpoints,
 }
 
 impl Router {
@@ -58,28 +60,27 @@ impl Router {
     ) -> Self {
         let decisions = DecisionServiceServer::new(Decisions { follower: follower.clone(), stop });
         let health = HealthServer::new(HealthService::from_health_reporter(health));
+        let metrics = Metrics::new();
         Self {
+            endpoints: endpoints(follower.clone(), metrics.clone()),
             follower,
             token,
             is_tcp,
             decisions: decisions.max_decoding_message_size(MESSAGE_BYTES_MAX),
             health: health.max_decoding_message_size(HEALTH_BYTES_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
-            metrics: Metrics::new(),
+            metrics,
         }
     }
 
-    /// Responds to a request on the main listener. Sets `is_trusted` if it is authenticated.
-    pub(crate) async fn handle(
-        &self,
-        request: Request<Incoming>,
-        is_trusted: &AtomicBool,
-    ) -> Response {
+    /// Responds to a request on the main listener. An authenticated request protects its connection
+    /// from eviction and expiry.
+    pub(crate) async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> Response {
         let (parts, body) = request.into_parts();
         let content_type = parts.headers.get(CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|v| v.as_bytes().starts_with(b"application/grpc"));
         let request_id = parts.headers.get(REQUEST_ID_HEADER).cloned();
-        let mut response = match self.route(parts, body, is_grpc, is_trusted).await {
+        let mut response = match self.route(parts, body, is_grpc, peer).await {
             Ok(response) => response,
             Err(error) if is_grpc => status(error).into_http(),
             Err(error) => authzen::encode_error(&error),
@@ -95,7 +96,7 @@ impl Router {
         parts: Parts,
         body: Incoming,
         is_grpc: bool,
-        is_trusted: &AtomicBool,
+        peer: &PeerIdentity,
     ) -> Result<Response, ServiceError> {
         let count = |_: &ServiceError| {
             self.metrics.unauthenticated.inc();
@@ -105,19 +106,20 @@ impl Router {
         }
         let path = parts.uri.path();
         let verdict = self.token.as_ref().map_or(Ok(()), |token| token.verify(&parts));
-        if verdict.is_ok() {
-            is_trusted.store(true, Ordering::Relaxed);
+        if let (Ok(()), Some(slot)) = (&verdict, &peer.slot) {
+            slot.protect();
         }
         if path == HEALTH_CHECK || path == HEALTH_WATCH {
             let Ok(response) = self.health.clone().call(Request::from_parts(parts, body)).await;
             return Ok(response);
         }
-        if let Some(response) = self.probe(path).or_else(|| authzen::discover(&parts)) {
+        let probe = self.endpoints.probe(&parts.uri).await;
+        if let Some(response) = probe.or_else(|| authzen::discover(&parts)) {
             return Ok(response);
         }
         verdict.inspect_err(count)?;
         if path == "/metrics" {
-            return Ok(self.admin(path));
+            return Ok(self.endpoints.respond(&parts.uri).await);
         }
         let _permit = self.requests.try_acquire().map_err(|_| {
             self.metrics.overloaded.inc();
@@ -136,25 +138,16 @@ impl Router {
         self.metrics.request_duration.observe(start.elapsed().as_secs_f64());
         result
     }
+}
 
-    /// Responds to a liveness or readiness probe. It is not authenticated, so it omits the cause.
-    fn probe(&self, path: &str) -> Option<Response> {
-        let (status, body) = match path {
-            "/healthz" | "/livez" => (StatusCode::OK, "alive\n"),
-            "/readyz" if self.follower.status().is_ready => (StatusCode::OK, "ready\n"),
-            "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, "not ready: see the agent's log\n"),
-            _ => return None,
-        };
-        Some(text(status, body.to_owned()))
-    }
-
-    /// Responds to a request on the admin listener.
-    pub(crate) fn admin(&self, path: &str) -> Response {
-        if path == "/metrics" {
-            return text(StatusCode::OK, self.metrics.encode(&self.follower.status()));
-        }
-        self.probe(path).unwrap_or_else(|| {
-            text(StatusCode::NOT_FOUND, "not found: try /metrics, /healthz or /readyz\n".to_owned())
-        })
+fn endpoints(follower: Follower, metrics: Metrics) -> Endpoints {
+    let measured = follower.clone();
+    Endpoints {
+        metrics: Box::new(move || metrics.encode(&measured.status())),
+        health: Health::Basic {
+            is_ready: Box::new(move || follower.status().is_ready),
+            // A probe is not authenticated, so the response omits the cause.
+            not_ready: "not ready: see the agent's log",
+        },
     }
 }

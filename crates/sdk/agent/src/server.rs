@@ -1,38 +1,22 @@
-//! Accepts connections, reports readiness, and shuts down.
+//! Starts the listeners, reports readiness, and shuts down.
 
-use std::{
-    collections::VecDeque,
-    convert::Infallible,
-    net::SocketAddr,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use http::Request;
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto::Builder,
-};
 use tidegate_client::AgentAddress;
 use tidegate_follower::Follower;
-use tidegate_net::linger::LingeringIo;
-use tokio::{
-    sync::watch,
-    task::{AbortHandle, JoinSet},
-    time::{sleep, timeout},
+use tidegate_net::{
+    connection::Acceptor,
+    http_server::{self, Versions},
+    platform::Listener,
 };
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use crate::{
     access::Token,
     config::{Config, StartError},
-    listener::{Connection, Listener},
+    listener,
     router::Router,
 };
 
@@ -45,8 +29,6 @@ const HEADERS_BYTES_MAX: u32 = 64 << 10;
 const UNTRUSTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that requests in progress get to finish before their connection is closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a failure to accept, which usually means that no file descriptor is free.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A running agent.
@@ -77,15 +59,15 @@ impl Server {
             let token = config.token_file.as_deref().map(Token::read).transpose()?;
             let (listener, address) = match &config.listen {
                 AgentAddress::Unix(path) => {
-                    (Listener::unix(path, config.socket_mode).await?, config.listen.clone())
+                    (listener::unix(path, config.socket_mode).await?, config.listen.clone())
                 }
                 AgentAddress::Loopback(address) => {
-                    let (listener, bound) = Listener::tcp(*address).await?;
+                    let (listener, bound) = listener::tcp(*address).await?;
                     (listener, AgentAddress::Loopback(bound))
                 }
             };
             let (admin, admin_address) = match config.admin_listen {
-                Some(address) => Some(Listener::tcp(address).await?).unzip(),
+                Some(address) => Some(listener::tcp(address).await?).unzip(),
                 None => (None, None),
             };
             let (stop, stopped) = watch::channel(false);
@@ -97,9 +79,9 @@ impl Server {
             let router = Arc::new(router);
             let mut tasks = JoinSet::new();
             if let Some(admin) = admin {
-                tasks.spawn(accept(admin, Role::Admin, Arc::clone(&router), stopped.clone()));
+                tasks.spawn(serve(admin, Role::Admin, Arc::clone(&router), stopped.clone()));
             }
-            tasks.spawn(accept(listener, Role::Main, router, stopped.clone()));
+            tasks.spawn(serve(listener, Role::Main, router, stopped.clone()));
             tasks.spawn(report_status(follower, health, stopped));
             Ok(Self { address, admin_address, stop, tasks })
         })
@@ -152,91 +134,38 @@ async fn report_status(
     health.set_service_status("", ServingStatus::NotServing).await;
 }
 
-async fn accept(
-    listener: Listener,
+/// Serves HTTP/1.1 and HTTP/2 until the agent stops. At the connection limit, idle connections
+/// without the token are evicted, so that they do not keep out callers or probes.
+fn serve(
+    listener: Box<dyn Listener>,
     role: Role,
     router: Arc<Router>,
-    mut stop: watch::Receiver<bool>,
-) {
+    stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, ()> {
     let limit = if role == Role::Main { CONNECTIONS_MAX } else { ADMIN_CONNECTIONS_MAX };
-    let mut connections = JoinSet::new();
-    // The connections that may not have authenticated yet, oldest first.
-    let mut untrusted: VecDeque<(AbortHandle, Arc<AtomicBool>)> = VecDeque::new();
-    loop {
-        if role == Role::Main {
-            router.metrics.connections.set(i64::try_from(connections.len()).unwrap_or(i64::MAX));
-        }
-        let accepted = tokio::select! {
-            biased;
-            () = stopping(&mut stop) => break,
-            Some(_) = connections.join_next() => continue,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok(connection) => {
-                untrusted.retain(|(task, is_trusted)| {
-                    !task.is_finished() && !is_trusted.load(Ordering::Relaxed)
-                });
-                if connections.len() >= limit {
-                    router.metrics.overloaded.inc();
-                    // Idle connections without the token must not keep out callers or probes.
-                    let Some((oldest, _)) = untrusted.pop_front() else { continue };
-                    oldest.abort();
-                }
-                let (router, is_trusted) = (Arc::clone(&router), Arc::new(AtomicBool::new(false)));
-                let task = serve(connection, role, router, Arc::clone(&is_trusted), stop.clone());
-                untrusted.push_back((connections.spawn(task), is_trusted));
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to accept a connection");
-                sleep(ACCEPT_BACKOFF).await;
-            }
-        }
-    }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
-}
-
-/// Serves HTTP/1.1 or HTTP/2 on one connection.
-async fn serve(
-    io: Box<dyn Connection>,
-    role: Role,
-    router: Arc<Router>,
-    is_trusted: Arc<AtomicBool>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let trust = Arc::clone(&is_trusted);
-    let service = service_fn(move |request: Request<Incoming>| {
-        let (router, trust) = (Arc::clone(&router), Arc::clone(&trust));
+    let mut acceptor = Acceptor::plain(listener, limit);
+    acceptor.overflows = router.metrics.overloaded.clone();
+    let connections = router.metrics.connections.clone();
+    let mut server = http_server::Server::new(Versions::Http1And2, move |request, peer| {
+        let router = Arc::clone(&router);
         async move {
-            Ok::<_, Infallible>(match role {
-                Role::Main => router.handle(request, &trust).await,
-                Role::Admin => router.admin(request.uri().path()),
+            Ok(match role {
+                Role::Main => router.handle(request, &peer).await,
+                Role::Admin => router.endpoints.respond(request.uri()).await,
             })
         }
     });
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().max_buf_size(HEADERS_BYTES_MAX as usize);
-    builder
+    server.protocols.http1().max_buf_size(HEADERS_BYTES_MAX as usize);
+    server
+        .protocols
         .http2()
-        .timer(TokioTimer::new())
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX);
-    let (io, linger) = LingeringIo::new(io);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
-    let expired = async {
-        sleep(UNTRUSTED_TIMEOUT).await;
-        if is_trusted.load(Ordering::Relaxed) {
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::select! {
-        // Only the client is affected by an error of its connection.
-        _ = connection.as_mut() => return,
-        () = stopping(&mut stop) => {}
-        () = expired => {}
+    server.unauthenticated_timeout = Some(UNTRUSTED_TIMEOUT);
+    server.drain_timeout = DRAIN_TIMEOUT;
+    server.stop = Some(stop);
+    if role == Role::Main {
+        server.connections = connections;
     }
-    linger.disable();
-    connection.as_mut().graceful_shutdown();
-    let _ = timeout(DRAIN_TIMEOUT, connection).await;
+    server.serve(acceptor)
 }

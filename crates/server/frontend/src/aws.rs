@@ -16,7 +16,6 @@ use http::{
     HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts,
 };
 use http_body_util::Full;
-use hyper::body::Incoming;
 use tidegate_api::{
     Api, ApiError, Context, Operation, Service,
     authenticate::read_aws_signature,
@@ -30,7 +29,8 @@ use tidegate_api::{
 };
 use tidegate_authn::{AuthnError, RELAY_HEADER};
 use tidegate_net::{
-    connection::{Connections, PeerIdentity},
+    connection::{Acceptor, PeerIdentity},
+    http_server::{Incoming, Server, Versions},
     platform::random_id,
     telemetry::trace,
 };
@@ -54,23 +54,23 @@ const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-
 /// Serves AWS clients until the node stops.
 pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: Connections,
+    acceptor: Acceptor,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
-        let handler: http_server::Handler = Arc::new(move |request, peer| {
+        let server = Server::new(Versions::Http1And2, move |request, peer| {
             let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
-            Box::pin(async move {
+            async move {
                 let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
                 let mut response = receive(&api, permits, request, &peer).await;
                 if let Some(id) = request_id {
                     response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
                 }
-                response
-            })
+                Ok(response)
+            }
         });
-        http_server::serve(handler, incoming, stop).await;
+        http_server::serve(server, acceptor, stop).await;
     })
 }
 

@@ -14,15 +14,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use tidegate_api::ApiError;
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
 use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
-    connection::{Connections, Handshake, PeerIdentity},
+    connection::{Acceptor, Handshake, PeerIdentity},
     fair_limiter::FairLimiter,
+    http_server::{Incoming, Server as HttpServer, Versions},
     tls::{NodeTls, TlsError},
 };
 use tokio::sync::watch;
@@ -78,17 +78,17 @@ pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Hands
         return Ok(Handshake::PlainClients);
     };
     match (&settings.certificate, &settings.key) {
-        (Some(certificate), Some(key)) => {
-            tls.with_console_certificate(certificate, key, &settings.host()).map(Handshake::Aws)
-        }
-        _ => Ok(Handshake::Aws(tls)),
+        (Some(certificate), Some(key)) => Ok(Handshake::Clients(
+            tls.with_console_certificate(certificate, key, &settings.host())?.aws,
+        )),
+        _ => Ok(Handshake::Clients(tls.aws)),
     }
 }
 
 /// Serves browsers until the node stops.
 pub fn serve(
     frontend: Arc<Frontend>,
-    incoming: Connections,
+    acceptor: Acceptor,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
@@ -100,19 +100,19 @@ pub fn serve(
         });
         tokio::select! {
             biased;
-            () = http_server::serve(handler(Arc::clone(&server)), incoming, stop) => {}
+            () = http_server::serve(pages(Arc::clone(&server)), acceptor, stop) => {}
             () = server.history.follow(&server.frontend.api.cluster) => {}
         }
     })
 }
 
-fn handler(server: Arc<Server>) -> http_server::Handler {
-    Arc::new(move |request, peer| {
+fn pages(server: Arc<Server>) -> HttpServer {
+    HttpServer::new(Versions::Http1And2, move |request, peer| {
         let server = Arc::clone(&server);
-        Box::pin(async move {
+        async move {
             let settings = &server.frontend.api.cluster.config.console;
-            with_security_headers(server.handle(request, &peer).await, settings)
-        })
+            Ok(with_security_headers(server.handle(request, &peer).await, settings))
+        }
     })
 }
 

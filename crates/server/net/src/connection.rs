@@ -1,8 +1,18 @@
 //! Accepts connections: slot limits, the PROXY protocol, the TLS handshake and peer identity.
 
-use std::{io, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    fmt, io,
+    net::IpAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
+use prometheus_client::metrics::counter::Counter;
 use tidegate_replica::NodeId;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
 use crate::{
@@ -12,6 +22,13 @@ use crate::{
     rejection_log::RejectionLog,
     tls::NodeTls,
 };
+
+/// Capacity of the queue of connections that have completed their handshake.
+const ACCEPT_QUEUE_MAX: usize = 256;
+/// Time for the PROXY protocol header and the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a failure to accept, which usually means that no file descriptor is free.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The identity of a connection's remote end.
 #[derive(Clone, Debug)]
@@ -26,10 +43,19 @@ pub struct PeerIdentity {
     pub tls: Arc<str>,
 }
 
+impl PeerIdentity {
+    /// Returns a client's TLS version, such as `1.3`, or `None` if it does not use TLS.
+    pub fn tls_version(&self) -> Option<&'static str> {
+        let details = self.tls.strip_prefix("TLSv")?;
+        // rustls implements only these two versions.
+        Some(if details.starts_with("1.3") { "1.3" } else { "1.2" })
+    }
+}
+
 /// Performs the TLS handshake with a client, and writes the version and cipher suite to `details`
 /// in `CloudTrail` format.
 async fn accept_client_tls(
-    acceptor: &tokio_rustls::TlsAcceptor,
+    acceptor: &TlsAcceptor,
     io: BoxedIo,
     details: &mut String,
 ) -> io::Result<BoxedIo> {
@@ -41,14 +67,14 @@ async fn accept_client_tls(
     Ok(Box::new(stream))
 }
 
-/// An accepted connection that tonic can serve.
+/// An accepted connection that tonic can serve. Its reads fail once its slot is evicted.
 pub struct AcceptedConnection {
-    io: BoxedIo,
-    identity: PeerIdentity,
+    pub(crate) io: BoxedIo,
+    pub(crate) identity: PeerIdentity,
 }
 
-impl core::fmt::Debug for AcceptedConnection {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl fmt::Debug for AcceptedConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Accepted").field("identity", &self.identity).finish_non_exhaustive()
     }
 }
@@ -61,178 +87,181 @@ impl Connected for AcceptedConnection {
     }
 }
 
-/// A stream whose reads fail once its slot is evicted.
-struct EvictableIo {
-    io: BoxedIo,
-    slot: Arc<Slot>,
+impl AsyncRead for AcceptedConnection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.identity.slot.as_ref().is_some_and(|slot| slot.poll_evicted(cx).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        Pin::new(&mut self.io).poll_read(cx, buffer)
+    }
 }
 
-mod pass_through {
-    //! Delegates reads and writes to the inner stream.
-
-    use std::{
-        io,
-        pin::Pin,
-        task::{Context, Poll},
-    };
-
-    use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-    use super::{AcceptedConnection, EvictableIo};
-
-    impl AsyncRead for EvictableIo {
-        fn poll_read(
-            mut self: Pin<&mut Self>,
-            cx: &mut Context<'_>,
-            buffer: &mut ReadBuf<'_>,
-        ) -> Poll<io::Result<()>> {
-            if self.slot.poll_evicted(cx).is_ready() {
-                return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-            }
-            Pin::new(&mut self.io).poll_read(cx, buffer)
-        }
+impl AsyncWrite for AcceptedConnection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
-    impl AsyncRead for AcceptedConnection {
-        fn poll_read(
-            mut self: Pin<&mut Self>,
-            cx: &mut Context<'_>,
-            buffer: &mut ReadBuf<'_>,
-        ) -> Poll<io::Result<()>> {
-            Pin::new(&mut self.io).poll_read(cx, buffer)
-        }
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
     }
 
-    macro_rules! forward_async_write {
-        ($($name:ty)*) => {$(
-            impl AsyncWrite for $name {
-                fn poll_write(
-                    mut self: Pin<&mut Self>,
-                    cx: &mut Context<'_>,
-                    bytes: &[u8],
-                ) -> Poll<io::Result<usize>> {
-                    Pin::new(&mut self.io).poll_write(cx, bytes)
-                }
-
-                fn poll_flush(
-                    mut self: Pin<&mut Self>,
-                    cx: &mut Context<'_>,
-                ) -> Poll<io::Result<()>> {
-                    Pin::new(&mut self.io).poll_flush(cx)
-                }
-
-                fn poll_shutdown(
-                    mut self: Pin<&mut Self>,
-                    cx: &mut Context<'_>,
-                ) -> Poll<io::Result<()>> {
-                    Pin::new(&mut self.io).poll_shutdown(cx)
-                }
-            }
-        )*};
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
     }
-    forward_async_write!(EvictableIo AcceptedConnection);
 }
 
 /// The handshake that a listener performs on a new connection before serving HTTP.
-#[derive(Clone, Debug)]
+#[expect(missing_debug_implementations, reason = "`TlsAcceptor` does not implement it")]
 pub enum Handshake {
     /// Mutual TLS, which admits only nodes of this cluster.
     Peers(NodeTls),
     /// Server-side TLS. Clients authenticate each request.
-    Clients(NodeTls),
-    /// Server-side TLS for AWS clients, which may use HTTP/1.1.
-    Aws(NodeTls),
+    Clients(TlsAcceptor),
     /// Plaintext from simulated peers, which the platform identifies by address.
     PlainPeers(Arc<dyn Platform>),
-    /// Plaintext from clients: in the simulator, or on a console without HTTPS.
+    /// Plaintext from clients.
     PlainClients,
 }
-
-impl Handshake {
-    async fn perform(
-        &self,
-        io: BoxedIo,
-        mut address: IpAddr,
-        slot: Arc<Slot>,
-        proxies: &TrustedProxies,
-    ) -> io::Result<AcceptedConnection> {
-        let mut io: BoxedIo = Box::new(EvictableIo { io, slot: Arc::clone(&slot) });
-        if proxies.contains(address) {
-            address = proxy_protocol::read_client_address(&mut io).await?.unwrap_or(address);
-            slot.set_source(address);
-        }
-        let mut details = String::new();
-        let (io, node) = match self {
-            Self::Peers(tls) => {
-                let (io, node) = tls.accept_peer(io).await?;
-                slot.assign_to_account(node.0);
-                (io, Some(node))
-            }
-            Self::Clients(tls) => (accept_client_tls(&tls.clients, io, &mut details).await?, None),
-            Self::Aws(tls) => (accept_client_tls(&tls.aws, io, &mut details).await?, None),
-            Self::PlainPeers(platform) => (io, platform.node_at(address)),
-            Self::PlainClients => (io, None),
-        };
-        Ok(AcceptedConnection {
-            io,
-            identity: PeerIdentity { node, address, slot: Some(slot), tls: details.into() },
-        })
-    }
-}
-
-/// Capacity of the queue of connections that have completed their handshake.
-const ACCEPT_QUEUE_MAX: usize = 256;
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connections that a listener has accepted, after their handshakes.
 pub type Connections = futures::stream::BoxStream<'static, io::Result<AcceptedConnection>>;
 
-/// Returns the stream of connections accepted on `listener`.
+/// A listening socket with its connection limit and handshake.
 ///
-/// Handshakes run concurrently, so a slow client does not block others. At most `connections_max`
-/// connections are open, so clients cannot exhaust the file descriptors that the store needs. At
-/// the limit, an unauthenticated connection is evicted; see [`ConnectionLimiter`].
-pub fn incoming(
-    mut listener: Box<dyn Listener>,
+/// The limit keeps clients from exhausting the process's file descriptors. When it is reached, an
+/// unauthenticated connection is evicted; see [`ConnectionLimiter`].
+#[expect(missing_debug_implementations, reason = "a `Listener` does not implement it")]
+pub struct Acceptor {
+    listener: Box<dyn Listener>,
+    limiter: Arc<ConnectionLimiter>,
+    shared: Arc<Shared>,
+    /// Counts the connections that arrive while the limit is reached.
+    pub overflows: Counter,
+}
+
+/// The state that the connections of one listener share.
+struct Shared {
     handshake: Handshake,
-    proxies: TrustedProxies,
-    connections_max: usize,
-) -> Connections {
-    let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
-    let limiter = ConnectionLimiter::new(connections_max);
-    let proxies = Arc::new(proxies);
-    let rejections = Arc::new(RejectionLog::new(listener.local_address()));
-    tokio::spawn(async move {
+    proxies: Option<TrustedProxies>,
+    rejections: RejectionLog,
+}
+
+impl Acceptor {
+    /// Creates an acceptor. `proxies` is `None` for a port that never uses the PROXY protocol.
+    pub fn new(
+        listener: Box<dyn Listener>,
+        limiter: Arc<ConnectionLimiter>,
+        handshake: Handshake,
+        proxies: Option<TrustedProxies>,
+    ) -> Self {
+        let rejections = RejectionLog::new(listener.local_address());
+        let shared = Arc::new(Shared { handshake, proxies, rejections });
+        Self { listener, limiter, shared, overflows: Counter::default() }
+    }
+
+    /// Creates an acceptor without TLS or the PROXY protocol.
+    pub fn plain(listener: Box<dyn Listener>, connections_max: usize) -> Self {
+        Self::new(listener, ConnectionLimiter::new(connections_max), Handshake::PlainClients, None)
+    }
+
+    /// Waits for a connection that gets a slot. Run its handshake in a separate task, so that a
+    /// slow client does not block others.
+    pub(crate) async fn accept(&mut self) -> (BoxedIo, Admission) {
         loop {
-            let accepted = tokio::select! {
-                biased;
-                // The stream was dropped: release the address immediately so it can be rebound.
-                () = tx.closed() => return,
-                accepted = listener.accept() => accepted,
-            };
-            match accepted {
-                Ok((io, address)) => {
-                    let Some(slot) = limiter.try_acquire(address) else {
-                        rejections.limit_reached(address);
-                        continue;
-                    };
-                    let (handshake, proxies) = (handshake.clone(), Arc::clone(&proxies));
-                    let (tx, rejections) = (tx.clone(), Arc::clone(&rejections));
-                    tokio::spawn(async move {
-                        let established = handshake.perform(io, address, Arc::new(slot), &proxies);
-                        let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, established).await;
-                        match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                            Ok(accepted) => drop(tx.send(Ok(accepted)).await),
-                            Err(error) => rejections.handshake_failed(address, &error),
-                        }
-                    });
+            match self.listener.accept().await {
+                Ok((io, source)) => {
+                    self.overflows.inc_by(self.limiter.is_full().into());
+                    if let Some(slot) = self.limiter.try_acquire(source).map(Arc::new) {
+                        return (io, Admission { source, slot, shared: Arc::clone(&self.shared) });
+                    }
+                    self.shared.rejections.limit_reached(source);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "failed to accept connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    tracing::warn!(%error, "failed to accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
-    });
-    Box::pin(futures::stream::poll_fn(move |cx| rx.poll_recv(cx)))
+    }
+
+    /// Returns the stream of accepted connections, for a gRPC server.
+    pub fn into_stream(mut self) -> Connections {
+        let (tx, mut rx) = tokio::sync::mpsc::channel(ACCEPT_QUEUE_MAX);
+        tokio::spawn(async move {
+            loop {
+                let (io, admission) = tokio::select! {
+                    biased;
+                    // The stream was dropped: release the address immediately so it can be rebound.
+                    () = tx.closed() => return,
+                    accepted = self.accept() => accepted,
+                };
+                let tx = tx.clone();
+                tokio::spawn(async move {
+                    if let Some(connection) = admission.establish(io).await {
+                        drop(tx.send(Ok(connection)).await);
+                    }
+                });
+            }
+        });
+        Box::pin(futures::stream::poll_fn(move |cx| rx.poll_recv(cx)))
+    }
+}
+
+/// A new connection's place in its listener.
+pub(crate) struct Admission {
+    /// The remote address of the socket, which may be a proxy's.
+    source: IpAddr,
+    pub(crate) slot: Arc<Slot>,
+    shared: Arc<Shared>,
+}
+
+impl Admission {
+    /// Reads the PROXY protocol header and performs the handshake. Logs the reason if that fails.
+    pub(crate) async fn establish(&self, io: BoxedIo) -> Option<AcceptedConnection> {
+        let result = tokio::select! {
+            biased;
+            () = self.slot.evicted() => Err(io::ErrorKind::ConnectionAborted.into()),
+            result = self.handshake(io) => result,
+            () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => Err(io::ErrorKind::TimedOut.into()),
+        };
+        result.inspect_err(|error| self.shared.rejections.handshake_failed(self.source, error)).ok()
+    }
+
+    async fn handshake(&self, mut io: BoxedIo) -> io::Result<AcceptedConnection> {
+        let (mut address, slot) = (self.source, Arc::clone(&self.slot));
+        if self.shared.proxies.as_ref().is_some_and(|proxies| proxies.contains(address)) {
+            address = proxy_protocol::read_client_address(&mut io).await?.unwrap_or(address);
+            slot.set_source(address);
+        }
+        let mut details = String::new();
+        let (io, node) = match &self.shared.handshake {
+            Handshake::Peers(tls) => {
+                let (io, node) = tls.accept_peer(io).await?;
+                slot.assign_to_account(node.0);
+                (io, Some(node))
+            }
+            Handshake::Clients(tls) => (accept_client_tls(tls, io, &mut details).await?, None),
+            Handshake::PlainPeers(platform) => (io, platform.node_at(address)),
+            Handshake::PlainClients => (io, None),
+        };
+        let identity = PeerIdentity { node, address, slot: Some(slot), tls: details.into() };
+        Ok(AcceptedConnection { io, identity })
+    }
+
+    /// Logs a malformed request if it may be the PROXY protocol header of an untrusted proxy. With
+    /// TLS, the handshake would have failed instead.
+    pub(crate) fn log_malformed_request(&self) {
+        let Shared { handshake, proxies, rejections } = &*self.shared;
+        if proxies.is_some() && matches!(handshake, Handshake::PlainClients) {
+            rejections.wrong_protocol(self.source, "valid HTTP/1.1");
+        }
+    }
 }

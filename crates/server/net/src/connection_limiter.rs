@@ -121,8 +121,12 @@ impl ConnectionLimiter {
         })
     }
 
+    /// Returns whether all slots are in use.
+    pub(crate) fn is_full(&self) -> bool {
+        self.count() >= self.capacity
+    }
+
     /// Returns the number of slots in use.
-    #[cfg(test)]
     fn count(&self) -> usize {
         self.state.lock().count
     }
@@ -132,10 +136,23 @@ impl Slot {
     /// Records that the holder has authenticated as `account`. This protects the slot from
     /// eviction, unless the account has already reached its share.
     pub fn assign_to_account(&self, account: u64) {
+        self.protect_within(account, (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1));
+    }
+
+    /// Protects the slot from eviction, on a listener whose authenticated clients may use all slots.
+    pub fn protect(&self) {
+        self.protect_within(0, usize::MAX);
+    }
+
+    /// Returns whether the slot is protected from eviction.
+    pub(crate) fn is_protected(&self) -> bool {
+        matches!(*self.holder.lock(), Holder::Authenticated(_))
+    }
+
+    fn protect_within(&self, account: u64, max_per_account: usize) {
         let mut holder = self.holder.lock();
         let Holder::Unauthenticated(source_key, id) = *holder else { return };
         let mut state = self.limiter.state.lock();
-        let max_per_account = (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1);
         if state.authenticated.get(&account).is_some_and(|count| *count >= max_per_account) {
             return;
         }

@@ -1,4 +1,4 @@
-//! Sockets, TLS, connection limits, outbound HTTP and telemetry. Knows nothing about cluster state.
+//! Sockets, TLS, connection limits, HTTP and telemetry. Knows nothing about cluster state.
 //!
 //! All network access, wall-clock time and entropy come from [`platform::Platform`], so the
 //! simulator can run the layers above deterministically.
@@ -6,17 +6,17 @@
 //! | area | modules |
 //! |---|---|
 //! | runtime | [`platform`], [`blocking`] |
-//! | inbound | [`connection`], [`linger`], [`tls`], [`proxy_protocol`] |
-//! | outbound | [`egress`], [`fault_injection`] |
+//! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`] |
+//! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
 //! | limits | [`connection_limiter`], [`fair_limiter`] |
-//! | observability | [`telemetry`], [`log_throttle`], [`rejection_log`] |
+//! | observability | [`telemetry`], [`log_throttle`] |
 //!
 //! # Invariants
 //!
 //! - Every listener bounds its connections and the duration of a handshake.
 //! - A peer's identity comes from its certificate, never from its messages.
 //! - A peer connection is closed when the CA of its certificate is no longer trusted.
-//! - Outbound requests connect only to addresses that were checked after name resolution.
+//! - A node's outbound requests connect only to addresses that were checked after name resolution.
 
 pub mod blocking;
 pub mod connection;
@@ -24,10 +24,12 @@ pub mod connection_limiter;
 pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;
-pub mod linger;
+pub mod http_client;
+pub mod http_server;
+mod linger;
 pub mod log_throttle;
 pub mod platform;
 pub mod proxy_protocol;
-pub mod rejection_log;
+mod rejection_log;
 pub mod telemetry;
 pub mod tls;

@@ -28,7 +28,7 @@ const DISCARD_BUFFER_BYTES: usize = 16 << 10;
 
 /// A stream whose shutdown discards input until the client closes, for at most 30 seconds.
 #[derive(Debug)]
-pub struct LingeringIo<T> {
+pub(crate) struct LingeringIo<T> {
     io: T,
     is_disabled: Arc<AtomicBool>,
     /// Present once the write direction is closed.
@@ -43,19 +43,19 @@ struct Closing {
 
 /// A handle that makes a [`LingeringIo`] close without waiting for the client.
 #[derive(Debug)]
-pub struct LingerHandle(Arc<AtomicBool>);
+pub(crate) struct LingerHandle(Arc<AtomicBool>);
 
 impl LingerHandle {
     /// Disables lingering, so that idle clients do not delay a server that is stopping. It takes
     /// effect when the connection is next polled.
-    pub fn disable(&self) {
+    pub(crate) fn disable(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
 impl<T> LingeringIo<T> {
     /// Wraps the stream of an accepted connection.
-    pub fn new(io: T) -> (Self, LingerHandle) {
+    pub(crate) fn new(io: T) -> (Self, LingerHandle) {
         let is_disabled = Arc::new(AtomicBool::new(false));
         (
             Self { io, is_disabled: Arc::clone(&is_disabled), closing: None },

@@ -15,7 +15,10 @@ use tidegate_base::UnixMillis;
 use tidegate_replica::NodeId;
 pub use tidegate_store::Engine;
 use tidegate_store::MemoryEngine;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+};
 
 /// A boxed future, as returned by this module's dyn-compatible traits.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -123,29 +126,26 @@ impl Default for TokioPlatform {
     }
 }
 
-struct TcpListener(tokio::net::TcpListener);
-
 impl Listener for TcpListener {
     fn accept(&mut self) -> AcceptFuture<'_> {
         Box::pin(async move {
-            let (stream, from) = self.0.accept().await?;
+            let (stream, from) = TcpListener::accept(self).await?;
             stream.set_nodelay(true)?;
             Ok((Box::new(stream) as BoxedIo, from.ip().to_canonical()))
         })
     }
 
     fn local_address(&self) -> String {
-        self.0.local_addr().map(|a| a.to_string()).unwrap_or_default()
+        self.local_addr().map(|a| a.to_string()).unwrap_or_default()
     }
 }
 
 impl Platform for TokioPlatform {
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         let address = address.to_owned();
-        Box::pin(async move {
-            let listener = tokio::net::TcpListener::bind(&address).await?;
-            Ok(Box::new(TcpListener(listener)) as Box<dyn Listener>)
-        })
+        Box::pin(
+            async move { Ok(Box::new(TcpListener::bind(&address).await?) as Box<dyn Listener>) },
+        )
     }
 
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>> {

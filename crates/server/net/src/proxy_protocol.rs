@@ -3,11 +3,9 @@
 //!
 //! Only the configured proxies are trusted. `X-Forwarded-For` is never read.
 
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-};
+use std::{fmt::Display, io, net::IpAddr};
 
+use ppp::{v1, v2};
 use tokio::io::AsyncReadExt as _;
 
 use crate::platform::BoxedIo;
@@ -17,7 +15,9 @@ const TEXT_PREFIX: &[u8] = b"PROXY ";
 /// Maximum length of a version 1 header, including its CRLF.
 const LINE_BYTES_MAX: usize = 107;
 /// The prefix of a version 2 header.
-const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
+const SIGNATURE: &[u8] = v2::PROTOCOL_PREFIX;
+/// The version and command of a version 2 header for the load balancer's own connections.
+const LOCAL_COMMAND: u8 = 0x20;
 /// Maximum length after the fixed 16 bytes. Addresses take up to 216, and load balancers add TLVs.
 const PAYLOAD_BYTES_MAX: usize = 4_096;
 
@@ -61,40 +61,26 @@ impl TrustedProxies {
 /// The reason that a trusted proxy's connection did not start with a valid header.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid PROXY protocol header: {0}")]
-pub(crate) struct InvalidHeader(&'static str);
+pub(crate) struct InvalidHeader(String);
 
-fn malformed(reason: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, InvalidHeader(reason))
+fn malformed(reason: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, InvalidHeader(reason.to_string()))
 }
 
-/// Parses a version 1 header without its CRLF.
+/// Parses a version 1 header, including its CRLF.
 fn parse_line(line: &[u8]) -> io::Result<Option<IpAddr>> {
-    let line = String::from_utf8_lossy(line);
-    match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, "UNKNOWN", ..] => Ok(None),
-        [_, family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
-            let address = |text: &str| {
-                let address = text.parse::<IpAddr>().ok();
-                let address = address.filter(|address| address.is_ipv4() == (family == "TCP4"));
-                address.ok_or_else(|| malformed("invalid address"))
-            };
-            if [source_port, destination_port].iter().any(|port| port.parse::<u16>().is_err()) {
-                return Err(malformed("invalid port"));
-            }
-            address(destination)?;
-            Ok(Some(address(source)?.to_canonical()))
-        }
-        _ => Err(malformed("expected TCP4 or TCP6, two addresses and two ports")),
+    // The rest of this line must be ignored, but `ppp` rejects more than four further words.
+    if line.starts_with(b"PROXY UNKNOWN ") {
+        return Ok(None);
     }
-}
-
-/// Returns the client address from an IPv4 or IPv6 header, or `None` for other families.
-fn parse_source_address(family: u8, payload: &[u8]) -> Option<IpAddr> {
-    match family >> 4 {
-        1 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(payload.get(..4)?).ok()?).into()),
-        2 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(payload.get(..16)?).ok()?).into()),
-        _ => None,
-    }
+    let source = match v1::Header::try_from(line).map_err(malformed)?.addresses {
+        v1::Addresses::Unknown => return Ok(None),
+        // `ppp` accepts a port such as `+80`.
+        _ if line.contains(&b'+') => return Err(malformed("a port has a sign")),
+        v1::Addresses::Tcp4(addresses) => IpAddr::V4(addresses.source_address),
+        v1::Addresses::Tcp6(addresses) => IpAddr::V6(addresses.source_address),
+    };
+    Ok(Some(source.to_canonical()))
 }
 
 /// Reads the PROXY header and returns the client's address. Returns `None` for the load balancer's
@@ -120,8 +106,8 @@ pub async fn read_client_address(io: &mut BoxedIo) -> io::Result<Option<IpAddr>>
 /// could consume the client's data.
 async fn read_line(io: &mut BoxedIo, mut line: Vec<u8>) -> io::Result<Option<IpAddr>> {
     loop {
-        if let Some(line) = line.strip_suffix(b"\r\n") {
-            return parse_line(line);
+        if line.ends_with(b"\r\n") {
+            return parse_line(&line);
         }
         if line.len() >= LINE_BYTES_MAX {
             return Err(malformed("too long"));
@@ -134,31 +120,34 @@ async fn read_line(io: &mut BoxedIo, mut line: Vec<u8>) -> io::Result<Option<IpA
 async fn read_binary(io: &mut BoxedIo) -> io::Result<Option<IpAddr>> {
     let mut head = [0; 4];
     io.read_exact(&mut head).await?;
-    let [version, family, high, low] = head;
+    let [command, _, high, low] = head;
     let length = usize::from(u16::from_be_bytes([high, low]));
     if length > PAYLOAD_BYTES_MAX {
         return Err(malformed("too long"));
     }
     let mut payload = vec![0; length];
     io.read_exact(&mut payload).await?;
-    match version {
-        0x20 => Ok(None),
-        0x21 => {
-            let found =
-                parse_source_address(family, &payload).ok_or_else(|| malformed("no IP address"))?;
-            Ok(Some(found.to_canonical()))
-        }
-        _ => Err(malformed("unsupported version or command")),
+    // The address family must be ignored for this command, but `ppp` validates it.
+    if command == LOCAL_COMMAND {
+        return Ok(None);
+    }
+    let header = [SIGNATURE, &head, &payload].concat();
+    match v2::Header::try_from(&header[..]).map_err(malformed)?.addresses {
+        v2::Addresses::IPv4(addresses) => Ok(Some(addresses.source_address.into())),
+        v2::Addresses::IPv6(addresses) => Ok(Some(addresses.source_address.to_canonical())),
+        _ => Err(malformed("no IP address")),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv6Addr;
+
     use super::*;
 
     fn header(command: u8, family: u8, payload: &[u8]) -> Vec<u8> {
         let length = u16::try_from(payload.len()).unwrap().to_be_bytes();
-        [&SIGNATURE[..], &[command, family], &length, payload, b"then TLS"].concat()
+        [SIGNATURE, &[command, family], &length, payload, b"then TLS"].concat()
     }
 
     async fn read(bytes: Vec<u8>) -> io::Result<(Option<IpAddr>, Vec<u8>)> {
@@ -183,7 +172,17 @@ mod tests {
             Some(Ipv6Addr::LOCALHOST.into())
         );
         assert_eq!(read(header(0x20, 0, &[])).await.unwrap().0, None);
-        for bad in [header(0x21, 0, &[]), header(0x31, 0x11, &v4), header(0x21, 0x11, &v4[..3])] {
+        assert_eq!(read(header(0x20, 0x11, &[])).await.unwrap().0, None);
+        for bad in [
+            header(0x21, 0, &[]),
+            header(0x31, 0x11, &v4),
+            header(0x21, 0x11, &v4[..3]),
+            // Each of these has a whole source address, but not the rest of the address block.
+            header(0x21, 0x11, &v4[..4]),
+            header(0x21, 0x11, &v4[..11]),
+            header(0x21, 0x21, &v6[..16]),
+            header(0x21, 0x21, &v6[..35]),
+        ] {
             assert!(read(bad).await.is_err());
         }
         assert!(read(b"GET / HTTP/1.1\r\nHost: a\r\n".to_vec()).await.is_err());
@@ -199,11 +198,15 @@ mod tests {
             ("TCP6 ::ffff:203.0.113.7 ::1 50000 443", Ok(Some("203.0.113.7"))),
             ("UNKNOWN", Ok(None)),
             ("UNKNOWN ::1 ::1 1 2", Ok(None)),
-            ("TCP4 ::1 ::1 50000 443", Err("invalid address")),
-            ("TCP4 203.0.113.7 host 50000 443", Err("invalid address")),
-            ("TCP4 203.0.113.7 10.0.0.1 65536 443", Err("invalid port")),
-            ("TCP4 203.0.113.7 10.0.0.1 50000", Err("two ports")),
-            ("UDP4 203.0.113.7 10.0.0.1 50000 443", Err("expected TCP4")),
+            ("UNKNOWN and any number of other words", Ok(None)),
+            ("TCP4 ::1 ::1 50000 443", Err("invalid IP address for the source")),
+            ("TCP4 203.0.113.7 host 50000 443", Err("invalid IP address for the destination")),
+            ("TCP4 203.0.113.7 10.0.0.1 65536 443", Err("port for the source")),
+            ("TCP4 203.0.113.7 10.0.0.1 +80 443", Err("a port has a sign")),
+            ("TCP6 2001:db8::7 ::1 50000 +80", Err("a port has a sign")),
+            ("TCP4 203.0.113.7 10.0.0.1 080 443", Err("port for the source")),
+            ("TCP4 203.0.113.7 10.0.0.1 50000", Err("port for the destination")),
+            ("UDP4 203.0.113.7 10.0.0.1 50000 443", Err("invalid protocol")),
             (long.as_str(), Err("too long")),
         ] {
             match (read(format!("PROXY {line}\r\nthen TLS").into()).await, expected) {

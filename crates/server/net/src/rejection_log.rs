@@ -9,7 +9,7 @@ use crate::{log_throttle::LogThrottle, proxy_protocol::InvalidHeader, tls};
 /// A listener's log of rejected connections. Each kind of reason is logged once a minute, so that
 /// a port scan does not hide a misconfigured load balancer.
 #[derive(Debug, Default)]
-pub struct RejectionLog {
+pub(crate) struct RejectionLog {
     listener: String,
     limit: LogThrottle,
     timeout: LogThrottle,
@@ -21,17 +21,17 @@ pub struct RejectionLog {
 
 impl RejectionLog {
     /// Creates the log of the listener at the address `listener`.
-    pub fn new(listener: String) -> Self {
+    pub(crate) fn new(listener: String) -> Self {
         Self { listener, ..Self::default() }
     }
 
     /// Logs a connection that exceeded the listener's limit.
-    pub fn limit_reached(&self, source: IpAddr) {
+    pub(crate) fn limit_reached(&self, source: IpAddr) {
         self.log(&self.limit, source, "too many connections");
     }
 
     /// Logs a connection that did not start with the listener's protocol.
-    pub fn wrong_protocol(&self, source: IpAddr, expected: &str) {
+    pub(crate) fn wrong_protocol(&self, source: IpAddr, expected: &str) {
         let reason = format!(
             "not {expected}; if a load balancer sends a PROXY protocol header from this address, \
              configure it as a trusted proxy"
@@ -40,7 +40,7 @@ impl RejectionLog {
     }
 
     /// Logs a failure to read the PROXY protocol header or to complete the TLS handshake.
-    pub fn handshake_failed(&self, source: IpAddr, error: &io::Error) {
+    pub(crate) fn handshake_failed(&self, source: IpAddr, error: &io::Error) {
         use io::ErrorKind::{
             BrokenPipe, ConnectionAborted, ConnectionReset, PermissionDenied, TimedOut,
             UnexpectedEof,

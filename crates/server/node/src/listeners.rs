@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use tidegate_cluster::Cluster;
 use tidegate_frontend::{Frontend, aws, console, grpc, peer};
 use tidegate_net::{
-    connection::{Handshake, incoming},
+    connection::{Acceptor, Handshake},
+    connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform},
     proxy_protocol::TrustedProxies,
-    telemetry::server,
+    telemetry::server::{self, Endpoints, Health},
     tls::NodeTls,
 };
 use tokio::sync::watch;
@@ -42,40 +43,46 @@ impl Listeners {
     ) -> Result<Self, StartError> {
         let listeners = Self::default();
         let (addresses, platform) = (&cluster.config.listen, cluster.platform.as_ref());
-        let connections_max = cluster.config.limits.connections_max;
+        let limiter = || ConnectionLimiter::new(cluster.config.limits.connections_max);
         let peer_greeting = tls
             .clone()
             .map_or_else(|| Handshake::PlainPeers(Arc::clone(&cluster.platform)), Handshake::Peers);
-        let aws_greeting = tls.clone().map_or(Handshake::PlainClients, Handshake::Aws);
-        let grpc_greeting = tls.map_or(Handshake::PlainClients, Handshake::Clients);
+        let aws_greeting =
+            tls.clone().map_or(Handshake::PlainClients, |tls| Handshake::Clients(tls.aws));
+        let grpc_greeting =
+            tls.map_or(Handshake::PlainClients, |tls| Handshake::Clients(tls.clients));
 
         let socket = bind(platform, &addresses.peer).await?;
-        let connections =
-            incoming(socket, peer_greeting, TrustedProxies::default(), connections_max);
+        let connections = Acceptor::new(socket, limiter(), peer_greeting, None).into_stream();
         let task = peer::serve(Arc::clone(frontend), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
         let proxies = TrustedProxies::parse(&addresses.proxies).unwrap_or_default();
         let accept =
-            |socket, greeting| incoming(socket, greeting, proxies.clone(), connections_max);
+            |socket, greeting| Acceptor::new(socket, limiter(), greeting, Some(proxies.clone()));
         let stop = || listeners.stop_clients.subscribe();
-        let connections = accept(bind(platform, &addresses.grpc).await?, grpc_greeting);
+        let connections =
+            accept(bind(platform, &addresses.grpc).await?, grpc_greeting).into_stream();
         let task = grpc::serve(Arc::clone(frontend), connections, stop());
         supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
         if !addresses.console.is_empty() {
-            let connections = accept(bind(platform, &addresses.console).await?, console_greeting);
-            let task = console::serve(Arc::clone(frontend), connections, stop());
+            let acceptor = accept(bind(platform, &addresses.console).await?, console_greeting);
+            let task = console::serve(Arc::clone(frontend), acceptor, stop());
             supervisor.spawn("console_listener", TaskKind::ClientListener, task);
         }
         if !addresses.aws.is_empty() {
-            let connections = accept(bind(platform, &addresses.aws).await?, aws_greeting);
-            let task = aws::serve(Arc::clone(frontend), connections, stop());
+            let acceptor = accept(bind(platform, &addresses.aws).await?, aws_greeting);
+            let task = aws::serve(Arc::clone(frontend), acceptor, stop());
             supervisor.spawn("aws_listener", TaskKind::ClientListener, task);
         }
         if !addresses.metrics.is_empty() {
             let socket = bind(platform, &addresses.metrics).await?;
-            let checks = health::checks(cluster, supervisor.health());
-            let task = server::serve(socket, Arc::clone(&cluster.metrics), checks);
+            let metrics = Arc::clone(&cluster.metrics);
+            let endpoints = Endpoints {
+                metrics: Box::new(move || metrics.encode_text()),
+                health: Health::Node(health::checks(cluster, supervisor.health())),
+            };
+            let task = endpoints.serve(Acceptor::plain(socket, server::CONNECTIONS_MAX));
             supervisor.spawn("metrics_listener", TaskKind::Service, task);
         }
         Ok(listeners)

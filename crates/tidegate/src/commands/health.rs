@@ -1,13 +1,11 @@
 //! `tidegate health`: runs a node's health checks, for scripts and for containers that contain only
 //! the `tidegate` binary.
 
-use std::{process::ExitCode, time::Duration};
+use std::{io::ErrorKind, process::ExitCode, time::Duration};
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::Instant,
-};
+use http::{Request, StatusCode};
+use tidegate_net::http_client;
+use tokio::time::Instant;
 
 use super::{
     BoxError,
@@ -18,7 +16,7 @@ use super::{
 /// Exceeds the time that a node may wait for the other voters.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const MAX_RESPONSE_BYTES: u64 = 16_384;
+const MAX_RESPONSE_BYTES: usize = 16_384;
 
 /// Arguments of `tidegate health`.
 #[derive(Debug, clap::Args)]
@@ -59,25 +57,20 @@ impl Check {
     }
 }
 
-async fn get(address: &str, path: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
-}
-
 /// Returns whether the check passed, and the node's explanation.
 async fn probe(address: &str, check: Check) -> Result<(bool, String), String> {
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, get(address, check.path()))
+    let request = http_client::send(address, Request::get(check.path()), MAX_RESPONSE_BYTES);
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, request)
         .await
         .map_err(|_| format!("timed out waiting for {address}"))?
-        .map_err(|error| format!("failed to query {address}: {error}"))?;
-    let (head, body) = response
-        .split_once("\r\n\r\n")
-        .ok_or_else(|| format!("{address} sent no HTTP response: is it `listen.metrics`?"))?;
-    Ok((head.split(' ').nth(1) == Some("200"), body.trim().to_owned()))
+        .map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::InvalidData => {
+                format!("{address} sent no HTTP response: is it `listen.metrics`?")
+            }
+            _ => format!("failed to query {address}: {error}"),
+        })?;
+    let body = String::from_utf8_lossy(response.body());
+    Ok((response.status() == StatusCode::OK, body.trim().to_owned()))
 }
 
 /// Runs the check. Exits with 0 if it passes.

@@ -13,7 +13,13 @@ use super::{
     registry::{self, Claim, is_active},
     reservation::{self, Name},
 };
-use crate::{authorize::Signer, config::PARTITION, moto, namespace::Namespace, state::Gateway};
+use crate::{
+    authorize::{Signer, invalid_response},
+    config::PARTITION,
+    moto,
+    namespace::Namespace,
+    state::Gateway,
+};
 
 /// Maximum number of times that `CreateBucket` starts, if other requests keep changing its claim.
 const CREATE_ATTEMPTS_MAX: usize = 4;
@@ -36,7 +42,7 @@ pub(super) async fn create(
     for _ in 0..CREATE_ATTEMPTS_MAX {
         let response = match gateway.nodes.write(request.clone()).await {
             Ok(claimed) => {
-                let resource = claimed.resource.unwrap_or_default();
+                let resource = claimed.resource.ok_or_else(invalid_response)?;
                 finish(&Claim::new(gateway, &resource, Some(signer)), forward, region).await?
             }
             Err(error) => match error.kind() {

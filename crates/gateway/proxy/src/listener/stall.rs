@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use tidegate_net::platform::BoxedIo;
+use tidegate_net::platform::{AcceptFuture, BoxedIo, Listener};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -14,17 +14,27 @@ use tokio::{
 
 use crate::body::PROGRESS_TIMEOUT;
 
+/// A listener that wraps each connection in a [`StallGuard`].
+pub(super) struct GuardedListener(pub(super) Box<dyn Listener>);
+
+impl Listener for GuardedListener {
+    fn accept(&mut self) -> AcceptFuture<'_> {
+        Box::pin(async move {
+            let (io, source) = self.0.accept().await?;
+            Ok((Box::new(StallGuard { io, timer: None }) as BoxedIo, source))
+        })
+    }
+
+    fn local_address(&self) -> String {
+        self.0.local_address()
+    }
+}
+
 /// A stream whose writes fail if they are blocked for [`PROGRESS_TIMEOUT`].
-pub(super) struct StallGuard {
+struct StallGuard {
     io: BoxedIo,
     /// Runs while a write is blocked.
     timer: Option<Pin<Box<Sleep>>>,
-}
-
-impl StallGuard {
-    pub(super) fn new(io: BoxedIo) -> Self {
-        Self { io, timer: None }
-    }
 }
 
 impl AsyncRead for StallGuard {

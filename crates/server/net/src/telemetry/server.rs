@@ -1,27 +1,23 @@
-//! The plain HTTP endpoint for `/metrics` and the health checks.
+//! The plain HTTP endpoints for `/metrics` and the health checks of a node, a gateway or an agent.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use http::{HeaderValue, Request, Response, StatusCode, Uri, header::CONTENT_TYPE};
-use http_body_util::Full;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
-use tokio::task::JoinSet;
+use http::{HeaderValue, Response, StatusCode, Uri, header::CONTENT_TYPE};
+use tonic::body::Body;
 
-use super::metrics::Metrics;
 use crate::{
-    connection_limiter::ConnectionLimiter,
-    platform::{BoxFuture, BoxedIo, Listener},
+    connection::Acceptor,
+    http_server::{Server, Versions},
+    platform::BoxFuture,
 };
 
-/// Concurrent connections. Beyond this, the oldest one from the busiest address is closed.
-const CONNECTIONS_MAX: usize = 256;
+/// Concurrent connections to a node's metrics port. Beyond this, the oldest one from the busiest
+/// address is closed.
+pub const CONNECTIONS_MAX: usize = 256;
 /// Bytes of a request line and its headers. hyper does not accept a smaller limit.
 const HEAD_MAX: usize = 8 << 10;
 /// Lifetime of a connection, which serves a single request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,77 +35,90 @@ pub enum Check {
 /// Runs a check and returns the reasons why it fails, if any.
 pub type HealthChecks = Arc<dyn Fn(Check) -> BoxFuture<Vec<String>> + Send + Sync>;
 
-/// Serves requests until the task is aborted.
-pub fn serve(
-    mut listener: Box<dyn Listener>,
-    metrics: Arc<Metrics>,
-    checks: HealthChecks,
-) -> BoxFuture<()> {
-    Box::pin(async move {
-        let slots = ConnectionLimiter::new(CONNECTIONS_MAX);
-        let mut connections = JoinSet::new();
-        loop {
-            let (io, address) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "failed to accept a metrics connection");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                    continue;
-                }
-            };
-            while connections.try_join_next().is_some() {}
-            let Some(slot) = slots.try_acquire(address) else { continue };
-            let connection = serve_connection(io, Arc::clone(&metrics), Arc::clone(&checks));
-            connections.spawn(async move {
-                tokio::select! {
-                    () = connection => {}
-                    () = slot.evicted() => {}
-                    () = tokio::time::sleep(CONNECTION_TIMEOUT) => {}
-                }
-            });
-        }
-    })
+/// The source of a process's health.
+#[expect(missing_debug_implementations, reason = "it holds functions")]
+pub enum Health {
+    /// A node, which has every [`Check`].
+    Node(HealthChecks),
+    /// A gateway or an agent, which is alive as long as it responds.
+    Basic {
+        /// Returns whether `/readyz` passes.
+        is_ready: Box<dyn Fn() -> bool + Send + Sync>,
+        /// The response body if it does not.
+        not_ready: &'static str,
+    },
 }
 
-async fn serve_connection(io: BoxedIo, metrics: Arc<Metrics>, checks: HealthChecks) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let (uri, metrics) = (request.uri().clone(), Arc::clone(&metrics));
-        let checks = Arc::clone(&checks);
-        async move { Ok::<_, Infallible>(respond(&uri, &metrics, &checks).await) }
-    });
-    let connection = http1::Builder::new()
-        .keep_alive(false)
+/// The metrics and health checks of a process.
+#[expect(missing_debug_implementations, reason = "it holds functions")]
+pub struct Endpoints {
+    /// Returns all metrics in Prometheus's text format.
+    pub metrics: Box<dyn Fn() -> String + Send + Sync>,
+    /// Answers the health checks.
+    pub health: Health,
+}
+
+impl Endpoints {
+    /// Serves one request per connection until the future is dropped.
+    pub fn serve(self, acceptor: Acceptor) -> BoxFuture<()> {
+        let endpoints = Arc::new(self);
+        let mut server = Server::new(Versions::Http1, move |request, _| {
+            let endpoints = Arc::clone(&endpoints);
+            async move { Ok(endpoints.respond(request.uri()).await) }
+        });
         // Probes such as `nc` close their sending side right after the request.
-        .half_close(true)
-        .max_buf_size(HEAD_MAX)
-        .serve_connection(TokioIo::new(io), service);
-    if let Err(error) = connection.await {
-        tracing::debug!(%error, "metrics connection failed");
+        server.protocols.http1().keep_alive(false).half_close(true).max_buf_size(HEAD_MAX);
+        server.unauthenticated_timeout = Some(CONNECTION_TIMEOUT);
+        server.drain_timeout = Duration::ZERO;
+        server.serve(acceptor)
     }
-}
 
-async fn run_check(checks: &HealthChecks, check: Check, passed: &str) -> (StatusCode, String) {
-    let reasons = checks(check).await;
-    if reasons.is_empty() {
-        return (StatusCode::OK, format!("{passed}\n"));
-    }
-    (StatusCode::SERVICE_UNAVAILABLE, format!("not {passed}\n{}\n", reasons.join("\n")))
-}
-
-async fn respond(uri: &Uri, metrics: &Metrics, checks: &HealthChecks) -> Response<Full<Bytes>> {
-    let (status, body) = match (uri.path(), uri.query().unwrap_or_default()) {
-        ("/metrics", _) => (StatusCode::OK, metrics.encode_text()),
-        ("/livez", _) => run_check(checks, Check::Live, "alive").await,
-        ("/readyz", "") => run_check(checks, Check::Ready, "ready").await,
-        // Some clients append `=` to a parameter without a value.
-        ("/readyz", "voter" | "voter=") => run_check(checks, Check::ReadyVoter, "ready").await,
-        ("/safe-to-stop", _) => run_check(checks, Check::SafeToStop, "safe to stop").await,
-        _ => {
-            let paths = "/metrics, /livez, /readyz, /readyz?voter or /safe-to-stop";
-            (StatusCode::NOT_FOUND, format!("not found: try {paths}\n"))
+    /// Responds to a request for the metrics or a health check.
+    pub async fn respond(&self, uri: &Uri) -> Response<Body> {
+        if uri.path() == "/metrics" {
+            return text(StatusCode::OK, (self.metrics)());
         }
-    };
-    let mut response = Response::new(Full::new(Bytes::from(body)));
+        let paths = match self.health {
+            Health::Node(_) => "/metrics, /livez, /readyz, /readyz?voter or /safe-to-stop",
+            Health::Basic { .. } => "/metrics, /healthz or /readyz",
+        };
+        let not_found = || text(StatusCode::NOT_FOUND, format!("not found: try {paths}\n"));
+        self.probe(uri).await.unwrap_or_else(not_found)
+    }
+
+    /// Runs the health check at `uri`. Returns `None` if there is none.
+    pub async fn probe(&self, uri: &Uri) -> Option<Response<Body>> {
+        let result = match &self.health {
+            Health::Node(checks) => {
+                let (check, passed) = match (uri.path(), uri.query().unwrap_or_default()) {
+                    ("/livez", _) => (Check::Live, "alive"),
+                    ("/readyz", "") => (Check::Ready, "ready"),
+                    // Some clients append `=` to a parameter without a value.
+                    ("/readyz", "voter" | "voter=") => (Check::ReadyVoter, "ready"),
+                    ("/safe-to-stop", _) => (Check::SafeToStop, "safe to stop"),
+                    _ => return None,
+                };
+                match &checks(check).await[..] {
+                    [] => Ok(passed),
+                    reasons => Err(format!("not {passed}\n{}", reasons.join("\n"))),
+                }
+            }
+            Health::Basic { is_ready, not_ready } => match uri.path() {
+                "/healthz" | "/livez" => Ok("alive"),
+                "/readyz" if is_ready() => Ok("ready"),
+                "/readyz" => Err((*not_ready).to_owned()),
+                _ => return None,
+            },
+        };
+        Some(match result {
+            Ok(passed) => text(StatusCode::OK, format!("{passed}\n")),
+            Err(failed) => text(StatusCode::SERVICE_UNAVAILABLE, failed + "\n"),
+        })
+    }
+}
+
+fn text(status: StatusCode, body: String) -> Response<Body> {
+    let mut response = Response::new(Body::new(body));
     *response.status_mut() = status;
     let content_type = HeaderValue::from_static("text/plain; version=0.0.4");
     response.headers_mut().insert(CONTENT_TYPE, content_type);
@@ -119,50 +128,30 @@ async fn respond(uri: &Uri, metrics: &Metrics, checks: &HealthChecks) -> Respons
 #[cfg(test)]
 mod tests {
     use tokio::{
-        io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream},
-        sync::mpsc,
+        io::{AsyncReadExt as _, DuplexStream},
         time::Instant,
     };
 
     use super::*;
-    use crate::platform::AcceptFuture;
-
-    struct MemoryListener(mpsc::UnboundedReceiver<DuplexStream>);
-
-    impl Listener for MemoryListener {
-        fn accept(&mut self) -> AcceptFuture<'_> {
-            Box::pin(async {
-                let Some(io) = self.0.recv().await else { return core::future::pending().await };
-                Ok((Box::new(io) as BoxedIo, [127, 0, 0, 1].into()))
-            })
-        }
-
-        fn local_address(&self) -> String {
-            "memory".to_owned()
-        }
-    }
+    use crate::{
+        http_server::tests::{SOCKET_BUFFER_BYTES, exchange, listen},
+        telemetry::metrics::Metrics,
+    };
 
     /// Starts a server and returns a function that connects to it.
-    fn start(ready: bool) -> impl Fn() -> DuplexStream {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        let listener = Box::new(MemoryListener(receiver));
-        let checks: HealthChecks = Arc::new(move |check| {
-            let reasons = if ready { Vec::new() } else { vec![format!("{check:?}")] };
-            Box::pin(core::future::ready(reasons))
-        });
-        tokio::spawn(serve(listener, Arc::new(Metrics::new()), checks));
-        move || {
-            let (client, server) = tokio::io::duplex(4 * HEAD_MAX);
-            sender.send(server).unwrap();
-            client
-        }
+    fn start_with(health: Health) -> impl Fn() -> DuplexStream {
+        let (listener, connect) = listen();
+        let endpoints = Endpoints { metrics: Box::new(|| Metrics::new().encode_text()), health };
+        tokio::spawn(endpoints.serve(Acceptor::plain(listener, CONNECTIONS_MAX)));
+        connect
     }
 
-    async fn exchange(mut io: DuplexStream, request: &str) -> String {
-        io.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        io.read_to_string(&mut response).await.unwrap();
-        response
+    /// Starts the server of a node.
+    fn start(ready: bool) -> impl Fn() -> DuplexStream {
+        start_with(Health::Node(Arc::new(move |check| {
+            let reasons = if ready { Vec::new() } else { vec![format!("{check:?}")] };
+            Box::pin(core::future::ready(reasons))
+        })))
     }
 
     #[tokio::test(start_paused = true)]
@@ -184,6 +173,30 @@ mod tests {
             assert!(response.starts_with(status) && response.ends_with(body), "{response}");
         }
         assert_eq!(started.elapsed(), Duration::ZERO, "no connection waited for its timeout");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gateways_and_agents_have_only_the_basic_checks() {
+        for (ready, path, status, body) in [
+            (false, "/healthz", "HTTP/1.1 200", "\nalive\n"),
+            (false, "/livez", "HTTP/1.1 200", "\nalive\n"),
+            (true, "/readyz", "HTTP/1.1 200", "\nready\n"),
+            (false, "/readyz", "HTTP/1.1 503", "\nnot yet\n"),
+            (true, "/safe-to-stop", "HTTP/1.1 404", "/healthz or /readyz\n"),
+        ] {
+            let health = Health::Basic { is_ready: Box::new(move || ready), not_ready: "not yet" };
+            let request = format!("GET {path} HTTP/1.1\r\n\r\n");
+            let response = exchange(start_with(health)(), &request).await;
+            assert!(response.starts_with(status) && response.ends_with(body), "{response}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_is_still_sending_gets_its_response() {
+        let body = "a".repeat(8 * SOCKET_BUFFER_BYTES);
+        let request = format!("POST / HTTP/1.1\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let response = exchange(start(true)(), &request).await;
+        assert!(response.starts_with("HTTP/1.1 404"), "{response}");
     }
 
     #[tokio::test(start_paused = true)]

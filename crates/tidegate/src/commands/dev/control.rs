@@ -1,14 +1,12 @@
 //! `tidegate dev reset` and `tidegate dev stop`: clients of the development cluster's admin
 //! endpoint.
 
-use std::{process::ExitCode, time::Duration};
+use std::{io::ErrorKind, process::ExitCode, time::Duration};
 
+use http::{Request, StatusCode, header::AUTHORIZATION};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use tidegate_net::http_client;
+use tokio::{net::TcpStream, time::timeout};
 
 use crate::{
     BoxError,
@@ -19,20 +17,7 @@ use crate::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_PATH: &str = "/stop";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const MAX_RESPONSE_BYTES: u64 = 64 << 10;
-
-/// Sends a POST request and returns the raw HTTP response.
-async fn post(address: &str, token: &str, path: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nhost: {address}\r\nauthorization: Bearer {token}\r\n\
-         content-length: 0\r\nconnection: close\r\n\r\n"
-    );
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await?;
-    Ok(response)
-}
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 /// Calls the profile's admin endpoint. Returns the response body and the endpoint.
 async fn admin_request(
@@ -43,18 +28,19 @@ async fn admin_request(
     let admin = profile
         .admin
         .ok_or("the profile has no admin endpoint: use the profile written by `tidegate dev`")?;
-    let request = post(&admin.address, &admin.token, path);
-    let response = timeout(RESPONSE_TIMEOUT, request)
+    let request = Request::post(path).header(AUTHORIZATION, format!("Bearer {}", admin.token));
+    let request = http_client::send(&admin.address, request, MAX_RESPONSE_BYTES);
+    let result = timeout(RESPONSE_TIMEOUT, request)
         .await
-        .map_err(|_| format!("`{}` did not respond within {RESPONSE_TIMEOUT:?}", admin.address))?
-        .map_err(|e| format!("no cluster is running at `{}`: {e}", admin.address))?;
-    if path == STOP_PATH && response.is_empty() {
+        .map_err(|_| format!("`{}` did not respond within {RESPONSE_TIMEOUT:?}", admin.address))?;
+    if path == STOP_PATH && result.as_ref().is_err_and(|e| e.kind() == ErrorKind::UnexpectedEof) {
         // The process exited before it sent a response.
         return Ok((Value::Null, admin));
     }
-    let (head, body) = response.split_once("\r\n\r\n").ok_or("invalid HTTP response")?;
-    let body: Value = serde_json::from_str(body)?;
-    if !head.starts_with("HTTP/1.1 200 ") {
+    let response =
+        result.map_err(|e| format!("no cluster is running at `{}`: {e}", admin.address))?;
+    let body: Value = serde_json::from_slice(response.body())?;
+    if response.status() != StatusCode::OK {
         let message = body.get("message").and_then(Value::as_str);
         return Err(message.unwrap_or("the cluster rejected the request").to_owned().into());
     }

@@ -1,0 +1,188 @@
+//! The HTTP server behind every listener except a node's gRPC and peer ports, which tonic serves.
+//!
+//! Handlers and response bodies are type-erased, so hyper's connection code is compiled only here
+//! (ADR 37). Every connection ends with a lingering close.
+
+use std::{fmt, future::pending, io, pin::pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::TryFutureExt as _;
+use http::{Request, Response};
+pub use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::conn::auto::Builder,
+};
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tonic::body::Body;
+
+use crate::{
+    connection::{AcceptedConnection, Acceptor, Admission, PeerIdentity},
+    connection_limiter::Slot,
+    linger::LingeringIo,
+    platform::{BoxFuture, BoxedIo},
+};
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type ResponseFuture = BoxFuture<io::Result<Response<Body>>>;
+type Handler = dyn Fn(Request<Incoming>, Arc<PeerIdentity>) -> ResponseFuture + Send + Sync;
+
+/// The versions of HTTP that a server accepts.
+#[derive(Clone, Copy, Debug)]
+pub enum Versions {
+    /// HTTP/1.1 and HTTP/1.0.
+    Http1,
+    /// HTTP/2 as well.
+    Http1And2,
+}
+
+/// A request handler and the settings of its connections.
+pub struct Server {
+    handler: Box<Handler>,
+    /// The limits and timeouts of each version of HTTP. No timeout is set by default.
+    pub protocols: Builder<TokioExecutor>,
+    /// The lifetime of a connection whose slot is not protected from eviction.
+    pub unauthenticated_timeout: Option<Duration>,
+    /// The time that requests in progress get to finish when their connection has to close.
+    pub drain_timeout: Duration,
+    /// Stops the server when it becomes true or its sender is dropped.
+    pub stop: Option<watch::Receiver<bool>>,
+    /// The number of open connections.
+    pub connections: Gauge,
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// Creates a server. If `handler` fails, the request is aborted without a response.
+    pub fn new<H, F, B>(versions: Versions, handler: H) -> Self
+    where
+        H: Fn(Request<Incoming>, Arc<PeerIdentity>) -> F + Send + Sync + 'static,
+        F: Future<Output = io::Result<Response<B>>> + Send + 'static,
+        B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        Self {
+            handler: Box::new(move |request, peer| {
+                Box::pin(handler(request, peer).map_ok(|response| response.map(Body::new)))
+            }),
+            protocols: protocols(versions),
+            unauthenticated_timeout: None,
+            drain_timeout: Duration::MAX,
+            stop: None,
+            connections: Gauge::default(),
+        }
+    }
+
+    /// Serves connections until the server stops. Then closes the socket, and waits for the
+    /// requests in progress. Dropping the future closes all connections at once.
+    pub fn serve(self, mut acceptor: Acceptor) -> BoxFuture<()> {
+        Box::pin(async move {
+            let (server, mut tasks) = (Arc::new(self), JoinSet::new());
+            loop {
+                let (io, admission) = tokio::select! {
+                    biased;
+                    () = server.stopping() => break,
+                    accepted = acceptor.accept() => accepted,
+                };
+                while tasks.try_join_next().is_some() {}
+                tasks.spawn(Arc::clone(&server).run_connection(io, admission));
+            }
+            drop(acceptor);
+            while tasks.join_next().await.is_some() {}
+        })
+    }
+
+    async fn stopping(&self) {
+        let Some(mut stop) = self.stop.clone() else { return pending().await };
+        let _ = stop.wait_for(|stop| *stop).await;
+    }
+
+    /// Completes if the client does not authenticate in time.
+    async fn expired(&self, slot: &Slot) {
+        let Some(lifetime) = self.unauthenticated_timeout else { return pending().await };
+        sleep(lifetime).await;
+        if slot.is_protected() {
+            pending::<()>().await;
+        }
+    }
+
+    async fn run_connection(self: Arc<Self>, io: BoxedIo, admission: Admission) {
+        let _open = OpenConnection::new(&self.connections);
+        let established = tokio::select! {
+            biased;
+            established = admission.establish(io) => established,
+            () = self.stopping() => None,
+        };
+        let Some(connection) = established else { return };
+        tokio::select! {
+            biased;
+            result = self.serve_requests(connection, &admission.slot) => if let Err(error) = result {
+                tracing::debug!(%error, "HTTP connection failed");
+                if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
+                    admission.log_malformed_request();
+                }
+            },
+            () = admission.slot.evicted() => {}
+        }
+    }
+
+    async fn serve_requests(
+        &self,
+        connection: AcceptedConnection,
+        slot: &Slot,
+    ) -> Result<(), BoxError> {
+        let peer = Arc::new(connection.identity);
+        let service = service_fn(|request| (self.handler)(request, Arc::clone(&peer)));
+        let (io, linger) = LingeringIo::new(connection.io);
+        let mut connection = pin!(self.protocols.serve_connection(TokioIo::new(io), service));
+        tokio::select! {
+            biased;
+            () = self.stopping() => {}
+            () = self.expired(slot) => {}
+            result = connection.as_mut() => return result,
+        }
+        linger.disable();
+        // Finishes in-flight requests and rejects new ones.
+        connection.as_mut().graceful_shutdown();
+        timeout(self.drain_timeout, connection).await?
+    }
+}
+
+fn protocols(versions: Versions) -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(None);
+    builder.http2().timer(TokioTimer::new());
+    match versions {
+        Versions::Http1 => builder.http1_only(),
+        Versions::Http1And2 => builder,
+    }
+}
+
+/// Counts a connection until it is dropped, even if a handler panics.
+struct OpenConnection<'a>(&'a Gauge);
+
+impl<'a> OpenConnection<'a> {
+    fn new(gauge: &'a Gauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for OpenConnection<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
