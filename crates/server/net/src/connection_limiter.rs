@@ -139,7 +139,7 @@ impl Slot {
         self.protect_within(account, (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1));
     }
 
-    /// Protects the slot from eviction, on a listener whose authenticated clients may use all slots.
+    /// Protects the slot from eviction, even if that leaves no slot for unauthenticated clients.
     pub fn protect(&self) {
         self.protect_within(0, usize::MAX);
     }

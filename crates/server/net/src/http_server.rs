@@ -124,9 +124,10 @@ impl Server {
             () = self.stopping() => None,
         };
         let Some(connection) = established else { return };
+        let requests = self.serve_requests(connection, &admission.slot);
         tokio::select! {
             biased;
-            result = self.serve_requests(connection, &admission.slot) => if let Err(error) = result {
+            result = requests => if let Err(error) = result {
                 tracing::debug!(%error, "HTTP connection failed");
                 if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
                     admission.log_malformed_request();
