@@ -4,10 +4,11 @@ use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, Decision, Effect, PolicySet, Request,
+    CompiledPolicy, Decision, Effect, PolicySet, PolicyType, Request,
+    combine::applies_to_caller,
     decide::{apply_rules, combine},
     index::StatementIndex,
-    type_results::{self, EvalContext, LevelResults, TypeResult, TypeResults},
+    type_results::{EvalContext, LevelResults, TypeResult, TypeResults},
 };
 
 /// A policy set whose identity policies, permissions boundary and organization policies share one
@@ -103,14 +104,20 @@ impl PrincipalIndex {
     ) {
         let request = eval.request;
         let (mut service, mut resource) = (LevelResults::default(), LevelResults::default());
-        let scps_apply = !set.service_control.is_empty() && type_results::scps_apply(request);
-        let rcps_apply = !set.resource_control.is_empty() && type_results::rcps_apply(request);
+        let applies = |policy_type| set.has(policy_type) && applies_to_caller(policy_type, request);
+        let scps_apply = applies(PolicyType::ServiceControl);
+        let rcps_apply = applies(PolicyType::ResourceControl);
         let mut boundary = TypeResult::default();
         // After a deny, only policy types that are reported before it can change the result.
         let mut rank_limit = usize::MAX;
         // A break only signals a deny, which is already recorded.
         let _ = self.index.for_each_candidate(&self.policies, request, |candidate| {
-            let role = roles.get(candidate.policy_index).copied().unwrap_or(PolicyRole::Identity);
+            let role = match roles.get(candidate.policy_index) {
+                Some(role) => *role,
+                // Every policy has a role. One without a role could deny, but never grant access.
+                None if candidate.is_deny => PolicyRole::Identity,
+                None => return ControlFlow::Continue(()),
+            };
             if role.rank() >= rank_limit {
                 return ControlFlow::Continue(());
             }

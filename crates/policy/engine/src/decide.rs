@@ -1,18 +1,17 @@
 //! Authorization decisions.
 //!
-//! Each policy type is evaluated separately into [`TypeResults`]. [`combine`] then applies AWS's
-//! policy evaluation logic to those results.
+//! Each policy type is evaluated separately into [`TypeResults`]. [`combine`] then applies the
+//! rule in `combine.rs` to those results.
 
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use crate::{
-    CompiledPolicy, PolicySet, PolicyType, PrincipalKind, Request,
+    CompiledPolicy, PolicySet, PolicyType, Request,
+    combine::{Exemption, evaluation_order},
     document::line_and_column,
-    injected_bugs::{Bug, bug},
-    principal_element::PrincipalMatch,
-    type_results::{AppliedStatement, TypeResult, TypeResults},
+    type_results::{AppliedStatement, TypeResults},
 };
 
 /// The outcome of evaluating a request.
@@ -104,14 +103,6 @@ pub(crate) fn combine(results: &TypeResults<'_>, request: &Request<'_>) -> Decis
 
 /// Applies AWS's rules ("Policy evaluation logic"), in the order in which AWS reports denials.
 ///
-/// 1. An explicit deny in any policy denies the request.
-/// 2. Every RCP level, every SCP level and the VPC endpoint policy must allow.
-/// 3. The resource-based policy must allow for cross-account access, trust policies, resources
-///    flagged as requiring it, and callers without an account.
-/// 4. A caller without an account needs nothing else.
-/// 5. Every other applicable type must allow, unless the resource-based policy waives it by naming
-///    the caller. The root user needs no identity policy and has no permissions boundary.
-///
 /// Returns the effect and the denying policy type. Calls `record` with the deny, or with one allow
 /// per required type.
 pub(crate) fn apply_rules<'a>(
@@ -144,93 +135,18 @@ fn find_allows<'a>(
     results: &TypeResults<'a>,
     request: &Request<'_>,
 ) -> Result<(), PolicyType> {
-    // An absent policy type imposes no restriction.
-    let mut require =
-        |policy_type, result: Option<&TypeResult<'a>>| match result.map(|result| result.allow) {
-            None => Ok(()),
-            Some(Some((_, found))) => {
-                record(found);
-                Ok(())
-            }
-            Some(None) => Err(policy_type),
-        };
-    require(PolicyType::ResourceControl, results.resource_control.as_ref())?;
-    require(PolicyType::ServiceControl, results.service_control.as_ref())?;
-    require(PolicyType::VpcEndpoint, results.endpoint.as_ref())?;
-    let resource_allow = results.resource.as_ref().filter(|result| result.allow.is_some());
-    if resource_allow.is_none() && results.requires_resource_allow(request) {
-        return Err(results.resource_type);
-    }
-    require(results.resource_type, resource_allow)?;
-    let kind = request.principal.kind;
-    if kind.is_accountless() {
-        return Ok(());
-    }
-    let waived = Waived::from_resource_result(resource_allow, request);
-    let root = kind == PrincipalKind::Root;
-    if !root && !waived.identity {
-        require(PolicyType::Identity, Some(&results.identity))?;
-    }
-    if !root && !waived.boundary {
-        require(PolicyType::Boundary, results.boundary.as_ref())?;
-    }
-    if waived.session {
-        return Ok(());
-    }
-    // A federated user session without a session policy has no permissions of its own.
-    if results.session.is_none()
-        && kind == PrincipalKind::FederatedUser
-        && !bug(Bug::FederatedSessionNeedsNoPolicy)
-    {
-        return Err(PolicyType::Session);
-    }
-    require(PolicyType::Session, results.session.as_ref())
-}
-
-/// The policy types that need not allow when a same-account resource-based policy does. This
-/// depends on which principal it names (AWS, "Evaluating identity-based and resource-based policies
-/// with permissions boundaries").
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Waived {
-    /// Identity policies need not allow.
-    pub identity: bool,
-    /// The permissions boundary need not allow.
-    pub boundary: bool,
-    /// Session policies need not allow.
-    pub session: bool,
-}
-
-impl Waived {
-    pub(crate) fn from_resource_result(
-        resource_allow: Option<&TypeResult<'_>>,
-        request: &Request<'_>,
-    ) -> Self {
-        match resource_allow.and_then(|result| result.allow) {
-            Some((named, _))
-                if !request.is_cross_account() || bug(Bug::NamingWaivesAcrossAccounts) =>
-            {
-                Self::for_match(named, request.principal.kind)
-            }
-            _ => Self::NOTHING,
+    let relation = results.relation(request);
+    for policy_type in evaluation_order(results.resource_type) {
+        let result = results.get(policy_type);
+        let exemption = relation.exemption(policy_type, result.is_some());
+        match (exemption, result.and_then(|result| result.allow)) {
+            // A resource-based policy's allow is reported even if it is optional.
+            (None | Some(Exemption::SameAccount), Some((_, found))) => record(found),
+            (None, None) => return Err(policy_type),
+            (Some(_), _) => {}
         }
     }
-
-    const NOTHING: Self = Self { identity: false, boundary: false, session: false };
-    const IDENTITY: Self = Self { identity: true, boundary: false, session: false };
-    const EVERYTHING: Self = Self { identity: true, boundary: true, session: true };
-
-    /// Returns the policy types waived when a resource policy names the principal this way.
-    pub fn for_match(named: PrincipalMatch, kind: PrincipalKind) -> Self {
-        match (named, kind) {
-            (PrincipalMatch::Account, _) => Self::NOTHING,
-            (PrincipalMatch::Anyone, _) if bug(Bug::StarWaivesOnlyIdentity) => Self::IDENTITY,
-            (PrincipalMatch::Identity, _) if bug(Bug::RoleArnWaivesBoundary) => Self::EVERYTHING,
-            (PrincipalMatch::Identity, PrincipalKind::User)
-            | (PrincipalMatch::Session | PrincipalMatch::Anyone, _) => Self::EVERYTHING,
-            // The session's role, or the user that created the federated session.
-            (PrincipalMatch::Identity, _) => Self::IDENTITY,
-        }
-    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -24,8 +24,9 @@ mod request_change;
 mod suggest;
 mod text;
 
+pub use crate::combine::Exemption;
 pub use change::{Change, Edit, KeySource, PolicyChange, RequestChange, ValueList};
-pub use check::{Check, CheckOutcome, Exemption, PolicyGroupResult};
+pub use check::{Check, CheckOutcome, PolicyGroupResult};
 pub use compare::{ElementComparison, FailedElement, NearMiss, StatementMatch};
 pub use hint::Hint;
 pub use location::SourceRange;

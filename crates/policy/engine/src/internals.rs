@@ -10,9 +10,9 @@ pub use crate::injected_bugs::undetected_bugs;
 pub use crate::{
     base64::is_valid as is_base64,
     condition::Condition,
-    decide::Waived,
     document::line_and_column,
     key::{Key, Values},
+    logic::{Logic, Requirement, requirements},
     network::Network,
     operator::{Comparison, Order, Qualifier},
     parse::principals::is_valid_principal,
@@ -21,7 +21,6 @@ pub use crate::{
     statement::{CompiledStatement, Element},
     template::{Template, TemplatePart, without_variables},
     truth::Truth,
-    type_results::{LEVELS_MAX, rcps_apply, resource_must_allow, resource_type, scps_apply},
     typo::is_typo,
     wildcard::wildcard_covers,
 };

@@ -124,12 +124,14 @@ mod wildcard;
 // Evaluation, explanation and simulation.
 pub mod aws_managed;
 pub mod catalog;
+mod combine;
 mod composed;
 mod decide;
 pub mod explain;
 mod grants;
 mod injected_bugs;
 pub mod internals;
+mod logic;
 pub mod plan;
 mod policy_set;
 pub mod simulate;

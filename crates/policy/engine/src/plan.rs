@@ -15,15 +15,14 @@ mod pattern;
 mod statement;
 mod term;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 pub use self::filter::{Attribute, Comparison, Filter, Test};
 use self::term::{Builder, Term};
 use crate::{
-    CompiledPolicy, Exhausted, PolicySet, PrincipalKind, Request, StatementEffect, StatementRef,
-    decide::Waived,
+    CompiledPolicy, Exhausted, PolicySet, PolicyType, Request, StatementEffect, StatementRef,
+    logic::{Logic, Requirement, requirements},
     principal_element::PrincipalMatch,
-    type_results::{LEVELS_MAX, rcps_apply, resource_must_allow, resource_type, scps_apply},
 };
 
 /// Maximum number of comparisons in a filter.
@@ -71,7 +70,7 @@ fn describe(statement: &StatementRef) -> String {
 /// have neither resource tags nor [unknown keys](crate::UnknownKeys).
 pub fn plan(set: &PolicySet, request: &Request<'_>) -> Result<Filter, PlanError> {
     let mut planner = Planner { set, builder: Builder::new(request), denies: Vec::new() };
-    let allowed = planner.required_allows()?;
+    let allowed = meets_all(requirements(&mut planner, set, request)?);
     let term = Term::all([allowed, !Term::any(planner.denies)]);
     request.budget.check()?;
     let filter = planner
@@ -85,6 +84,23 @@ pub fn plan(set: &PolicySet, request: &Request<'_>) -> Result<Filter, PlanError>
     Ok(filter)
 }
 
+/// Returns the condition under which every requirement is met. A waiver that they share appears in
+/// it only once, because `(w or a) and (w or b)` is `w or (a and b)`.
+fn meets_all(requirements: Vec<Requirement<Term>>) -> Term {
+    let (fixed, waivable): (Vec<_>, Vec<_>) =
+        requirements.into_iter().partition(|required| required.waivers.is_empty());
+    let waivers = waivable.iter().map(|required| required.waivers.iter().cloned().collect());
+    let shared = waivers.reduce(|a: BTreeSet<Term>, b| &a & &b).unwrap_or_default();
+    let otherwise =
+        Term::all(waivable.into_iter().map(|Requirement { allowed, waivers, .. }| {
+            Term::any(
+                waivers.into_iter().filter(|waiver| !shared.contains(waiver)).chain([allowed]),
+            )
+        }));
+    let waivable = Term::any(shared.into_iter().chain([otherwise]));
+    Term::all(fixed.into_iter().map(|required| required.allowed).chain([waivable]))
+}
+
 struct Planner<'a> {
     set: &'a PolicySet,
     builder: Builder<'a>,
@@ -92,71 +108,17 @@ struct Planner<'a> {
     denies: Vec<Term>,
 }
 
-impl Planner<'_> {
-    /// Visits every applicable policy, and returns the condition under which all required allows
-    /// exist. This is the symbolic counterpart of `decide::find_allows`.
-    fn required_allows(&mut self) -> Result<Term, Exhausted> {
-        let (set, request) = (self.set, self.builder.request);
-        let mut required = Vec::new();
-        for (levels, applies) in [
-            (&set.resource_control, rcps_apply(request)),
-            (&set.service_control, scps_apply(request)),
-        ] {
-            if applies {
-                required.push(Term::Constant(levels.len() <= LEVELS_MAX));
-                for level in levels {
-                    required.push(self.any_allow(level)?);
-                }
-            }
-        }
-        if set.endpoint.is_some() {
-            required.push(self.any_allow(set.endpoint.as_slice())?);
-        }
-        let resource_allows = self.visit(set.resource.as_slice())?;
-        if resource_must_allow(resource_type(set.resource.as_ref()), request) {
-            required.push(Term::any(resource_allows.iter().map(|(_, term)| term.clone())));
-        }
-        required.push(self.principal_allows(resource_allows)?);
-        Ok(Term::all(required))
+impl Logic for Planner<'_> {
+    type Value = Term;
+    type Error = Exhausted;
+
+    fn any(&mut self, values: Vec<Term>) -> Term {
+        Term::any(values)
     }
 
-    /// Returns the condition under which the principal's own policies allow the request, or the
-    /// resource policy waives them.
-    fn principal_allows(
+    fn allows(
         &mut self,
-        resource_allows: Vec<(PrincipalMatch, Term)>,
-    ) -> Result<Term, Exhausted> {
-        let (set, request) = (self.set, self.builder.request);
-        let kind = request.principal.kind;
-        let is_root = Term::Constant(kind == PrincipalKind::Root);
-        let mut grants = vec![self.any_allow(&set.identity)?, is_root.clone()];
-        let boundary = match &set.boundary {
-            Some(_) => Term::any([self.any_allow(set.boundary.as_slice())?, is_root]),
-            None => Term::Constant(true),
-        };
-        let session = match &set.session {
-            Some(policies) => self.any_allow(policies)?,
-            None => Term::Constant(kind != PrincipalKind::FederatedUser),
-        };
-        let mut sufficient = vec![Term::Constant(kind.is_accountless())];
-        for (named, term) in resource_allows.into_iter().filter(|_| !request.is_cross_account()) {
-            match Waived::for_match(named, kind) {
-                Waived { identity: true, boundary: true, session: true } => sufficient.push(term),
-                Waived { identity: true, .. } => grants.push(term),
-                Waived { .. } => {}
-            }
-        }
-        sufficient.push(Term::all([Term::any(grants), boundary, session]));
-        Ok(Term::any(sufficient))
-    }
-
-    fn any_allow(&mut self, policies: &[Arc<CompiledPolicy>]) -> Result<Term, Exhausted> {
-        Ok(Term::any(self.visit(policies)?.into_iter().map(|(_, term)| term)))
-    }
-
-    /// Records the deny statements of `policies`, and returns their allow statements.
-    fn visit(
-        &mut self,
+        _: PolicyType,
         policies: &[Arc<CompiledPolicy>],
     ) -> Result<Vec<(PrincipalMatch, Term)>, Exhausted> {
         let (request, has_boundary) = (self.builder.request, self.set.boundary.is_some());

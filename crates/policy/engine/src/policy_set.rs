@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, Request,
-    type_results::{self, EvalContext, LevelResults, TypeResult, TypeResults},
+    CompiledPolicy, PolicyType, Request,
+    combine::applies_to_caller,
+    type_results::{EvalContext, LevelResults, TypeResult, TypeResults},
 };
 
 /// All policies that apply to a request, by type.
@@ -81,6 +82,39 @@ impl PolicySet {
         statements.any(|statement| statement.uses_context() && statement.covers_action(request))
     }
 
+    /// Returns the policy groups of a type, with the organization level for SCPs and RCPs. Every
+    /// other type has one group, which is empty if the type is absent.
+    pub(crate) fn groups(
+        &self,
+        policy_type: PolicyType,
+    ) -> impl Iterator<Item = (Option<usize>, &[Arc<CompiledPolicy>])> {
+        let (levels, list): (&[Vec<_>], Option<&[_]>) = match policy_type {
+            PolicyType::ServiceControl => (&self.service_control, None),
+            PolicyType::ResourceControl => (&self.resource_control, None),
+            PolicyType::Identity => (&[], Some(&self.identity)),
+            PolicyType::Boundary => (&[], Some(self.boundary.as_slice())),
+            PolicyType::Session => (&[], Some(self.session.as_deref().unwrap_or_default())),
+            PolicyType::Resource | PolicyType::Trust => (&[], Some(self.resource.as_slice())),
+            PolicyType::VpcEndpoint => (&[], Some(self.endpoint.as_slice())),
+        };
+        let levels = levels.iter().enumerate().map(|(level, list)| (Some(level), &**list));
+        levels.chain(list.map(|list| (None, list)))
+    }
+
+    /// Returns `true` if the set has this type. An empty list of policies counts, and allows
+    /// nothing.
+    pub(crate) fn has(&self, policy_type: PolicyType) -> bool {
+        match policy_type {
+            PolicyType::ServiceControl => !self.service_control.is_empty(),
+            PolicyType::ResourceControl => !self.resource_control.is_empty(),
+            PolicyType::Identity => true,
+            PolicyType::Boundary => self.boundary.is_some(),
+            PolicyType::Session => self.session.is_some(),
+            PolicyType::Resource | PolicyType::Trust => self.resource.is_some(),
+            PolicyType::VpcEndpoint => self.endpoint.is_some(),
+        }
+    }
+
     /// Indexes the policies that are evaluated separately even in a composed set.
     pub(crate) fn prepare_standalone(&self) {
         let session = self.session.iter().flatten();
@@ -93,16 +127,15 @@ impl PolicySet {
 
     pub(crate) fn evaluate<'a>(&'a self, request: &'a Request<'a>) -> TypeResults<'a> {
         let eval = self.eval_context(request);
-        let levels = |levels: &'a [Vec<_>], applies: bool| {
-            (applies && !levels.is_empty()).then(|| LevelResults::evaluate_each(levels, eval))
+        let levels = |levels: &'a [Vec<_>], policy_type| {
+            (!levels.is_empty() && applies_to_caller(policy_type, request))
+                .then(|| LevelResults::evaluate_each(levels, eval))
         };
         let mut results = TypeResults::new(self.resource.as_ref());
         results.identity = TypeResult::evaluate_each(&self.identity, eval);
         results.boundary = self.boundary.as_ref().map(|policy| evaluate_one(policy, eval));
-        let applies = type_results::scps_apply(request);
-        results.service_control = levels(&self.service_control, applies);
-        let applies = type_results::rcps_apply(request);
-        results.resource_control = levels(&self.resource_control, applies);
+        results.service_control = levels(&self.service_control, PolicyType::ServiceControl);
+        results.resource_control = levels(&self.resource_control, PolicyType::ResourceControl);
         results.session =
             self.session.as_ref().map(|policies| TypeResult::evaluate_each(policies, eval));
         self.evaluate_resource(&mut results, self.resource.as_ref(), eval);

@@ -4,7 +4,8 @@ use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, PolicySource, PolicyType, PrincipalKind, Request,
+    CompiledPolicy, PolicyType, Request,
+    combine::{Relation, evaluation_order, resource_type},
     index::{Candidate, StatementIndex},
     injected_bugs::{Bug, bug},
     principal_element::PrincipalMatch,
@@ -103,7 +104,7 @@ impl<'a> TypeResult<'a> {
 }
 
 /// Maximum number of organization levels. Deeper hierarchies are denied. AWS allows seven.
-pub const LEVELS_MAX: usize = 64;
+pub(crate) const LEVELS_MAX: usize = 64;
 
 /// Combines organization levels: any level can deny, and every level must allow.
 #[derive(Clone, Copy, Debug, Default)]
@@ -212,58 +213,31 @@ impl<'a> TypeResults<'a> {
             || denies(&self.session)
     }
 
+    /// Returns the result of one type.
+    #[inline]
+    pub(crate) fn get(&self, policy_type: PolicyType) -> Option<&TypeResult<'a>> {
+        match policy_type {
+            PolicyType::ResourceControl => self.resource_control.as_ref(),
+            PolicyType::ServiceControl => self.service_control.as_ref(),
+            PolicyType::VpcEndpoint => self.endpoint.as_ref(),
+            PolicyType::Resource | PolicyType::Trust => self.resource.as_ref(),
+            PolicyType::Identity => Some(&self.identity),
+            PolicyType::Boundary => self.boundary.as_ref(),
+            PolicyType::Session => self.session.as_ref(),
+        }
+    }
+
     /// Iterates over the applicable types in AWS's evaluation order.
     pub(crate) fn all(&self) -> impl Iterator<Item = (PolicyType, &TypeResult<'a>)> {
-        let results = [
-            (PolicyType::ResourceControl, self.resource_control.as_ref()),
-            (PolicyType::ServiceControl, self.service_control.as_ref()),
-            (PolicyType::VpcEndpoint, self.endpoint.as_ref()),
-            (self.resource_type, self.resource.as_ref()),
-            (PolicyType::Identity, Some(&self.identity)),
-            (PolicyType::Boundary, self.boundary.as_ref()),
-            (PolicyType::Session, self.session.as_ref()),
-        ];
-        results.into_iter().filter_map(|(policy_type, result)| Some((policy_type, result?)))
+        let types = evaluation_order(self.resource_type).into_iter();
+        types.filter_map(|policy_type| Some((policy_type, self.get(policy_type)?)))
     }
 
-    /// Returns `true` if the resource-based policy must allow.
-    pub(crate) fn requires_resource_allow(&self, request: &Request<'_>) -> bool {
-        resource_must_allow(self.resource_type, request)
+    /// Returns the relation between the caller and the resource of `request`.
+    pub(crate) fn relation<'r>(&self, request: &'r Request<'r>) -> Relation<'r> {
+        let allow = self.resource.and_then(|result| result.allow);
+        Relation { request, named: allow.map(|(named, _)| named) }
     }
-}
-
-/// Returns whether the request is denied unless the resource policy allows it.
-pub fn resource_must_allow(resource_type: PolicyType, request: &Request<'_>) -> bool {
-    let trust = resource_type == PolicyType::Trust && !bug(Bug::TrustPolicyNeedNotAllow);
-    let must_allow = request.resource_facts.is_some_and(|facts| facts.policy_must_allow);
-    trust || must_allow || request.is_cross_account() || request.principal.kind.is_accountless()
-}
-
-/// Returns the policy type of a resource-based policy.
-pub fn resource_type(resource: Option<&Arc<CompiledPolicy>>) -> PolicyType {
-    match resource.map(|policy| policy.source()) {
-        Some(PolicySource::Trust(_)) => PolicyType::Trust,
-        _ => PolicyType::Resource,
-    }
-}
-
-/// Returns `true` if SCPs apply: to all principals in an account except service-linked roles.
-pub fn scps_apply(request: &Request<'_>) -> bool {
-    let principal = request.principal;
-    if bug(Bug::RootEscapesServiceControl) && principal.kind == PrincipalKind::Root {
-        return false;
-    }
-    let linked = principal.service_linked && !bug(Bug::ServiceLinkedRolesAreBound);
-    !principal.kind.is_accountless() && !linked
-}
-
-/// Returns `true` if RCPs apply: to all callers except service-linked roles.
-pub fn rcps_apply(request: &Request<'_>) -> bool {
-    let principal = request.principal;
-    if bug(Bug::ServicesEscapeResourceControl) && principal.kind == PrincipalKind::Service {
-        return false;
-    }
-    !principal.service_linked || bug(Bug::ServiceLinkedRolesAreBound)
 }
 
 #[cfg(test)]

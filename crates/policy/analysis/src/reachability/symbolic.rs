@@ -1,7 +1,7 @@
 //! Symbolic evaluation: the rules of [`tidegate_policy::authorize`], applied to formulas instead of
 //! booleans.
 
-use core::fmt;
+use core::{convert::Infallible, fmt};
 use std::sync::Arc;
 
 use super::{
@@ -14,12 +14,9 @@ use super::{
 };
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal, PrincipalKind,
-    Request, ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
-    internals::{
-        CompiledStatement, LEVELS_MAX, PrincipalMatch, Truth, Waived, rcps_apply,
-        resource_must_allow, resource_type, scps_apply,
-    },
+    Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal, Request,
+    ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
+    internals::{CompiledStatement, Logic, PrincipalMatch, Requirement, Truth, requirements},
 };
 
 /// All requests by one caller whose action and resource match the given patterns.
@@ -167,7 +164,13 @@ pub(crate) fn evaluate_symbolic_with(
         denies: Vec::new(),
         grants: Vec::new(),
     };
-    let (allowed, limits) = evaluator.evaluate_set(set);
+    let Ok(required) = requirements(&mut evaluator, set, &request);
+    let limits = required.iter().filter(|required| required.policy_type != PolicyType::Identity);
+    let limits = Formula::all(limits.map(|required| required.allowed.clone()));
+    let allowed =
+        Formula::all(required.into_iter().map(|Requirement { allowed, waivers, .. }| {
+            Formula::any(waivers.into_iter().chain([allowed]))
+        }));
     let SymbolicEvaluator { grants, denies, .. } = evaluator;
     SymbolicDecision { allowed, limits, grants, denies }
 }
@@ -190,13 +193,6 @@ pub(crate) fn evaluate_witness(
     evaluate_symbolic_with(&documents, &set, &query, (&globs.0, &globs.1))
 }
 
-/// The allow conditions of one policy type, each with how its statement names the caller.
-type Allows = Vec<(PrincipalMatch, Formula)>;
-
-fn any_allow(allows: &Allows) -> Formula {
-    Formula::any(allows.iter().map(|(_, when)| when.clone()))
-}
-
 struct SymbolicEvaluator<'a> {
     known: PartialRequest<'a>,
     has_boundary: bool,
@@ -207,83 +203,20 @@ struct SymbolicEvaluator<'a> {
     grants: Vec<StatementMatch>,
 }
 
-impl SymbolicEvaluator<'_> {
-    /// Applies the rules of [`tidegate_policy::authorize`] and returns `(allowed, limits)`.
-    /// Collects denies as a side effect.
-    fn evaluate_set(&mut self, set: &PolicySet) -> (Formula, Formula) {
-        let request = self.known.request;
-        let mut required = Vec::new();
-        if rcps_apply(request) {
-            required.push(self.evaluate_levels(PolicyType::ResourceControl, &set.resource_control));
-        }
-        if scps_apply(request) {
-            required.push(self.evaluate_levels(PolicyType::ServiceControl, &set.service_control));
-        }
-        if let Some(endpoint) = &set.endpoint {
-            required.push(any_allow(
-                &self.evaluate_policies(PolicyType::VpcEndpoint, core::slice::from_ref(endpoint)),
-            ));
-        }
-        let resource_type = resource_type(set.resource.as_ref());
-        let by_resource = self.evaluate_policies(resource_type, set.resource.as_slice());
-        if resource_must_allow(resource_type, request) {
-            required.push(any_allow(&by_resource));
-        }
-        let identity = self.evaluate_policies(PolicyType::Identity, &set.identity);
-        let boundary = set.boundary.as_slice();
-        let boundary =
-            set.boundary.is_some().then(|| self.evaluate_policies(PolicyType::Boundary, boundary));
-        let session =
-            set.session.as_ref().map(|list| self.evaluate_policies(PolicyType::Session, list));
-        let kind = request.principal.kind;
-        if kind.is_accountless() {
-            let all = Formula::all(required);
-            return (all.clone(), all);
-        }
-        // Naming the caller more directly only waives more, so a plain disjunction of the allows is
-        // enough.
-        let waives = |is_waived: fn(Waived) -> bool| {
-            let waiving = by_resource.iter().filter(|(named, _)| {
-                !request.is_cross_account() && is_waived(Waived::for_match(*named, kind))
-            });
-            Formula::any(waiving.map(|(_, when)| when.clone()))
-        };
-        let mut limits = required.clone();
-        if kind != PrincipalKind::Root {
-            required.push(Formula::any([waives(|w| w.identity), any_allow(&identity)]));
-            if let Some(boundary) = &boundary {
-                required.push(Formula::any([waives(|w| w.boundary), any_allow(boundary)]));
-                limits.push(any_allow(boundary));
-            }
-        }
-        let session_allows = match &session {
-            Some(session) => any_allow(session),
-            None => (kind != PrincipalKind::FederatedUser).into(),
-        };
-        limits.push(session_allows.clone());
-        required.push(Formula::any([waives(|w| w.session), session_allows]));
-        (Formula::all(required), Formula::all(limits))
+impl Logic for SymbolicEvaluator<'_> {
+    type Value = Formula;
+    type Error = Infallible;
+
+    fn any(&mut self, values: Vec<Formula>) -> Formula {
+        Formula::any(values)
     }
 
-    /// Returns when every level of an organization allows.
-    fn evaluate_levels(
-        &mut self,
-        policy_type: PolicyType,
-        levels: &[Vec<Arc<CompiledPolicy>>],
-    ) -> Formula {
-        let each: Vec<Formula> = levels
-            .iter()
-            .map(|level| any_allow(&self.evaluate_policies(policy_type, level)))
-            .collect();
-        if levels.len() > LEVELS_MAX { Formula::False } else { Formula::all(each) }
-    }
-
-    /// Returns the allow conditions of `policies` and records their grants and denies.
-    fn evaluate_policies(
+    /// Also records the grants.
+    fn allows(
         &mut self,
         policy_type: PolicyType,
         policies: &[Arc<CompiledPolicy>],
-    ) -> Allows {
+    ) -> Result<Vec<(PrincipalMatch, Formula)>, Infallible> {
         let mut allows = Vec::new();
         for policy in policies {
             for (index, statement) in policy.statements().iter().enumerate() {
@@ -310,9 +243,11 @@ impl SymbolicEvaluator<'_> {
                 allows.push((named, when));
             }
         }
-        allows
+        Ok(allows)
     }
+}
 
+impl SymbolicEvaluator<'_> {
     /// Returns when a statement that names the caller applies.
     fn applies(&self, statement_ref: &StatementRef, statement: &CompiledStatement) -> Formula {
         let Some((source, variables)) = self.documents.statement(statement_ref) else {

@@ -9,7 +9,7 @@ use crate::{
     ResourceFacts, SessionContext, Statement, Version,
 };
 
-use super::{FailedElement, SourceRange, check::policy_groups, location::ReparsedPolicy};
+use super::{FailedElement, SourceRange, location::ReparsedPolicy};
 
 /// A change that is part of a suggestion.
 #[derive(Clone, Debug)]
@@ -275,7 +275,7 @@ fn apply_edits(
     slot: PolicySlot,
     edits: &[&PolicyChange],
 ) -> Option<EditResult> {
-    let (_, list) = policy_groups(set, slot.policy_type).find(|(level, _)| *level == slot.level)?;
+    let (_, list) = set.groups(slot.policy_type).find(|(level, _)| *level == slot.level)?;
     let old = list.get(slot.index);
     request.budget.spend(old.map_or(0, |policy| 3 * ReparsedPolicy::cost(policy))).then_some(())?;
     let mut document = match old {

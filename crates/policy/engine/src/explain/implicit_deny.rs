@@ -13,7 +13,6 @@ use crate::{
 use super::{
     FailedElement,
     change::{Change, Edit, PolicyChange, ValueList},
-    check::policy_groups,
     compare::{ElementComparison, NearMiss},
     hint::Hint,
     location::ReparsedPolicy,
@@ -177,7 +176,7 @@ fn statement_change(
 
 /// Returns the policies of the blocking group.
 pub(super) fn group_policies<'a>(blocker: &Blocker<'a>) -> &'a [Arc<CompiledPolicy>] {
-    let mut lists = policy_groups(blocker.set, blocker.policy_type);
+    let mut lists = blocker.set.groups(blocker.policy_type);
     let here = lists.find(|(level, _)| *level == blocker.group.level);
     here.map(|(_, policies)| policies).unwrap_or_default()
 }

@@ -419,6 +419,22 @@ fn a_question_mark_is_expressible_where_both_rules_agree() {
 }
 
 #[test]
+fn a_waiver_of_several_policy_types_appears_once() {
+    let own = |name| compile(PolicyKind::Identity, &[statement("Allow", name)]);
+    let named = with(statement("Allow", "w*"), "Principal", json!("*"));
+    let set = PolicySet {
+        identity: vec![own("a*")],
+        boundary: Some(own("*b")),
+        session: Some(vec![own("*c*")]),
+        resource: Some(compile(PolicyKind::Resource, &[named])),
+        ..PolicySet::default()
+    };
+    let (principal, action) = (principal(4), Action::parse("docs:Read").unwrap());
+    let filter = plan(&set, &Request::new(&principal, &action, PREFIX, &context())).unwrap();
+    assert_eq!(filter.size().0, 4, "{filter:?}");
+}
+
+#[test]
 fn work_and_size_are_limited() {
     let names = |count: usize| {
         let resources: Vec<_> = (0..count).map(|number| format!("{PREFIX}{number}")).collect();

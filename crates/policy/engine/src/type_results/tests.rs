@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use crate::{
     AccountId, Action, ComposedPolicies, Context, Decision, PolicyDocument, PolicyKind, PolicySet,
-    Principal, Request, ResourceFacts, SessionContext, UnixMillis, authorize, explain,
+    PolicySource, Principal, Request, ResourceFacts, SessionContext, UnixMillis, authorize,
+    explain,
 };
 
 use super::*;

@@ -10,11 +10,11 @@ use std::{
 };
 
 use tidegate_policy::{
-    Action, CompiledPolicy, ConditionEntry, Context, Operator, PolicySet, PrincipalKind, Request,
+    Action, CompiledPolicy, ConditionEntry, Context, Operator, PolicySet, PolicyType, Request,
     ResourceFacts, StatementEffect, StatementRef,
     internals::{
-        CompiledStatement, Condition, Key, LEVELS_MAX, PrincipalMatch, Qualifier, Rules, Template,
-        TemplatePart, Truth, Waived, rcps_apply, resource_must_allow, resource_type, scps_apply,
+        CompiledStatement, Condition, Key, Logic, PrincipalMatch, Qualifier, Requirement, Rules,
+        Template, TemplatePart, Truth, requirements,
     },
 };
 
@@ -136,10 +136,44 @@ struct Builder<'a, 'b> {
     ids: BTreeMap<NodeId, usize>,
 }
 
-/// The statements of a policy set that have been translated.
-struct Statements {
+/// Translates the statements of one policy set.
+struct SetTranslator<'s, 'a, 'b> {
+    builder: &'s mut Builder<'a, 'b>,
     has_boundary: bool,
     denies: Vec<Signal>,
+}
+
+impl Logic for SetTranslator<'_, '_, '_> {
+    type Value = Signal;
+    type Error = Exhausted;
+
+    fn any(&mut self, values: Vec<Signal>) -> Signal {
+        self.builder.any(values)
+    }
+
+    fn allows(
+        &mut self,
+        _: PolicyType,
+        policies: &[Arc<CompiledPolicy>],
+    ) -> Result<Vec<(PrincipalMatch, Signal)>, Exhausted> {
+        let mut allows = Vec::new();
+        for policy in policies {
+            // Pays for matching the principals.
+            self.builder.budget.spend(policy.text().len() / 16)?;
+            for (index, statement) in policy.statements().iter().enumerate() {
+                let named =
+                    statement.match_principal(self.builder.request.principal, self.has_boundary);
+                let Some(named) = named else { continue };
+                let when =
+                    self.builder.applies(&StatementRef { policy: Arc::clone(policy), index })?;
+                match statement.effect {
+                    StatementEffect::Allow => allows.push((named, when)),
+                    StatementEffect::Deny => self.denies.push(when),
+                }
+            }
+        }
+        Ok(allows)
+    }
 }
 
 impl Builder<'_, '_> {
@@ -174,82 +208,16 @@ impl Builder<'_, '_> {
 
     /// Returns when `set` allows a request.
     fn allowed(&mut self, set: &PolicySet) -> Result<Signal, Exhausted> {
-        let (request, kind) = (self.request, self.request.principal.kind);
+        let request = self.request;
         let has_boundary = set.boundary.is_some() || self.class.has_boundary;
-        let seen = &mut Statements { has_boundary, denies: Vec::new() };
-        let mut required = Vec::new();
-        for (levels, applies) in [
-            (&set.resource_control, rcps_apply(request)),
-            (&set.service_control, scps_apply(request)),
-        ] {
-            for level in levels.iter().filter(|_| applies) {
-                required
-                    .extend([self.any_allow(level, seen)?, (levels.len() <= LEVELS_MAX).into()]);
-            }
+        let mut translator = SetTranslator { builder: self, has_boundary, denies: Vec::new() };
+        let required = requirements(&mut translator, set, request)?;
+        let mut reasons_to_deny = translator.denies;
+        for Requirement { allowed, mut waivers, .. } in required {
+            waivers.push(allowed);
+            reasons_to_deny.push(!self.any(waivers));
         }
-        if set.endpoint.is_some() {
-            required.push(self.any_allow(set.endpoint.as_slice(), seen)?);
-        }
-        let by_resource = self.allows(set.resource.as_slice(), seen)?;
-        if resource_must_allow(resource_type(set.resource.as_ref()), request) {
-            required.push(self.any(by_resource.iter().map(|(_, when)| *when).collect()));
-        }
-        let identity = self.any_allow(&set.identity, seen)?;
-        let boundary = match &set.boundary {
-            Some(_) => self.any_allow(set.boundary.as_slice(), seen)?,
-            None => TRUE,
-        };
-        let session = match &set.session {
-            Some(policies) => self.any_allow(policies, seen)?,
-            None => (kind != PrincipalKind::FederatedUser).into(),
-        };
-        let mut require = |allows: Signal, is_waived: fn(Waived) -> bool| {
-            let waiving = by_resource.iter().filter(|(named, _)| {
-                !request.is_cross_account() && is_waived(Waived::for_match(*named, kind))
-            });
-            required.push(self.any(waiving.map(|(_, when)| *when).chain([allows]).collect()));
-        };
-        if !kind.is_accountless() {
-            require(session, |waived| waived.session);
-            if kind != PrincipalKind::Root {
-                require(identity, |waived| waived.identity);
-                require(boundary, |waived| waived.boundary);
-            }
-        }
-        let reasons_to_deny = required.into_iter().map(Not::not).chain(seen.denies.iter().copied());
-        Ok(!self.any(reasons_to_deny.collect()))
-    }
-
-    fn any_allow(
-        &mut self,
-        policies: &[Arc<CompiledPolicy>],
-        seen: &mut Statements,
-    ) -> Result<Signal, Exhausted> {
-        let allows = self.allows(policies, seen)?;
-        Ok(self.any(allows.into_iter().map(|(_, when)| when).collect()))
-    }
-
-    /// Returns the allow statements that name the caller, and records the deny statements.
-    fn allows(
-        &mut self,
-        policies: &[Arc<CompiledPolicy>],
-        seen: &mut Statements,
-    ) -> Result<Vec<(PrincipalMatch, Signal)>, Exhausted> {
-        let mut allows = Vec::new();
-        for policy in policies {
-            // Pays for matching the principals.
-            self.budget.spend(policy.text().len() / 16)?;
-            for (index, statement) in policy.statements().iter().enumerate() {
-                let named = statement.match_principal(self.request.principal, seen.has_boundary);
-                let Some(named) = named else { continue };
-                let when = self.applies(&StatementRef { policy: Arc::clone(policy), index })?;
-                match statement.effect {
-                    StatementEffect::Allow => allows.push((named, when)),
-                    StatementEffect::Deny => seen.denies.push(when),
-                }
-            }
-        }
-        Ok(allows)
+        Ok(!self.any(reasons_to_deny))
     }
 
     /// Returns when a statement that names the caller applies.
