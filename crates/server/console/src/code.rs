@@ -1,6 +1,7 @@
 //! Renders policy documents and audit records with highlighted lines.
 
 use askama::Template;
+use similar::{Algorithm, DiffTag};
 
 use crate::html::Html;
 
@@ -75,28 +76,11 @@ pub(crate) fn diff_lines(left: &str, right: &str) -> Option<[Vec<usize>; 2]> {
     if left.len() * right.len() > MAX_DIFF_CELLS {
         return None;
     }
-    // Longest common subsequence lengths for all pairs of prefixes, in row-major order.
-    let mut table = Vec::with_capacity(left.len() * right.len());
-    let common = |table: &[u32], l: usize, r: usize| match (l, r) {
-        (0, _) | (_, 0) => 0,
-        _ => table.get((l - 1) * right.len() + r - 1).copied().unwrap_or(0),
-    };
-    for (l, a) in left.iter().enumerate() {
-        for (r, b) in right.iter().enumerate() {
-            let skipping = common(&table, l, r + 1).max(common(&table, l + 1, r));
-            table.push(if a == b { common(&table, l, r) + 1 } else { skipping });
-        }
-    }
-    let (mut l, mut r, mut removed, mut added) = (left.len(), right.len(), Vec::new(), Vec::new());
-    while l + r > 0 {
-        if r > 0 && common(&table, l, r - 1) == common(&table, l, r) {
-            added.push(r);
-            r -= 1;
-        } else if common(&table, l - 1, r) == common(&table, l, r) {
-            removed.push(l);
-            l -= 1;
-        } else {
-            (l, r) = (l - 1, r - 1);
+    let (mut removed, mut added) = (Vec::new(), Vec::new());
+    for op in similar::capture_diff_slices(Algorithm::Myers, &left, &right) {
+        if op.tag() != DiffTag::Equal {
+            removed.extend(op.old_range().map(|index| index + 1));
+            added.extend(op.new_range().map(|index| index + 1));
         }
     }
     Some([removed, added])

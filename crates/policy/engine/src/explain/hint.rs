@@ -201,33 +201,14 @@ fn is_misspelled(one: &str, other: &str) -> bool {
         let letters = one.chars().count().min(other.chars().count());
         one == other
             || digits(one) == digits(other)
-                && edit_distance(one, other) * LETTERS_PER_EDIT <= letters
+                && strsim::levenshtein(one, other) * LETTERS_PER_EDIT <= letters
     };
-    let distance = edit_distance(one, other);
+    let distance = strsim::levenshtein(one, other);
     if ours.len() == theirs.len() {
         distance <= MAX_EDIT_DISTANCE && ours.iter().zip(&theirs).all(is_close)
     } else {
         distance == 1 && ours.concat() == theirs.concat()
     }
-}
-
-/// Returns the Levenshtein distance between two strings.
-fn edit_distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (n, letter) in from.chars().enumerate() {
-        let mut diagonal = n;
-        let mut left = n + 1;
-        let mut next = Vec::with_capacity(row.len());
-        next.push(left);
-        for (above, other) in row.iter().skip(1).zip(&to) {
-            left = (diagonal + usize::from(letter != *other)).min(left + 1).min(above + 1);
-            diagonal = *above;
-            next.push(left);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -271,14 +252,5 @@ mod tests {
             ),
             Some(Hint::Case { corrected: None, .. })
         ));
-    }
-
-    #[test]
-    fn computes_edit_distance() {
-        for (from, to, count) in
-            [("", "", 0), ("a", "", 1), ("", "ab", 2), ("kitten", "sitting", 3), ("ab", "ba", 2)]
-        {
-            assert_eq!(edit_distance(from, to), count, "{from} {to}");
-        }
     }
 }
