@@ -179,7 +179,6 @@ pub fn authenticate(
 ) -> Result<(Caller, CachedKey), ServiceError> {
     let id = &presented.access_key_id;
     let account = view.directory.account_of_key(id).ok_or_else(|| unknown_key_error(id))?;
-    let group = view.group_of(account).map_err(|_| unknown_key_error(id))?;
     let state = view.account(account).map_err(|error| match error.reason {
         // The key may be valid; this node just cannot verify it.
         Reason::AccountFenced => error,
@@ -227,17 +226,25 @@ pub fn authenticate(
             (caller_ref_from_session(session), CachedKey::uncached(key))
         }
     };
-    let resolved = state.resolve(&reference, now.0)?;
-    check_caller_status(view, state, &reference, &resolved, now)?;
-    let state = Arc::clone(state);
-    let organization = view.organization();
-    Ok((
-        Caller { reference, account, group, state, resolved, context, organization, checks: None },
-        key,
-    ))
+    Ok((Caller::resolve(view, state, reference, now, context)?, key))
 }
 
 impl Caller {
+    /// Resolves verified credentials of the account in `state`, and checks that they are usable.
+    pub(crate) fn resolve(
+        view: &View,
+        state: &Arc<AccountState>,
+        reference: CallerRef,
+        now: UnixMillis,
+        context: Context,
+    ) -> Result<Self, ServiceError> {
+        let resolved = state.resolve(&reference, now.0)?;
+        check_caller_status(view, state, &reference, &resolved, now)?;
+        let (account, state, organization) = (state.id(), Arc::clone(state), view.organization());
+        let group = view.group_of(account)?;
+        Ok(Self { reference, account, group, state, resolved, context, organization, checks: None })
+    }
+
     /// Updates the time condition keys. Returns true if they changed.
     fn update_time(&mut self, now: UnixMillis) -> bool {
         let seconds = now.0 / 1000;

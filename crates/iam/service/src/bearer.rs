@@ -4,15 +4,13 @@
 //! key or session that requested it. A caller token alone proves nothing, because callers hand it
 //! to services: the signature binds it to an audience and an expiration time.
 
-use std::sync::Arc;
-
 use serde_json::Value;
 use tidegate_authn::{CLOCK_SKEW_SECONDS, ClusterKey, JwkSet, Jws};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, CallerRef, federation::OutboundKey};
 use tidegate_policy::Context;
 
-use crate::{Caller, Reason, ServiceError, View, check_caller_status, open_caller_token};
+use crate::{Caller, Reason, ServiceError, View, open_caller_token};
 
 /// The claim that describes the principal.
 pub const STS_CLAIM: &str = "https://sts.amazonaws.com/";
@@ -79,18 +77,7 @@ impl BearerToken {
         if !is_signed_by(&self.signing_key(state).ok_or_else(unknown_key)?.jwk) {
             return Err(invalid("has an invalid signature"));
         }
-        let resolved = state.resolve(&self.reference, now.0)?;
-        check_caller_status(view, state, &self.reference, &resolved, now)?;
-        Ok(Caller {
-            reference: self.reference.clone(),
-            account,
-            group: view.group_of(account)?,
-            state: Arc::clone(state),
-            resolved,
-            context,
-            organization: view.organization(),
-            checks: None,
-        })
+        Caller::resolve(view, state, self.reference.clone(), now, context)
     }
 
     /// Older keys stay published, but are not accepted: enabling the issuer again must not revive

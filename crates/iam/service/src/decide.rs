@@ -41,6 +41,7 @@ use self::{
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
     authenticate::{check_permissions_within, check_principal},
+    error::invalid,
     quarantine_status::{check_caller_status, find_quarantine, quarantine_message},
 };
 
@@ -66,7 +67,7 @@ pub enum DetailLevel {
 pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, ServiceError> {
     static ACTION: LazyLock<Result<Action, ActionError>> =
         LazyLock::new(|| Action::parse(AUTHORIZE));
-    let action = ACTION.as_ref().map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+    let action = ACTION.as_ref().map_err(ServiceError::internal)?;
     let principal = &caller.resolved.principal;
     let request = Request {
         organization: caller.organization.as_deref(),
@@ -163,10 +164,6 @@ pub struct AuthorizationResponse {
     pub group: GroupId,
     /// The resolved principal.
     pub subject: Arc<ResolvedCaller>,
-}
-
-fn invalid(message: String) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
 }
 
 /// Rejects a resource that no policy can match. Otherwise it would always be denied, for no obvious

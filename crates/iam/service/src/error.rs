@@ -7,137 +7,80 @@ use tidegate_model::{Rejection, RejectionKind};
 
 use crate::Denial;
 
-/// The reason that a request failed. The discriminants match `ErrorReason` in
-/// `proto/tidegate/common/v1`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(i32)]
-#[expect(missing_docs, reason = "the variants are documented in common.proto")]
-pub enum Reason {
-    MissingAuthenticationToken = 1,
-    IncompleteSignature = 2,
-    SignatureDoesNotMatch = 3,
-    InvalidClientTokenId = 4,
-    RequestTimeTooSkewed = 5,
-    ExpiredToken = 6,
-    AccessDenied = 7,
-    NoSuchEntity = 8,
-    EntityAlreadyExists = 9,
-    DeleteConflict = 10,
-    LimitExceeded = 11,
-    MalformedPolicyDocument = 12,
-    ValidationError = 13,
-    ConcurrentModification = 14,
-    AccountNotFound = 15,
-    IdempotencyMismatch = 16,
-    NotYetPropagated = 17,
-    TooStale = 18,
-    NoQuorum = 19,
-    UnknownOutcome = 20,
-    Overloaded = 21,
-    DiskFull = 22,
-    InvalidToken = 23,
-    DevelopmentOnly = 24,
-    Internal = 25,
-    UnmodifiableEntity = 26,
-    TooLarge = 27,
-    NotReady = 28,
-    Quarantined = 29,
-    SessionRevoked = 30,
-    InvalidAuthenticationCode = 40,
-    EntityTemporarilyUnmodifiable = 41,
-    PasswordPolicyViolation = 42,
-    UnsupportedPolicy = 43,
-    PositionDropped = 90,
-    AccountFenced = 91,
+/// Defines [`Reason`] from rows of variant, protobuf number, name, and whether a retry can succeed.
+macro_rules! reasons {
+    ($($variant:ident = $number:literal, $name:literal, $is_retryable:literal;)*) => {
+        /// The reason that a request failed. The discriminants match `ErrorReason` in
+        /// `proto/tidegate/common/v1`, which documents the variants.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(i32)]
+        pub enum Reason {
+            $(#[doc = concat!("`", $name, "`.")] $variant = $number,)*
+        }
+
+        impl Reason {
+            /// All reasons, in numeric order.
+            pub const ALL: [Self; [$($number),*].len()] = [$(Self::$variant),*];
+
+            /// Returns the name used in `ErrorInfo.reason`, and whether a retry can succeed.
+            pub fn row(self) -> (&'static str, bool) {
+                match self {
+                    $(Self::$variant => ($name, $is_retryable),)*
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    MissingAuthenticationToken = 1, "MISSING_AUTHENTICATION_TOKEN", false;
+    IncompleteSignature = 2, "INCOMPLETE_SIGNATURE", false;
+    SignatureDoesNotMatch = 3, "SIGNATURE_DOES_NOT_MATCH", false;
+    InvalidClientTokenId = 4, "INVALID_CLIENT_TOKEN_ID", true;
+    RequestTimeTooSkewed = 5, "REQUEST_TIME_TOO_SKEWED", false;
+    ExpiredToken = 6, "EXPIRED_TOKEN", false;
+    AccessDenied = 7, "ACCESS_DENIED", false;
+    NoSuchEntity = 8, "NO_SUCH_ENTITY", false;
+    EntityAlreadyExists = 9, "ENTITY_ALREADY_EXISTS", false;
+    DeleteConflict = 10, "DELETE_CONFLICT", false;
+    LimitExceeded = 11, "LIMIT_EXCEEDED", false;
+    MalformedPolicyDocument = 12, "MALFORMED_POLICY_DOCUMENT", false;
+    ValidationError = 13, "VALIDATION_ERROR", false;
+    ConcurrentModification = 14, "CONCURRENT_MODIFICATION", false;
+    AccountNotFound = 15, "ACCOUNT_NOT_FOUND", true;
+    IdempotencyMismatch = 16, "IDEMPOTENCY_MISMATCH", false;
+    NotYetPropagated = 17, "NOT_YET_PROPAGATED", true;
+    TooStale = 18, "TOO_STALE", true;
+    NoQuorum = 19, "NO_QUORUM", true;
+    UnknownOutcome = 20, "UNKNOWN_OUTCOME", true;
+    Overloaded = 21, "OVERLOADED", true;
+    DiskFull = 22, "DISK_FULL", true;
+    InvalidToken = 23, "INVALID_TOKEN", false;
+    DevelopmentOnly = 24, "DEVELOPMENT_ONLY", false;
+    Internal = 25, "INTERNAL", false;
+    UnmodifiableEntity = 26, "UNMODIFIABLE_ENTITY", false;
+    TooLarge = 27, "TOO_LARGE", false;
+    NotReady = 28, "NOT_READY", true;
+    Quarantined = 29, "QUARANTINED", false;
+    SessionRevoked = 30, "SESSION_REVOKED", false;
+    InvalidAuthenticationCode = 40, "INVALID_AUTHENTICATION_CODE", false;
+    EntityTemporarilyUnmodifiable = 41, "ENTITY_TEMPORARILY_UNMODIFIABLE", true;
+    PasswordPolicyViolation = 42, "PASSWORD_POLICY_VIOLATION", false;
+    UnsupportedPolicy = 43, "UNSUPPORTED_POLICY", false;
+    PositionDropped = 90, "POSITION_DROPPED", false;
+    AccountFenced = 91, "ACCOUNT_FENCED", true;
 }
 
 impl Reason {
-    /// All reasons, in numeric order.
-    pub const ALL: [Self; 36] = [
-        Self::MissingAuthenticationToken,
-        Self::IncompleteSignature,
-        Self::SignatureDoesNotMatch,
-        Self::InvalidClientTokenId,
-        Self::RequestTimeTooSkewed,
-        Self::ExpiredToken,
-        Self::AccessDenied,
-        Self::NoSuchEntity,
-        Self::EntityAlreadyExists,
-        Self::DeleteConflict,
-        Self::LimitExceeded,
-        Self::MalformedPolicyDocument,
-        Self::ValidationError,
-        Self::ConcurrentModification,
-        Self::AccountNotFound,
-        Self::IdempotencyMismatch,
-        Self::NotYetPropagated,
-        Self::TooStale,
-        Self::NoQuorum,
-        Self::UnknownOutcome,
-        Self::Overloaded,
-        Self::DiskFull,
-        Self::InvalidToken,
-        Self::DevelopmentOnly,
-        Self::Internal,
-        Self::UnmodifiableEntity,
-        Self::TooLarge,
-        Self::NotReady,
-        Self::Quarantined,
-        Self::SessionRevoked,
-        Self::InvalidAuthenticationCode,
-        Self::EntityTemporarilyUnmodifiable,
-        Self::PasswordPolicyViolation,
-        Self::UnsupportedPolicy,
-        Self::PositionDropped,
-        Self::AccountFenced,
-    ];
-
     /// Returns the reason with the given protobuf number.
     pub fn from_number(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|r| *r as i32 == number)
     }
+}
 
-    /// Returns the name used in `ErrorInfo.reason`, and whether a retry can succeed.
-    pub fn row(self) -> (&'static str, bool) {
-        match self {
-            Self::MissingAuthenticationToken => ("MISSING_AUTHENTICATION_TOKEN", false),
-            Self::IncompleteSignature => ("INCOMPLETE_SIGNATURE", false),
-            Self::SignatureDoesNotMatch => ("SIGNATURE_DOES_NOT_MATCH", false),
-            Self::InvalidClientTokenId => ("INVALID_CLIENT_TOKEN_ID", true),
-            Self::RequestTimeTooSkewed => ("REQUEST_TIME_TOO_SKEWED", false),
-            Self::ExpiredToken => ("EXPIRED_TOKEN", false),
-            Self::AccessDenied => ("ACCESS_DENIED", false),
-            Self::NoSuchEntity => ("NO_SUCH_ENTITY", false),
-            Self::EntityAlreadyExists => ("ENTITY_ALREADY_EXISTS", false),
-            Self::DeleteConflict => ("DELETE_CONFLICT", false),
-            Self::LimitExceeded => ("LIMIT_EXCEEDED", false),
-            Self::MalformedPolicyDocument => ("MALFORMED_POLICY_DOCUMENT", false),
-            Self::ValidationError => ("VALIDATION_ERROR", false),
-            Self::ConcurrentModification => ("CONCURRENT_MODIFICATION", false),
-            Self::AccountNotFound => ("ACCOUNT_NOT_FOUND", true),
-            Self::IdempotencyMismatch => ("IDEMPOTENCY_MISMATCH", false),
-            Self::NotYetPropagated => ("NOT_YET_PROPAGATED", true),
-            Self::TooStale => ("TOO_STALE", true),
-            Self::NoQuorum => ("NO_QUORUM", true),
-            Self::UnknownOutcome => ("UNKNOWN_OUTCOME", true),
-            Self::Overloaded => ("OVERLOADED", true),
-            Self::DiskFull => ("DISK_FULL", true),
-            Self::InvalidToken => ("INVALID_TOKEN", false),
-            Self::DevelopmentOnly => ("DEVELOPMENT_ONLY", false),
-            Self::Internal => ("INTERNAL", false),
-            Self::UnmodifiableEntity => ("UNMODIFIABLE_ENTITY", false),
-            Self::TooLarge => ("TOO_LARGE", false),
-            Self::NotReady => ("NOT_READY", true),
-            Self::Quarantined => ("QUARANTINED", false),
-            Self::SessionRevoked => ("SESSION_REVOKED", false),
-            Self::InvalidAuthenticationCode => ("INVALID_AUTHENTICATION_CODE", false),
-            Self::EntityTemporarilyUnmodifiable => ("ENTITY_TEMPORARILY_UNMODIFIABLE", true),
-            Self::PasswordPolicyViolation => ("PASSWORD_POLICY_VIOLATION", false),
-            Self::UnsupportedPolicy => ("UNSUPPORTED_POLICY", false),
-            Self::PositionDropped => ("POSITION_DROPPED", false),
-            Self::AccountFenced => ("ACCOUNT_FENCED", true),
-        }
-    }
+/// Returns a [`Reason::ValidationError`].
+pub(crate) fn invalid(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::ValidationError, message)
 }
 
 /// A failed request. Nothing was changed, unless the reason is [`Reason::UnknownOutcome`].
@@ -171,6 +114,11 @@ impl ServiceError {
             denial: None,
             may_be_stale: false,
         }
+    }
+
+    /// Creates a [`Reason::Internal`] error whose message is `cause`.
+    pub fn internal(cause: impl core::fmt::Display) -> Self {
+        Self::new(Reason::Internal, cause.to_string())
     }
 
     /// Adds details to a message that must remain exactly AWS's.

@@ -21,7 +21,9 @@ use tidegate_policy::{
 use crate::{
     AssumedRole, Reason, ServiceError, View,
     authenticate::ENFORCEMENT_STEPS,
-    quarantine_status::{check_caller_status, find_quarantine, quarantine_error},
+    error::invalid,
+    quarantine_status::check_caller_status,
+    quarantine_status::check_not_quarantined,
     sts::{
         DERIVED_NAME_HASH_DIGITS, DERIVED_NAME_MARKER, IssuedSession, SESSION_SECONDS_MIN,
         SessionSpec, add_session_context_keys, check_policies, check_session_name, foreign_name,
@@ -104,10 +106,6 @@ pub struct AssumeFederated<'a> {
     pub context: Context,
 }
 
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
-}
-
 /// Converts a session token's provider details to the form recorded in the Raft log.
 pub(crate) fn to_log_record(sealed: SessionFederation) -> Federation {
     let key = |k: tidegate_authn::FederationKey| ContextEntry { key: k.key, values: k.values };
@@ -148,7 +146,7 @@ pub(crate) fn check_trust(
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.path, &role.name);
     let principal = Principal::federated(assertion.provider);
     let mut context = trust_context(context, assertion.identity);
-    let facts = role_facts(view, role, &mut context);
+    let facts = role_facts(view.organization(), role, &mut context);
     let required = [
         Some(assertion.action),
         (!assertion.identity.tags.is_empty()).then_some("sts:TagSession"),
@@ -259,16 +257,7 @@ pub fn assume_federated(
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
     check_trust(view, state, &role.value, assertion, context, limit.budget())?;
     let duration_ms = session_duration_ms(request, assertion, role.value.session_seconds_max, now)?;
-    let role_subject = QuarantineSubject {
-        account: account.as_u64(),
-        is_root: false,
-        entity: &role.value.id,
-        access_key: "",
-        lineage: &[],
-    };
-    if let Some(quarantine) = find_quarantine(view, state, &role_subject, now) {
-        return Err(quarantine_error(quarantine));
-    }
+    check_not_quarantined(view, state, &role.value.id, now)?;
     check_policies(&request.policies)?;
     let lineage = assertion
         .requester

@@ -21,6 +21,7 @@ use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{check, check_entity},
     claim_validator,
+    error::invalid,
 };
 
 /// The target of a quarantine, as the caller specified it.
@@ -45,10 +46,6 @@ pub struct QuarantineRequest {
     pub reason: String,
     /// The duration, in milliseconds.
     pub duration_ms: u64,
-}
-
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
 }
 
 fn not_found(entity_kind: &str, name: &str) -> ServiceError {

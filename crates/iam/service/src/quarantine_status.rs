@@ -10,7 +10,7 @@ use tidegate_model::{
     AccountState, CallerRef, ResolvedCaller,
     command::caller_kind,
     compliance::{StatusDenial, lineage_user},
-    node_local::{self, Quarantine, QuarantineSubject, is_session_revoked},
+    node_local::{self, Quarantine, QuarantineSubject, ROOT_ENTITY, is_session_revoked},
     sign_in::sign_in_session_name,
 };
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
@@ -53,13 +53,7 @@ pub(crate) fn find_quarantine<'a>(
     let ancestors = foreign_lineage(subject.lineage);
     let inherited = ancestors.iter().filter_map(|(account_number, lineage)| {
         let state = view.account(AccountId::from_u64(*account_number).ok()?).ok()?;
-        let ancestor = QuarantineSubject {
-            account: *account_number,
-            is_root: false,
-            entity: "",
-            access_key: "",
-            lineage,
-        };
+        let ancestor = lineage_subject(*account_number, lineage);
         node_local::find_quarantine(
             local_state,
             state,
@@ -69,6 +63,25 @@ pub(crate) fn find_quarantine<'a>(
         )
     });
     own.into_iter().chain(inherited).max()
+}
+
+/// Returns the subject that has only a lineage, such as the creators of a credential.
+pub(crate) fn lineage_subject(account: u64, lineage: &[String]) -> QuarantineSubject<'_> {
+    QuarantineSubject { account, is_root: false, entity: "", access_key: "", lineage }
+}
+
+/// Fails if a quarantine covers the user or role with the unique ID `entity`, or the root user.
+pub(crate) fn check_not_quarantined(
+    view: &View,
+    account: &AccountState,
+    entity: &str,
+    now: UnixMillis,
+) -> Result<(), ServiceError> {
+    let is_root = entity == ROOT_ENTITY;
+    let subject =
+        QuarantineSubject { is_root, entity, ..lineage_subject(account.id().as_u64(), &[]) };
+    find_quarantine(view, account, &subject, now)
+        .map_or(Ok(()), |found| Err(quarantine_error(found)))
 }
 
 /// Checks that this node can read the quarantines of the other accounts in a lineage.
@@ -91,13 +104,7 @@ pub fn is_creator_quarantined(
     creators: &[String],
     time: UnixMillis,
 ) -> bool {
-    let subject = QuarantineSubject {
-        account: account.id().as_u64(),
-        is_root: false,
-        entity: "",
-        access_key: "",
-        lineage: creators,
-    };
+    let subject = lineage_subject(account.id().as_u64(), creators);
     find_quarantine(view, account, &subject, time).is_some()
 }
 

@@ -17,6 +17,7 @@ use crate::{
     authenticate::{check, check_permissions},
     is_operator,
     quarantine_status::foreign_lineage,
+    quarantine_status::lineage_subject,
 };
 
 /// Maximum number of entries that are reported.
@@ -35,16 +36,8 @@ pub struct ResidualAccess {
 
 /// Returns true if the quarantine's target is among the creators of an entity in `account`.
 fn is_created_by(quarantine: &Quarantine, account: u64, creators: &[String]) -> bool {
-    let covers = |lineage: &[String]| {
-        let account = quarantine.account;
-        quarantine.covers(&QuarantineSubject {
-            account,
-            is_root: false,
-            entity: "",
-            access_key: "",
-            lineage,
-        })
-    };
+    let covers =
+        |lineage: &[String]| quarantine.covers(&lineage_subject(quarantine.account, lineage));
     if creators.is_empty() {
         return false;
     }

@@ -1,14 +1,10 @@
 //! Credentials for console users. They are ordinary STS-style sessions, so every front end
 //! validates them the same way.
 
-use std::sync::Arc;
-
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
-    AccountState,
-    compliance::lineage_user,
-    node_local::{QuarantineSubject, ROOT_ENTITY},
+    AccountState, compliance::lineage_user, node_local::ROOT_ENTITY,
     sign_in::SIGN_IN_SESSION_MILLIS_MAX,
 };
 use tidegate_policy::{Context, PrincipalKind};
@@ -16,8 +12,8 @@ use tidegate_policy::{Context, PrincipalKind};
 use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{caller_ref_from_session, check_issuer},
-    check_caller_status, quarantine_error,
-    quarantine_status::{find_quarantine, foreign_lineage},
+    quarantine_status::check_not_quarantined,
+    quarantine_status::foreign_lineage,
     sts::{SessionSpec, issue},
 };
 
@@ -32,15 +28,7 @@ pub fn check_eligible(
     state
         .check_can_sign_in(entity, now.0)
         .map_err(|denial| ServiceError::new(Reason::AccessDenied, denial.to_string()))?;
-    let subject = QuarantineSubject {
-        account: state.id().as_u64(),
-        is_root: entity == ROOT_ENTITY,
-        entity,
-        access_key: "",
-        lineage: &[],
-    };
-    find_quarantine(view, state, &subject, now)
-        .map_or(Ok(()), |quarantine| Err(quarantine_error(quarantine)))
+    check_not_quarantined(view, state, entity, now)
 }
 
 /// Rejects temporary credentials that cannot be used in the console: those of neither a role nor a
@@ -121,12 +109,7 @@ pub fn caller(
     now: UnixMillis,
     context: Context,
 ) -> Result<Caller, ServiceError> {
-    let account = AccountId::from_u64(session.account)
-        .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
-    let (state, group) = (Arc::clone(view.account(account)?), view.group_of(account)?);
+    let account = AccountId::from_u64(session.account).map_err(ServiceError::internal)?;
     let reference = caller_ref_from_session(session.clone());
-    let resolved = state.resolve(&reference, now.0)?;
-    check_caller_status(view, &state, &reference, &resolved, now)?;
-    let organization = view.organization();
-    Ok(Caller { reference, account, group, state, resolved, context, organization, checks: None })
+    Caller::resolve(view, view.account(account)?, reference, now, context)
 }

@@ -19,8 +19,8 @@ use tidegate_model::{
     record::{Role, Tag},
 };
 use tidegate_policy::{
-    Action, Context, Principal, PrincipalKind, Request, ResourceFacts, SessionContext, WorkLimit,
-    authorize,
+    Action, Context, Organization, Principal, PrincipalKind, Request, ResourceFacts,
+    SessionContext, WorkLimit, authorize,
 };
 
 use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};
@@ -38,7 +38,8 @@ pub(crate) use self::{
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS,
-    check_caller_status, claim_validator, quarantine_status::rebase_lineage,
+    check_caller_status, claim_validator, error::invalid, quarantine_status::check_not_quarantined,
+    quarantine_status::rebase_lineage,
 };
 
 /// The parameters of `AssumeRole`.
@@ -83,13 +84,14 @@ pub(crate) const SESSION_SECONDS_MIN: u32 = 900;
 /// entries are stored in the token.
 const LINEAGE_MAX: usize = 32;
 
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
+/// Returns true if `name` is a valid session name or source identity.
+fn is_valid_name(name: &str) -> bool {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
+    (2..=64).contains(&name.len()) && name.chars().all(allowed)
 }
 
 pub(crate) fn check_session_name(name: &str) -> Result<(), ServiceError> {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
-    if (2..=64).contains(&name.len()) && name.chars().all(allowed) {
+    if is_valid_name(name) {
         return Ok(());
     }
     Err(invalid(format!(
@@ -299,12 +301,15 @@ pub fn assume_role(
 }
 
 /// Returns the facts about a role that its trust policy can test, and adds its tags to `context`.
-pub(crate) fn role_facts(view: &View, role: &Role, context: &mut Context) -> ResourceFacts {
+pub(crate) fn role_facts(
+    organization: Option<Arc<Organization>>,
+    role: &Role,
+    context: &mut Context,
+) -> ResourceFacts {
     for tag in &role.tags {
         context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
     }
     let tags = role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into()));
-    let organization = view.organization();
     ResourceFacts { organization, tags: tags.collect(), ..ResourceFacts::default() }
 }
 
@@ -319,7 +324,7 @@ fn checked_lineage(
     let caller_state = view.account(caller.account)?;
     check_caller_status(view, caller_state, &caller.reference, &caller.resolved, now)?;
     let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
-    target.check_not_quarantined(view, now)?;
+    check_not_quarantined(view, target.state, &target.role.id, now)?;
     lineage_of(&subject, target.state.id().as_u64())
 }
 

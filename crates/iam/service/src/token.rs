@@ -69,8 +69,7 @@ impl Token {
     ///
     /// As for [`Token::decode`], and if a position was permanently lost in a recovery.
     pub fn decode_in_view(key: &ClusterKey, view: &View, text: &str) -> Result<Self, ServiceError> {
-        let cluster = view.directory.cluster().map(|c| c.id.as_str()).unwrap_or_default();
-        let token = Self::decode(key, cluster, text)?;
+        let token = Self::decode(key, view.cluster_id(), text)?;
         view.check_positions(&token.positions)?;
         Ok(token)
     }

@@ -7,10 +7,11 @@ use std::{
 };
 use tidegate_base::AccountId;
 use tidegate_model::{
-    AccountState, DirectoryState, GroupState, node_local::NodeLocalState, record::Placement,
+    AccountState, BadRecord, DirectoryState, GroupState, node_local::NodeLocalState,
+    record::Placement,
 };
 use tidegate_policy::Organization;
-use tidegate_replica::{Clock, Dot, GroupId, Origin};
+use tidegate_replica::{Clock, Dot, GroupId, Origin, Record};
 
 use crate::{Reason, ServiceError};
 
@@ -44,6 +45,20 @@ pub struct View {
 }
 
 impl View {
+    /// Applies a record to the state of its origin: the directory, an account group, or the
+    /// node-local state.
+    pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
+        match record.dot.origin.group() {
+            None => self.region.apply_record(record),
+            Some(GroupId::DIRECTORY) => self.directory.apply_record(record),
+            Some(group) => self
+                .groups
+                .entry(group.0)
+                .or_insert_with(|| GroupState::new(group))
+                .apply_record(record),
+        }
+    }
+
     /// Returns the Raft group that serves an account in this view. During a migration, that is the
     /// source group until the target has the complete account, so switching never hides a record.
     pub fn group_of(&self, account: AccountId) -> Result<GroupId, ServiceError> {
@@ -70,6 +85,16 @@ impl View {
         core::iter::once(GroupId::DIRECTORY).chain(groups).collect()
     }
 
+    /// Returns the cluster's ID, which is empty before bootstrap.
+    pub fn cluster_id(&self) -> &str {
+        self.directory.cluster().map_or("", |cluster| &cluster.id)
+    }
+
+    /// Returns the last position of each ended generation of a Raft group.
+    pub fn generation_ends(&self, group: GroupId) -> &[u64] {
+        self.directory.placement(group).map_or(&[], |placement| &placement.generation_ends)
+    }
+
     /// Returns the origin of a Raft group's current generation, according to this view's directory.
     pub fn origin(&self, group: GroupId) -> Origin {
         let generation = self.directory.placement(group).map_or(0, Placement::generation);
@@ -85,8 +110,7 @@ impl View {
     pub fn check_positions(&self, positions: &Clock) -> Result<(), ServiceError> {
         for (origin, position) in positions.iter() {
             let Origin::Group { group, generation } = origin else { continue };
-            let ended = self.directory.placement(group).map(|p| p.generation_ends.as_slice());
-            let ended = ended.unwrap_or_default();
+            let ended = self.generation_ends(group);
             let index = usize::try_from(generation).unwrap_or(usize::MAX);
             if let Some(base) = ended.get(index).filter(|base| position > **base) {
                 let message = format!(

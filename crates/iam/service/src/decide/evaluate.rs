@@ -18,7 +18,7 @@ use tidegate_policy::{
 
 use super::registered;
 use crate::{
-    Caller, Reason, ServiceError, View, check_session,
+    Caller, ServiceError, View, check_session,
     quarantine::is_operator,
     sts::{
         check_root_target, find_task,
@@ -238,7 +238,7 @@ impl Evaluation<'_> {
         let evaluate = |request: &Request<'_>| self.evaluate(None, request);
         let verdict = permission
             .with_request(&principal, &context, organization.as_deref(), evaluate)
-            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))??;
+            .map_err(ServiceError::internal)??;
         let verdict = verdict.require(permission.check_root(self.subject).map_err(Into::into));
         // Other services check `iam:PassRole`, without a request to IAM.
         if self.action.service() != "iam" || self.action.lower() == "iam:passrole" {

@@ -142,13 +142,7 @@ fn decide_once(
     let owner = target.owner.or(principal.account);
     let mut context = request.context.clone();
     context.retain(|key| key != "s3:resourceaccount");
-    if let Some(owner) = owner.filter(|_| action.service() == "s3") {
-        context.insert("s3:ResourceAccount", owner.as_str());
-    }
-    context.retain(|key| key != "kms:calleraccount");
-    if let Some(account) = principal.account.filter(|_| action.service() == "kms") {
-        context.insert("kms:CallerAccount", account.as_str());
-    }
+    set_account_keys(&mut context, &action, owner, principal);
     let is_member = owner.is_some_and(|owner| view.directory.account(owner).is_some());
     let facts = ResourceFacts {
         organization: view.organization().filter(|_| is_member),
@@ -238,6 +232,22 @@ fn pass_role(
     let missing_keys = missing_keys(Some(signer), None, &request, &decision);
     budget.check()?;
     Ok(GatewayDecision { decision, message, owner: None, missing_keys })
+}
+
+/// Sets the condition keys in which S3 names the resource's owner, and KMS the caller's account.
+pub(super) fn set_account_keys(
+    context: &mut Context,
+    action: &Action,
+    owner: Option<AccountId>,
+    principal: &Principal,
+) {
+    if let Some(owner) = owner.filter(|_| action.service() == "s3") {
+        context.insert("s3:ResourceAccount", owner.as_str());
+    }
+    context.retain(|key| key != "kms:calleraccount");
+    if let Some(account) = principal.account.filter(|_| action.service() == "kms") {
+        context.insert("kms:CallerAccount", account.as_str());
+    }
 }
 
 pub(super) fn resource_tags(context: &Context) -> Vec<(Arc<str>, Arc<str>)> {

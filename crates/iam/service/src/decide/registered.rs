@@ -12,7 +12,7 @@ use tidegate_policy::{
 
 use super::{
     evaluate::{Evaluation, Verdict, implicit_deny},
-    gateway::{applicable_policy, resource_tags},
+    gateway::{applicable_policy, resource_tags, set_account_keys},
     invalid,
 };
 use crate::{Reason, ServiceError, View, quarantine::is_operator};
@@ -55,13 +55,7 @@ impl Evaluation<'_> {
     ) -> Result<Verdict, ServiceError> {
         let (owner, principal) = (resource.owner(), self.principal(self.context));
         let mut context = self.context.clone();
-        if self.action.service() == "s3" {
-            context.insert("s3:ResourceAccount", owner.as_str());
-        }
-        context.retain(|key| key != "kms:calleraccount");
-        if let Some(account) = principal.account.filter(|_| self.action.service() == "kms") {
-            context.insert("kms:CallerAccount", account.as_str());
-        }
+        set_account_keys(&mut context, &self.action, Some(owner), &principal);
         let mut facts = ResourceFacts {
             organization: self.view.organization(),
             tags: resource_tags(&context),

@@ -17,6 +17,7 @@ use tidegate_policy::{
 use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
 use crate::{
     Reason, ServiceError,
+    quarantine_status::check_not_quarantined,
     sts::{
         add_session_context_keys, attributes, check_not_root,
         trust::{
@@ -39,7 +40,7 @@ const PARAMETERS: [&str; 7] = [
 ];
 
 fn parse(action: &str) -> Result<Action, ServiceError> {
-    Action::parse(action).map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))
+    Action::parse(action).map_err(ServiceError::internal)
 }
 
 impl Evaluation<'_> {
@@ -76,7 +77,8 @@ impl Evaluation<'_> {
             }
         };
         if let Some(target) = target.filter(|_| verdict.decision.is_allowed()) {
-            verdict = verdict.require(target.check_not_quarantined(self.view, self.now));
+            let TargetRole { state, role, .. } = target;
+            verdict = verdict.require(check_not_quarantined(self.view, state, &role.id, self.now));
         }
         // The last failure is reported, so these are in the reverse of the enforcement order.
         Ok(verdict
@@ -95,7 +97,7 @@ impl Evaluation<'_> {
             |request: &Request<'_>| caller.resolved.authorize(&Request { budget, ..*request });
         let decision = RequiredPermission::new("iam:GetRole", role)
             .with_request(principal, &caller.context, organization, decide)
-            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
+            .map_err(ServiceError::internal)?;
         budget.check()?;
         Ok(decision.is_allowed())
     }

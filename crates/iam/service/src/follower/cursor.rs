@@ -50,7 +50,7 @@ pub struct Cursor {
 
 impl Cursor {
     fn empty(view: &View, account: AccountId) -> Self {
-        let cluster = view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default();
+        let cluster = view.cluster_id().to_owned();
         Self { cluster, account: account.as_u64(), ..Self::default() }
     }
 

@@ -24,6 +24,8 @@ use super::{
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View, check_caller_status,
+    error::invalid,
+    quarantine_status::lineage_subject,
     quarantine_status::{find_quarantine, quarantine_error},
 };
 
@@ -47,10 +49,6 @@ pub struct AssumeRoot {
     pub task_policy: String,
     /// The duration in seconds; 0 means the maximum.
     pub duration_seconds: u32,
-}
-
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
 }
 
 /// Returns a member account's implicit trust policy, which trusts only the management account.
@@ -120,13 +118,7 @@ pub(crate) fn check_root_target(
         );
         ServiceError::new(Reason::AccessDenied, message)
     })?;
-    let root = QuarantineSubject {
-        account: target.as_u64(),
-        is_root: true,
-        entity: "",
-        access_key: "",
-        lineage: &[],
-    };
+    let root = QuarantineSubject { is_root: true, ..lineage_subject(target.as_u64(), &[]) };
     find_quarantine(view, member_state, &root, now)
         .map_or(Ok(()), |matched| Err(quarantine_error(matched)))
 }

@@ -93,9 +93,7 @@ fn source_identity(caller: &CallerRef, requested: &str) -> Result<String, Servic
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let chosen = if current.is_empty() { requested } else { current };
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
-    let is_well_formed = (2..=64).contains(&chosen.len()) && chosen.chars().all(allowed);
-    if !(chosen.is_empty() || is_well_formed) {
+    if !(chosen.is_empty() || super::is_valid_name(chosen)) {
         return Err(invalid(format!(
             "the source identity `{chosen}` must be 2 to 64 letters, digits or +=,.@_-"
         )));

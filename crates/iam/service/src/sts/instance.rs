@@ -5,7 +5,6 @@ use tidegate_authn::{ClusterKey, InstanceSecret, Session, SessionAttributes, Ses
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
-    node_local::QuarantineSubject,
     resource::{EC2, Instance, Resource, ResourceBody, instance_role, trusts_service},
 };
 
@@ -14,8 +13,7 @@ use super::{
     min_issue_time, role_facts,
 };
 use crate::{
-    Reason, ServiceError, View, default_context_keys,
-    quarantine_status::{find_quarantine, quarantine_error},
+    Reason, ServiceError, View, default_context_keys, quarantine_status::check_not_quarantined,
 };
 
 const DEFAULT_DURATION_SECONDS: u32 = 3_600;
@@ -88,7 +86,7 @@ pub fn instance_credentials(
     let role = &role.value;
     let arn = ResourceKind::Instance.arn(state, &found.value.path, &found.value.name);
     let mut context = default_context_keys(now);
-    for (key, value) in role_facts(view, role, &mut context).tags {
+    for (key, value) in role_facts(view.organization(), role, &mut context).tags {
         context.insert(&format!("aws:ResourceTag/{key}"), &*value);
     }
     if !trusts_service(state, role, EC2, &arn, context) {
@@ -97,16 +95,7 @@ pub fn instance_credentials(
         return Err(denied(message));
     }
     let account = proof.account.as_u64();
-    let subject = QuarantineSubject {
-        account,
-        is_root: false,
-        entity: &role.id,
-        access_key: "",
-        lineage: &[],
-    };
-    if let Some(quarantine) = find_quarantine(view, state, &subject, now) {
-        return Err(quarantine_error(quarantine));
-    }
+    check_not_quarantined(view, state, &role.id, now)?;
     let seconds = if seconds == 0 { DEFAULT_DURATION_SECONDS } else { seconds };
     if !DURATION_SECONDS_RANGE.contains(&seconds) {
         let message = format!(

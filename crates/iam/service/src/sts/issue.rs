@@ -95,8 +95,7 @@ pub(crate) fn issue(
     }
     let mut nonce = [0; 12];
     entropy(&mut nonce);
-    let token =
-        session.seal(key, nonce).map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+    let token = session.seal(key, nonce).map_err(ServiceError::internal)?;
     Ok(IssuedSession { session, token })
 }
 

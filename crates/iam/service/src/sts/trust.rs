@@ -5,18 +5,14 @@
 use std::sync::Arc;
 
 use tidegate_authn::SessionAttributes;
-use tidegate_base::{AccountId, Arn, UnixMillis};
-use tidegate_model::{AccountState, EntityKind, node_local::QuarantineSubject, record::Role};
+use tidegate_base::{AccountId, Arn};
+use tidegate_model::{AccountState, EntityKind, record::Role};
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet, PolicySource,
     Principal, Request, ResourceFacts,
 };
 
-use crate::{
-    Reason, ServiceError, View,
-    quarantine_status::{find_quarantine, quarantine_error},
-    trusted::is_foreign_id,
-};
+use crate::{Reason, ServiceError, View, trusted::is_foreign_id};
 
 /// The action that every `AssumeRole` request requires.
 pub(crate) const ASSUME_ROLE: &str = "sts:AssumeRole";
@@ -97,32 +93,14 @@ impl<'a> TargetRole<'a> {
         mut context: Context,
         organization: Option<Arc<Organization>>,
     ) -> TrustCheck<'a> {
-        let mut tags = Vec::new();
-        for tag in &self.role.tags {
-            context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
-            tags.push((tag.key.as_str().into(), tag.value.as_str().into()));
-        }
         TrustCheck {
             policies: PolicySet { resource: Some(Arc::clone(&self.trust)), ..policies.clone() },
             principal,
             role_arn: self.arn,
             role_account: self.state.id(),
-            facts: ResourceFacts { organization, tags, ..ResourceFacts::default() },
+            facts: super::role_facts(organization, self.role, &mut context),
             context,
         }
-    }
-
-    /// Fails with `Quarantined` if the role or its account is quarantined.
-    pub(crate) fn check_not_quarantined(
-        &self,
-        view: &View,
-        now: UnixMillis,
-    ) -> Result<(), ServiceError> {
-        let (account, entity) = (self.state.id().as_u64(), self.role.id.as_str());
-        let subject =
-            QuarantineSubject { account, is_root: false, entity, access_key: "", lineage: &[] };
-        find_quarantine(view, self.state, &subject, now)
-            .map_or(Ok(()), |quarantine| Err(quarantine_error(quarantine)))
     }
 }
 
