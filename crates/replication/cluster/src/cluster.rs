@@ -12,8 +12,9 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES};
-use tidegate_base::UnixMillis;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_consensus::Group;
+use tidegate_model::AccountState;
 use tidegate_net::{
     fault_injection::LinkModel,
     platform::Platform,
@@ -162,6 +163,22 @@ impl Cluster {
         self.groups.read().get(&group).cloned()
     }
 
+    /// Returns whether this node is the leader of a Raft group.
+    pub fn leads(&self, group: GroupId) -> bool {
+        self.group(group).is_some_and(|handle| handle.is_leading())
+    }
+
+    /// Returns an account's Raft group and state, if this node leads that group.
+    pub fn led_account<'v>(
+        &self,
+        view: &'v View,
+        account: u64,
+    ) -> Option<(GroupId, &'v Arc<AccountState>)> {
+        let id = AccountId::from_u64(account).ok()?;
+        let group = view.group_of(id).ok().filter(|group| self.leads(*group))?;
+        Some((group, view.account(id).ok()?))
+    }
+
     /// Returns the origin of a group's current generation.
     pub fn origin(&self, group: GroupId) -> Origin {
         self.recoveries.origin(&self.views.load(), group)
@@ -179,7 +196,7 @@ impl Cluster {
 
     /// Returns the cluster's id, which is empty before bootstrap.
     pub fn cluster_id(view: &View) -> String {
-        view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default()
+        view.cluster_id().to_owned()
     }
 
     /// Encodes `positions` as a consistency token.
@@ -199,12 +216,5 @@ impl Cluster {
     /// Returns whether this node votes in no Raft group. That includes a standby.
     pub fn is_read_replica(&self) -> bool {
         self.groups.read().is_empty()
-    }
-
-    /// Returns whether some client writes must be forwarded to a voter on another node.
-    pub fn may_forward(&self) -> bool {
-        let (view, groups) = (self.views.load(), self.groups.read());
-        groups.is_empty()
-            || view.directory.placements().any(|p| !groups.contains_key(&GroupId(p.group)))
     }
 }

@@ -13,14 +13,15 @@ const KEY_IDS_KEY: &str = "cluster-key";
 /// Returns the ids of the keys that the node last ran with, the active one first.
 pub(crate) fn recorded(store: &NodeStore) -> Result<Vec<u32>, StoreError> {
     let row = store.metadata(KEY_IDS_KEY)?.unwrap_or_default();
-    Ok(row.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
+    let (ids, []) = row.as_chunks() else {
+        return Err(StoreError::Corrupt("invalid list of cluster key ids".to_owned()));
+    };
+    Ok(ids.iter().copied().map(u32::from_be_bytes).collect())
 }
 
 /// Returns a batch that stores the ids of `keys`.
 pub(crate) fn record(keys: &ClusterKey) -> Batch {
-    let mut batch = Batch::default();
-    batch.put(Tree::Store, KEY_IDS_KEY, keys.ids().flat_map(u32::to_be_bytes).collect::<Vec<_>>());
-    batch
+    Batch::of(Tree::Store, KEY_IDS_KEY, keys.ids().flat_map(u32::to_be_bytes).collect::<Vec<_>>())
 }
 
 /// Checks that `keys` still includes every one of the `previous` keys that stored data needs.

@@ -76,7 +76,9 @@ pub fn sign_local_histories(cluster: &Cluster) -> Vec<SignedHistory> {
     let view = cluster.views.load();
     let before = cluster.forks.last_signed.lock().clone();
     let sign = |group: GroupId| {
-        let history = History::read(group, &cluster.store).ok()?;
+        let history = History::read(group, &cluster.store);
+        let history =
+            history.inspect_err(|error| tracing::error!(%error, "failed to read history")).ok()?;
         let base = cluster.recoveries.ended(&view, group).last().copied();
         // The log of an ended generation does not describe the next one.
         if Some(history.start()?) <= base || cluster.recoveries.in_progress(&view, group).is_some()

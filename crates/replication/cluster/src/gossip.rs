@@ -231,6 +231,13 @@ impl Gossip {
         }
     }
 
+    /// Returns the status of the gossip driver, or `None` if it has stopped.
+    pub async fn status(&self) -> Option<GossipStatus> {
+        let (reply, status) = oneshot::channel();
+        self.send(GossipInput::GossipStatus(reply)).await;
+        status.await.ok()
+    }
+
     /// Sets the Raft groups in which this node votes, and waits until the driver has stored and
     /// published its last merge for them. Only then may their logs write to the store, the digests
     /// and the view.

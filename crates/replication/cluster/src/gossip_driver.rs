@@ -59,9 +59,7 @@ fn freshness_key() -> Bytes {
 }
 
 fn write_freshness(store: &NodeStore, at: UnixMillis) -> Result<(), StoreError> {
-    let mut batch = Batch::default();
-    batch.put(Tree::Meta, freshness_key(), at.0.to_be_bytes().to_vec());
-    store.engine().apply(&batch)
+    store.engine().apply(&Batch::of(Tree::Meta, freshness_key(), at.0.to_be_bytes().to_vec()))
 }
 
 /// Reads the persisted time at which the view was last known to be fresh.
@@ -69,8 +67,7 @@ pub(crate) fn read_freshness(store: &NodeStore) -> Result<Option<UnixMillis>, St
     if joining::any(store)? {
         return Ok(None);
     }
-    let row = store.engine().get(Tree::Meta, &freshness_key())?;
-    let bytes = row.and_then(|row| <[u8; 8]>::try_from(&*row).ok());
+    let bytes = store.get_array(Tree::Meta, &freshness_key())?;
     Ok(bytes.map(|bytes| UnixMillis(u64::from_be_bytes(bytes))))
 }
 

@@ -2,10 +2,7 @@
 //!
 //! This is the persistent state behind [`crate::forks`].
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -68,12 +65,10 @@ impl Forks {
     /// Loads the histories from the store.
     pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
         let forks = Self::default();
-        let all = Bound::Unbounded;
-        for (key, row) in store.engine().scan(Tree::Meta, all, all, usize::MAX)? {
-            let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
+        for (group, row) in store.group_rows(KEY_SUFFIX)? {
             let row = GroupHistories::decode(row);
             let row = row.map_err(|e| StoreError::Corrupt(format!("invalid log history: {e}")))?;
-            forks.rows.write().insert(GroupId(u32::from_be_bytes(*group)), row);
+            forks.rows.write().insert(group, row);
         }
         Ok(forks)
     }

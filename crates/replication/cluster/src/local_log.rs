@@ -71,20 +71,16 @@ fn new_incarnation(platform: &dyn Platform, latest: u32) -> u32 {
 }
 
 async fn persist_incarnation(store: &NodeStore, incarnation: u32) -> Result<(), StoreError> {
-    let mut batch = Batch::default();
-    batch.put(Tree::Store, INCARNATION_KEY, incarnation.to_be_bytes().to_vec());
+    let batch = Batch::of(Tree::Store, INCARNATION_KEY, incarnation.to_be_bytes().to_vec());
     store.committer().commit(&batch).await
 }
 
 fn write_sweep_time(time: u64) -> Batch {
-    let mut batch = Batch::default();
-    batch.put(Tree::Store, SWEEP_TIME_KEY, time.to_be_bytes().to_vec());
-    batch
+    Batch::of(Tree::Store, SWEEP_TIME_KEY, time.to_be_bytes().to_vec())
 }
 
 fn read_sweep_time(store: &NodeStore) -> Result<Option<u64>, StoreError> {
-    let row = store.metadata(SWEEP_TIME_KEY)?.and_then(|row| <[u8; 8]>::try_from(&*row).ok());
-    Ok(row.map(u64::from_be_bytes))
+    Ok(store.get_array(Tree::Store, SWEEP_TIME_KEY.as_bytes())?.map(u64::from_be_bytes))
 }
 
 /// Returns the time by which the next sweep expires records, in Unix milliseconds.
@@ -126,8 +122,7 @@ impl LocalLog {
         platform: Arc<dyn Platform>,
         bytes_max: usize,
     ) -> Result<Self, StoreError> {
-        let stored =
-            store.metadata(INCARNATION_KEY)?.and_then(|row| <[u8; 4]>::try_from(&*row).ok());
+        let stored = store.get_array(Tree::Store, INCARNATION_KEY.as_bytes())?;
         let incarnation = if let Some(bytes) = stored {
             u32::from_be_bytes(bytes)
         } else {
@@ -183,9 +178,7 @@ impl LocalLog {
     ) -> Result<Dot, ServiceError> {
         let log = Arc::clone(self);
         let appended = tokio::spawn(async move { log.append_inner(writes).await });
-        let join_error =
-            |e: tokio::task::JoinError| ServiceError::new(Reason::Internal, e.to_string());
-        appended.await.map_err(join_error)?
+        appended.await.map_err(ServiceError::internal)?
     }
 
     async fn append_inner(&self, writes: Vec<(NodeLocalKey, Bytes)>) -> Result<Dot, ServiceError> {
@@ -317,10 +310,7 @@ impl LocalLog {
         obsolete: &BTreeSet<Origin>,
         elapsed: Duration,
     ) -> Result<(), StoreError> {
-        let apply = |batch: &Batch| match self.store.engine().apply(batch) {
-            Err(StoreError::Full { .. }) => Ok(()),
-            applied => applied,
-        };
+        let apply = |batch: &Batch| self.store.apply_buffered(batch);
         for origin in obsolete {
             apply(&self.store.remove_origin(*origin)?)?;
         }

@@ -232,7 +232,9 @@ impl PeerRule for AccountDigestsRequest {
 /// Each step verifies the operator's signed plan for its group.
 impl PeerRule for RecoverRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        let coordinator = RecoveryPlan::decode(self.plan.clone()).unwrap_or_default().coordinator;
+        // A request without a plan decodes as a plan without a coordinator.
+        let RecoveryPlan { coordinator, .. } = RecoveryPlan::decode(self.plan.clone())
+            .map_err(|e| Status::invalid_argument(format!("malformed recovery plan: {e}")))?;
         require(
             coordinator == 0 || coordinator == peer.0,
             "the recovery plan names a different coordinator; retry",

@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
-use tidegate_model::recovery::{RecoverGroups, RecoveredGroup};
+use tidegate_model::{
+    record::Placement,
+    recovery::{RecoverGroups, RecoveredGroup},
+};
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
@@ -88,14 +91,12 @@ fn key(group: GroupId) -> Bytes {
 impl Recoveries {
     /// Loads the records from the store.
     pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
-        let (all, none) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
         let mut rows = BTreeMap::new();
-        for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
-            let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
+        for (group, row) in store.group_rows(KEY_SUFFIX)? {
             let row = RecoveryRecord::decode(row);
             let row =
                 row.map_err(|e| StoreError::Corrupt(format!("invalid recovery record: {e}")))?;
-            rows.insert(GroupId(u32::from_be_bytes(*group)), row);
+            rows.insert(group, row);
         }
         Ok(Self { rows: RwLock::new(rows) })
     }
@@ -112,9 +113,7 @@ impl Recoveries {
         group: GroupId,
         row: RecoveryRecord,
     ) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        batch.put(Tree::Meta, key(group), row.encode_to_vec());
-        store.committer().commit(&batch).await?;
+        store.committer().commit(&Batch::of(Tree::Meta, key(group), row.encode_to_vec())).await?;
         self.rows.write().insert(group, row);
         Ok(())
     }
@@ -122,11 +121,10 @@ impl Recoveries {
     /// Returns the last position of each ended generation, from the directory or from this node's
     /// own record if that is newer.
     pub fn ended(&self, view: &View, group: GroupId) -> Vec<u64> {
-        let listed =
-            view.directory.placement(group).map(|p| p.generation_ends.clone()).unwrap_or_default();
+        let listed = view.generation_ends(group);
         match self.rows.read().get(&group) {
             Some(row) if row.ended.len() > listed.len() => row.ended.clone(),
-            _ => listed,
+            _ => listed.to_vec(),
         }
     }
 
@@ -145,10 +143,7 @@ impl Recoveries {
 
     /// Returns the record of a recovery that the directory does not list as complete yet.
     pub fn in_progress(&self, view: &View, group: GroupId) -> Option<RecoveryRecord> {
-        let generation = view
-            .directory
-            .placement(group)
-            .map_or(0, tidegate_model::record::Placement::generation);
+        let generation = view.directory.placement(group).map_or(0, Placement::generation);
         self.row(group).filter(|row| row.generation == generation)
     }
 

@@ -8,7 +8,7 @@
 //! The list is stored, because it must outlast the log: the node may leave the group, or restart
 //! again, before it has caught up. See `docs/adr/0006-sync-only-the-raft-log.md`.
 
-use core::{ops::Bound, time::Duration};
+use core::time::Duration;
 
 use bytes::Bytes;
 use tidegate_consensus::unsynced_tails;
@@ -25,9 +25,11 @@ fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, KEY_SUFFIX)
 }
 
-fn decode(row: &[u8]) -> Option<Dot> {
-    let (origin, sequence) = row.split_last_chunk()?;
-    Some(Dot { origin: Origin::from_bytes(origin)?, sequence: u64::from_be_bytes(*sequence) })
+fn decode(group: GroupId, row: &[u8]) -> Result<Dot, StoreError> {
+    let dot = row.split_last_chunk().and_then(|(origin, sequence)| {
+        Some(Dot { origin: Origin::from_bytes(origin)?, sequence: u64::from_be_bytes(*sequence) })
+    });
+    dot.ok_or_else(|| StoreError::Corrupt(format!("invalid replay position of {group}")))
 }
 
 /// Fills [`View::replaying`] in the view that was loaded at startup.
@@ -39,19 +41,16 @@ pub(crate) fn load(
     let mut batch = Batch::default();
     for (group, end) in unsynced_tails(store).map_err(|e| StoreError::Corrupt(e.to_string()))? {
         // The log that an earlier row describes may have been deleted since.
-        let earlier = store.engine().get(Tree::Meta, &key(group))?.and_then(|row| decode(&row));
+        let earlier = store.engine().get(Tree::Meta, &key(group))?;
+        let earlier = earlier.map(|row| decode(group, &row)).transpose()?;
         let end = end.max(earlier.map_or(0, |dot| dot.sequence));
         let origin = recoveries.origin(view, group).to_bytes();
         batch.put(Tree::Meta, key(group), [&origin[..], &end.to_be_bytes()].concat());
     }
     // No sync is needed: any write that makes the tail undetectable follows this one.
     store.engine().apply(&batch)?;
-    let rows = store.engine().scan(Tree::Meta, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
-    for (key, row) in rows {
-        let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
-        let group = GroupId(u32::from_be_bytes(*group));
-        let end = decode(&row)
-            .ok_or_else(|| StoreError::Corrupt(format!("invalid replay position of {group}")))?;
+    for (group, row) in store.group_rows(KEY_SUFFIX)? {
+        let end = decode(group, &row)?;
         tracing::warn!(%group, %end, "the log is ahead of the stored state; waiting for a leader");
         view.replaying.insert(group, end);
     }

@@ -129,8 +129,8 @@ impl Cluster {
                 match self.propose_at(node, group, entry, remaining.min(ATTEMPT_TIMEOUT)).await {
                     Ok((index, outcome)) => {
                         self.leaders.write().insert(group, node);
-                        let mut outcome = Outcome::decode(outcome)
-                            .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+                        let mut outcome =
+                            Outcome::decode(outcome).map_err(ServiceError::internal)?;
                         // The earlier attempt was part of this call, so the change is its own.
                         outcome.is_replay &= !in_doubt;
                         return Ok((index, outcome));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_authn::ClusterKey;
-use tidegate_service::{Reason, ServiceError, View};
+use tidegate_service::{ServiceError, View};
 
 use crate::cluster::Cluster;
 
@@ -75,7 +75,7 @@ impl Cluster {
         let mut nonce = [0; 12];
         self.platform.entropy(&mut nonce);
         let sealed = self.cluster_key.seal_secret(owner, plain, nonce, key);
-        sealed.map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))
+        sealed.map_err(ServiceError::internal)
     }
 }
 

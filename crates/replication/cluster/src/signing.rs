@@ -66,9 +66,7 @@ pub async fn signing_key(
     }
     let mut seed = [0; 32];
     platform.entropy(&mut seed);
-    let mut batch = Batch::default();
-    batch.put(Tree::Store, SEED_KEY, seed.to_vec());
-    store.committer().commit(&batch).await?;
+    store.committer().commit(&Batch::of(Tree::Store, SEED_KEY, seed.to_vec())).await?;
     NodeKey::from_seed(&seed).map_err(corrupt)
 }
 
@@ -102,7 +100,7 @@ pub(crate) struct AttestationContext {
 
 /// Returns the cluster ID, to which every signature is bound.
 fn cluster_id(view: &View) -> Vec<u8> {
-    view.directory.cluster().map(|c| c.id.clone().into_bytes()).unwrap_or_default()
+    view.cluster_id().into()
 }
 
 impl Attestation {
@@ -296,6 +294,17 @@ impl Attestation {
 
     /// Signs, as a voter, the group's state at `position`.
     fn sign_state(&self, group: GroupId, origin: Origin, position: u64) -> Proof {
+        self.sign_hash(group, origin, position, || self.state(group, position))
+    }
+
+    /// Signs the hash that `state` computes, as that of `origin` at `position`.
+    fn sign_hash(
+        &self,
+        group: GroupId,
+        origin: Origin,
+        position: u64,
+        state: impl FnOnce() -> Option<Hash>,
+    ) -> Proof {
         let view = self.views.load();
         if !self.is_registered(&view) {
             return if Self::requires_signatures(&view, group) {
@@ -304,7 +313,7 @@ impl Attestation {
                 Proof::NotRequired
             };
         }
-        let Some(state) = self.state(group, position) else { return Proof::Missing };
+        let Some(state) = state() else { return Proof::Missing };
         let records = records_hash(&[]);
         let leaf = frame_leaf(origin, position, position, &records, &state);
         let mut proof = self.batch_proof(&view, &[leaf]);
@@ -316,28 +325,20 @@ impl Attestation {
 
     /// Signs, as a voter, the live records of an ended generation. They are hashed separately,
     /// because they form a complete state only together with later generations.
-    fn sign_ended_generation(&self, store: &NodeStore, origin: Origin, end: u64) -> Proof {
-        let view = self.views.load();
-        let group = origin.group().unwrap_or_default();
-        if !self.is_registered(&view) {
-            return if Self::requires_signatures(&view, group) {
-                Proof::Missing
-            } else {
-                Proof::NotRequired
-            };
-        }
-        let Ok(page) = store.page(origin, 0, usize::MAX) else {
-            return Proof::Missing;
-        };
-        let mut live_hash = SetHash::default();
-        page.records.iter().for_each(|record| live_hash.add(record));
-        let records = records_hash(&[]);
-        let leaf = frame_leaf(origin, end, end, &records, &live_hash.to_bytes());
-        let mut proof = self.batch_proof(&view, &[leaf]);
-        proof.state = Bytes::copy_from_slice(&live_hash.to_bytes());
-        proof.after = end;
-        proof.records = Bytes::copy_from_slice(&records);
-        Proof::Present(proof.encode_to_vec().into())
+    fn sign_ended_generation(
+        &self,
+        store: &NodeStore,
+        group: GroupId,
+        origin: Origin,
+        end: u64,
+    ) -> Proof {
+        self.sign_hash(group, origin, end, || {
+            let page = store.page(origin, 0, usize::MAX);
+            let page = page.inspect_err(|error| tracing::error!(%error, "failed to read records"));
+            let mut live_hash = SetHash::default();
+            page.ok()?.records.iter().for_each(|record| live_hash.add(record));
+            Some(live_hash.to_bytes())
+        })
     }
 
     /// Signs node-local records with a single signature. Does nothing until this node's key is

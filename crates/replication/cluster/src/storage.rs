@@ -159,7 +159,7 @@ fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore,
 /// Rejects another node's store, whose votes would count twice. An empty store is claimed for this
 /// node and its cluster keys.
 async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Result<(), OpenError> {
-    let owner = store.metadata(OWNER_KEY)?.and_then(|row| row.first_chunk().copied());
+    let owner = store.get_array(Tree::Store, OWNER_KEY.as_bytes())?;
     let (owner, me) = (owner.map(|id| NodeId(u64::from_be_bytes(id))), NodeId(config.node));
     match owner {
         Some(owner) if !store.clock()?.is_empty() => {

@@ -6,7 +6,6 @@
 //! An entry that the lost majority acknowledged is either in a surviving voter's log or gone. There
 //! is no way to know which surviving entries were acknowledged, so all of them are kept.
 
-use core::ops::Bound;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -20,13 +19,10 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use crate::{
     machine::{CommittedEntry, StateMachine, StateMachineDriver},
     row,
-    stored::{entries_after, io_error, log_end, read_applied},
+    stored::{delete_rows, entries_after, io_error, log_end, read_applied},
     types::{LeaderId, LogId, Membership, StoredMembership},
     wire::{self, AppliedProto, LogIdProto, VoteProto},
 };
-
-/// Log rows deleted per batch.
-const BATCH_ROWS: usize = 1_024;
 
 /// Returns the entries that this node has not applied, in order and in the form that the state
 /// machine would receive them.
@@ -85,25 +81,7 @@ pub async fn reinitialize_at(
     let end = log_end(group, store)?;
     // Pick a term in which this node has not voted.
     let term = vote.term.max(end.term) + 1;
-    let (first, last) =
-        (NodeStore::group_key(group, &[]), NodeStore::group_key(GroupId(group.0 + 1), &[]));
-    loop {
-        let rows = store.engine().scan(
-            Tree::Log,
-            Bound::Included(&first),
-            Bound::Excluded(&last),
-            BATCH_ROWS,
-        );
-        let rows = rows.map_err(io_error)?;
-        if rows.is_empty() {
-            break;
-        }
-        let mut batch = Batch::default();
-        for (key, _) in rows {
-            batch.delete(Tree::Log, key);
-        }
-        store.committer().commit(&batch).await.map_err(io_error)?;
-    }
+    delete_rows(group, store, Tree::Log).await?;
     let base_id = LogId::new(LeaderId { term, node_id: me.0 }, base);
     #[expect(clippy::zero_sized_map_values, reason = "required by openraft's API")]
     let nodes: BTreeMap<u64, EmptyNode> = BTreeMap::from([(me.0, EmptyNode {})]);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
 use tidegate_replica::GroupId;
-use tidegate_store::{NodeStore, Tree};
+use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
     history::History,
@@ -13,6 +13,9 @@ use crate::{
     types::{Entry, LogId, position_count},
     wire::{self, AppliedProto, EntryProto},
 };
+
+/// Rows deleted per batch.
+const DELETE_BATCH_ROWS: usize = 4_096;
 
 pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
@@ -117,6 +120,24 @@ pub(crate) fn known_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
     let rows = store.engine().scan(Tree::Meta, from, to, usize::MAX).map_err(io_error)?;
     let number = |key: &[u8]| key.first_chunk().map(|group| GroupId(u32::from_be_bytes(*group)));
     Ok(rows.iter().filter_map(|(key, _)| number(key)).collect())
+}
+
+/// Durably deletes a Raft group's rows in one tree, in batches.
+pub(crate) async fn delete_rows(group: GroupId, store: &NodeStore, tree: Tree) -> io::Result<()> {
+    let (first, end) =
+        (NodeStore::group_key(group, &[]), NodeStore::group_key(GroupId(group.0 + 1), &[]));
+    let (from, to) = (Bound::Included(&*first), Bound::Excluded(&*end));
+    loop {
+        let rows = store.engine().scan(tree, from, to, DELETE_BATCH_ROWS).map_err(io_error)?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let mut batch = Batch::default();
+        for (key, _) in rows {
+            batch.delete(tree, key);
+        }
+        store.committer().commit(&batch).await.map_err(io_error)?;
+    }
 }
 
 pub(crate) fn deletion_marker(group: GroupId) -> Bytes {

@@ -6,10 +6,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_base::AccountId;
-use tidegate_cluster::{Cluster, gossip::GossipInput};
+use tidegate_cluster::Cluster;
 use tidegate_model::{
-    CallerRef, Command, Envelope, GroupState, Key,
-    command::caller_kind,
+    Command, GroupState, Key,
     membership::{
         AccountMoved, AccountReleased, AdoptAccount, FenceAccount, MembershipChange, MigratedRow,
         MigrationStep, ReleaseAccount,
@@ -19,9 +18,9 @@ use tidegate_model::{
 use tidegate_replica::{Clock, GroupId, Record};
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{NodeStore, StoreError};
-use tokio::sync::oneshot;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -198,7 +197,7 @@ impl Migrator<'_> {
         for placement in view.directory.migrating() {
             let Ok(account) = AccountId::from_u64(placement.account) else { continue };
             let (old, new) = (GroupId(placement.previous), GroupId(placement.group));
-            if !self.cluster.group(old).is_some_and(|group| group.is_leading()) {
+            if !self.cluster.leads(old) {
                 continue;
             }
             let migration = Migration { account, old, new, placement };
@@ -226,12 +225,7 @@ impl Migrator<'_> {
         account: AccountId,
         command: impl Into<Command>,
     ) -> Result<(), ServiceError> {
-        let envelope = Envelope {
-            account: account.as_u64(),
-            caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-            command: Some(command.into()),
-            ..Envelope::default()
-        };
+        let envelope = system_envelope(account.as_u64(), command);
         let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT).await?;
         self.wait_for_view(&Clock::from_iter([(self.cluster.origin(group), index)])).await
     }
@@ -306,9 +300,7 @@ impl Migrator<'_> {
         let key = (account.as_u64(), placement.epoch);
         let now = || view.positions_of(&[GroupId::DIRECTORY, *new]);
         let completed_at = self.completed_at.entry(key).or_insert_with(now).clone();
-        let (reply, status) = oneshot::channel();
-        self.cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
-        let Ok(status) = status.await else { return Ok(()) };
+        let Some(status) = self.cluster.gossip.status().await else { return Ok(()) };
         // This node's own view already covered these positions when they were recorded.
         let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);
         if !others.all(|peer| peer.published.covers_clock(&completed_at)) {

@@ -82,8 +82,7 @@ impl Admissions {
     }
 
     pub(crate) async fn write(&self, row: Admission) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        batch.put(Tree::Store, STORE_KEY, row.encode_to_vec());
+        let batch = Batch::of(Tree::Store, STORE_KEY, row.encode_to_vec());
         self.store.committer().commit(&batch).await?;
         self.set_incomplete(row.is_new || row.is_rolled_back);
         *self.row.write() = row;

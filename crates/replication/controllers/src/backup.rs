@@ -125,7 +125,8 @@ impl Writer {
         cluster.platform.entropy(&mut id);
         let view = cluster.views.load();
         let identity = view.directory.cluster().map(|c| (c.id.clone(), c.name.clone()));
-        let (cluster_id, cluster_name) = identity.unwrap_or_default();
+        let not_joined = || ServiceError::new(Reason::NotReady, "this node has no cluster yet");
+        let (cluster_id, cluster_name) = identity.ok_or_else(not_joined)?;
         let (created_at, node) = (cluster.platform.real_wall().0, cluster.me.0);
         let header = Some(BackupHeader { cluster_id, cluster_name, created_at, node, backup_id });
         let mut writer = Self { cluster: Arc::clone(cluster), id, frames: 0 };
@@ -138,10 +139,9 @@ impl Writer {
         self.cluster.platform.entropy(&mut nonce);
         let aad = frame_aad(&self.id, self.frames);
         self.frames += 1;
-        let to_error = |reason: String| ServiceError::new(Reason::Internal, reason);
         let sealed = self.cluster.cluster_key.seal(&aad, &frame.encode_to_vec(), nonce);
-        let sealed = sealed.map_err(|e| to_error(e.to_string()))?;
-        let length = u32::try_from(sealed.len()).map_err(|e| to_error(e.to_string()))?;
+        let sealed = sealed.map_err(ServiceError::internal)?;
+        let length = u32::try_from(sealed.len()).map_err(ServiceError::internal)?;
         Ok([&length.to_be_bytes()[..], &sealed].concat().into())
     }
 }

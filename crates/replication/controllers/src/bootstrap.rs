@@ -26,9 +26,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the caller of commands that the cluster issues itself.
-pub fn system_caller() -> CallerRef {
-    CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }
+/// Wraps a command that the cluster issues itself. `account` is 0 if it concerns no account.
+pub fn system_envelope(account: u64, command: impl Into<Command>) -> Envelope {
+    let caller = Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() });
+    Envelope { account, caller, command: Some(command.into()), ..Envelope::default() }
 }
 
 /// Creates the cluster, and completes the creation and closure of accounts.
@@ -38,7 +39,7 @@ impl Controller for Bootstrap {
     const NAME: &'static str = "bootstrap";
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        if cluster.group(GroupId::DIRECTORY).is_some_and(|g| g.is_leading()) {
+        if cluster.leads(GroupId::DIRECTORY) {
             step(cluster).await;
         }
         Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: Duration::ZERO })
@@ -92,10 +93,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
     };
     let envelope = Envelope {
         request_id: format!("init-{:012}-{}", account.account, account.created),
-        account: account.account,
-        caller: Some(system_caller()),
-        command: Some(Command::InitAccount(init)),
-        ..Envelope::default()
+        ..system_envelope(account.account, Command::InitAccount(init))
     };
     if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT).await {
         tracing::debug!(
@@ -105,12 +103,10 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         );
         return;
     }
+    let command = Command::ActivateAccount(ActivateAccount { account: account.account });
     let activate = Envelope {
         request_id: format!("activate-{:012}-{}", account.account, account.created),
-        account: account.account,
-        caller: Some(system_caller()),
-        command: Some(Command::ActivateAccount(ActivateAccount { account: account.account })),
-        ..Envelope::default()
+        ..system_envelope(account.account, command)
     };
     log_failure(
         "failed to activate account",
@@ -196,8 +192,6 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
         CreateCluster { cluster: Some(record), nodes, placements, operator: Some(operator) };
     Ok(Envelope {
         request_id: "found".to_owned(),
-        caller: Some(system_caller()),
-        command: Some(Command::CreateCluster(Box::new(command))),
-        ..Envelope::default()
+        ..system_envelope(0, Command::CreateCluster(Box::new(command)))
     })
 }

@@ -196,7 +196,7 @@ impl ClockMonitor {
         metrics.group_time_ahead.clear();
         // Only a leader with a confirmed clock can tell that it is the group's time that is wrong.
         for GroupClock { group, agreement, .. } in groups {
-            let is_leading = cluster.group(*group).is_some_and(|group| group.is_leading());
+            let is_leading = cluster.leads(*group);
             if !is_leading || !agreement.is_confirmed() {
                 self.time_ahead.remove(group);
                 continue;

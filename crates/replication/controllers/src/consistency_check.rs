@@ -25,14 +25,13 @@ use tidegate_cluster::{
     state_machine::generations,
 };
 use tidegate_model::Key;
-use tidegate_proto::peer::v1::{
-    AccountDigest, AccountDigestsRequest, AccountDigestsResponse, OriginPosition,
-};
+use tidegate_proto::peer::v1::{AccountDigest, AccountDigestsRequest, AccountDigestsResponse};
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, SetHash};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
     error::ControllerError,
+    membership::rejoin::{decode_positions, encode_positions},
     rollback_detection::{self, StoreCounters},
     runner::{Controller, Requeue},
 };
@@ -98,13 +97,12 @@ fn key(group: GroupId) -> Bytes {
 
 /// Reads the persisted fences of each group.
 fn read_fences(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
-    let (start, end) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
     let mut fenced = BTreeMap::new();
-    for (key, row) in store.engine().scan(Tree::Meta, start, end, usize::MAX)? {
-        let Some((group, KEY_SUFFIX)) = key.split_first_chunk::<4>() else { continue };
-        let accounts = row.chunks_exact(8).filter_map(|n| n.try_into().ok());
-        let accounts: BTreeSet<u64> = accounts.map(u64::from_be_bytes).collect();
-        fenced.insert(GroupId(u32::from_be_bytes(*group)), accounts);
+    for (group, row) in store.group_rows(KEY_SUFFIX)? {
+        let (accounts, []) = row.as_chunks() else {
+            return Err(StoreError::Corrupt(format!("invalid fenced accounts of {group}")));
+        };
+        fenced.insert(group, accounts.iter().copied().map(u64::from_be_bytes).collect());
     }
     Ok(fenced)
 }
@@ -169,16 +167,12 @@ pub fn handle(
     let Some((positions, digests)) = digests(cluster, GroupId(request.group))? else {
         return Ok(AccountDigestsResponse::default());
     };
-    let position = |(origin, sequence): (Origin, u64)| OriginPosition {
-        origin: Bytes::copy_from_slice(&origin.to_bytes()),
-        sequence,
-    };
     let digest = |(account, digest): (u64, [u8; 32])| AccountDigest {
         account,
         digest: Bytes::copy_from_slice(&digest),
     };
     Ok(AccountDigestsResponse {
-        positions: positions.iter().map(position).collect(),
+        positions: encode_positions(&positions),
         accounts: digests.into_iter().map(digest).collect(),
     })
 }
@@ -194,11 +188,7 @@ async fn compare(
         .peers
         .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
     let theirs = theirs.await?;
-    let their_positions: Clock = theirs
-        .positions
-        .iter()
-        .filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence)))
-        .collect();
+    let their_positions = decode_positions(&theirs.positions);
     let (our_positions, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
     if our_positions != their_positions || their_positions.is_empty() {
         return Err(CompareError::PositionMismatch);

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Envelope, compliance::ControlOperation};
 use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system_caller,
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -56,15 +55,10 @@ fn copies(cluster: &Cluster) -> Vec<(GroupId, Envelope)> {
     let view = cluster.views.load();
     let minimum = view.directory.control_minimum();
     let copy = |account: u64| {
-        let id = AccountId::from_u64(account).ok()?;
-        let group = view.group_of(id).ok()?;
-        let is_outdated = cluster.group(group).is_some_and(|group| group.is_leading())
-            && view.account(id).ok()?.control_minimum().version < minimum.version;
-        is_outdated.then(|| {
-            let command = Some(ControlOperation::CopyMinimum(minimum.clone()).into());
-            let caller = Some(system_caller());
-            (group, Envelope { account, caller, command, ..Envelope::default() })
-        })
+        let (group, state) = cluster.led_account(&view, account)?;
+        let command = || ControlOperation::CopyMinimum(minimum.clone());
+        let is_outdated = state.control_minimum().version < minimum.version;
+        is_outdated.then(|| (group, system_envelope(account, command())))
     };
     view.directory.accounts().filter_map(|placement| copy(placement.account)).collect()
 }

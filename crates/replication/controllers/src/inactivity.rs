@@ -16,8 +16,7 @@ use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{
-    AccountState, CallerRef, Command, EntityKind, Envelope, Outcome,
-    command::caller_kind,
+    AccountState, Command, EntityKind, Envelope, Outcome,
     compliance::{ExpireIdentity, ExpiryStep},
 };
 use tidegate_replica::GroupId;
@@ -27,6 +26,7 @@ use tidegate_service::{
 };
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -56,17 +56,6 @@ pub(crate) struct Inactivity {
     idle: BTreeMap<AccountId, (Weak<AccountState>, u64)>,
     /// The current round's number of warned and of blocked users and keys.
     totals: (usize, usize),
-}
-
-/// Returns an account and its Raft group, if this node is the leader.
-fn led_account<'a>(
-    cluster: &Cluster,
-    view: &'a View,
-    id: AccountId,
-) -> Option<(GroupId, &'a Arc<AccountState>)> {
-    let group = view.group_of(id).ok()?;
-    cluster.group(group).filter(tidegate_consensus::Group::is_leading)?;
-    Some((group, view.account(id).ok()?))
 }
 
 fn gauge_value(count: usize) -> i64 {
@@ -109,7 +98,7 @@ impl Inactivity {
     fn start_round(&mut self, cluster: &Cluster, view: &View, now: u64) {
         let mut idle = core::mem::take(&mut self.idle);
         for (group, state) in &view.groups {
-            if !cluster.group(GroupId(*group)).is_some_and(|group| group.is_leading()) {
+            if !cluster.leads(GroupId(*group)) {
                 continue;
             }
             for account in state.accounts() {
@@ -129,7 +118,7 @@ impl Inactivity {
         while examined < PASS_ENTITIES_MAX
             && let Some(id) = self.queue.pop_front()
         {
-            let Some((group, account)) = led_account(cluster, view, id) else { continue };
+            let Some((group, account)) = cluster.led_account(view, id.as_u64()) else { continue };
             examined += 1 + account.users().len() + account.all_access_keys().len();
             let due = next_work(account);
             if now < due {
@@ -195,11 +184,8 @@ impl Inactivity {
         self.audit_log.check_writable().ok()?;
         let event = self.event(account, command)?;
         let envelope = Envelope {
-            account: account.id().as_u64(),
-            caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-            command: Some(Command::ExpireIdentity(command.clone())),
             audit: OutboxEvent::to_entry(&event, cluster.me.0, ENTRY_MAX / 2)?,
-            ..Envelope::default()
+            ..system_envelope(account.id().as_u64(), Command::ExpireIdentity(command.clone()))
         };
         let proposed = cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await;
         let (index, response) = proposed.ok()?;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_cluster::Cluster;
-use tidegate_model::{Command, Envelope, membership::AddSigningKey};
+use tidegate_model::{Command, membership::AddSigningKey};
 use tidegate_replica::GroupId;
 
 use crate::{
-    bootstrap::system_caller,
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -47,11 +47,8 @@ impl Controller for KeyRegistration {
 
 async fn propose_and_wait(cluster: &Cluster) {
     let public = Bytes::copy_from_slice(&cluster.attestation.key().public());
-    let envelope = Envelope {
-        caller: Some(system_caller()),
-        command: Some(Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public })),
-        ..Envelope::default()
-    };
+    let envelope =
+        system_envelope(0, Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public }));
     if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
         tracing::debug!(%error, "failed to register signing key; will retry");
     }

@@ -13,14 +13,14 @@ use std::{
 use tidegate_authn::{SEALING_KEYS_MAX, sealing_key_id};
 use tidegate_cluster::{Cluster, sealing::voters};
 use tidegate_model::{
-    AccountState, CallerRef, Command, Envelope, GroupState,
-    command::caller_kind,
+    AccountState, Command, GroupState,
     secrets::{Reseal, ResealedSecret, SealedSecret},
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View};
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -92,7 +92,7 @@ impl Controller for KeyRotation {
         };
         for (number, state) in &view.groups {
             let group = GroupId(*number);
-            if !cluster.group(group).is_some_and(|handle| handle.is_leading()) {
+            if !cluster.leads(group) {
                 self.scans.remove(&group);
                 continue;
             }
@@ -208,12 +208,7 @@ async fn reseal(
             continue;
         }
         let count = u64::try_from(secrets.len()).unwrap_or(u64::MAX);
-        let envelope = Envelope {
-            account: account.id().as_u64(),
-            caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-            command: Some(Command::Reseal(Reseal { secrets })),
-            ..Envelope::default()
-        };
+        let envelope = system_envelope(account.id().as_u64(), Command::Reseal(Reseal { secrets }));
         match cluster.propose(group, &envelope, STEP_TIMEOUT).await {
             Ok(_) => progress.resealed += count,
             // The whole group is unavailable.

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind};
+use tidegate_model::{Command, Envelope};
 use tidegate_service::claim_validator;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -55,21 +56,12 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
     let view = cluster.views.load();
     let now = cluster.platform.wall().0;
     let import = |number: u64| {
-        let account = AccountId::from_u64(number).ok()?;
-        let is_leader = cluster.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
-        let state = is_leader.then(|| view.account(account).ok()).flatten()?;
+        let (_, state) = cluster.led_account(&view, number)?;
         let mut missing =
             state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
         // If the store cannot be read, nothing expires.
         missing.expiry_time = Some(cluster.local_log.expiry_time().unwrap_or_default());
-        let command = Command::ImportLocalRecords(missing);
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        Some(Envelope {
-            account: number,
-            caller: Some(system),
-            command: Some(command),
-            ..Envelope::default()
-        })
+        Some(system_envelope(number, Command::ImportLocalRecords(missing)))
     };
     let mut accounts = view.region.accounts();
     if full_scan && view.directory.has_revoked_nodes() {

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_model::{
-    CallerRef, Envelope, Outcome, command::caller_kind, compliance::reviews::ReviewChange,
-};
+use tidegate_model::{Outcome, compliance::reviews::ReviewChange};
 use tidegate_replica::GroupId;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -38,12 +36,7 @@ impl Controller for ReviewSchedule {
         due.sort_by_key(|(account, _)| (*account <= self.cursor, *account));
         for (account, group) in due.into_iter().take(STARTS_MAX) {
             self.cursor = account;
-            let envelope = Envelope {
-                account,
-                caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-                command: Some(ReviewChange::StartScheduled(true).command("")),
-                ..Envelope::default()
-            };
+            let envelope = system_envelope(account, ReviewChange::StartScheduled(true).command(""));
             let proposed = cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await;
             let outcome = proposed.ok().and_then(|(_, response)| Outcome::decode(response).ok());
             match outcome.map(Outcome::into_result) {
@@ -59,12 +52,8 @@ impl Controller for ReviewSchedule {
 fn due_accounts(cluster: &Cluster) -> Vec<(u64, GroupId)> {
     let (view, now) = (cluster.views.load(), cluster.platform.wall().0);
     let due = |number: u64| {
-        let account = AccountId::from_u64(number).ok()?;
-        let group = view.group_of(account).ok()?;
-        if !cluster.group(group)?.is_leading() {
-            return None;
-        }
-        view.account(account).ok()?.due_review_schedule(now).map(|_| (number, group))
+        let (group, state) = cluster.led_account(&view, number)?;
+        state.due_review_schedule(now).map(|_| (number, group))
     };
     view.directory.accounts().filter_map(|placement| due(placement.account)).collect()
 }

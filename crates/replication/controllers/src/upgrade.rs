@@ -107,7 +107,7 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
     }
     for placement in view.directory.placements() {
         let group = GroupId(placement.group);
-        if !cluster.group(group).is_some_and(|handle| handle.is_leading()) {
+        if !cluster.leads(group) {
             continue;
         }
         let next = version_of(view, group) + 1;

@@ -29,6 +29,11 @@ pub enum Op {
 pub struct Batch(pub(crate) Vec<Op>);
 
 impl Batch {
+    /// Creates a batch that writes one row.
+    pub fn of(tree: Tree, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        Self(vec![Op::Put { tree, key: key.into(), value: value.into() }])
+    }
+
     /// Adds a write.
     pub fn put(&mut self, tree: Tree, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.0.push(Op::Put { tree, key: key.into(), value: value.into() });

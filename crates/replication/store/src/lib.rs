@@ -37,6 +37,7 @@ pub use format::{check_data_directory, init_data_directory};
 pub use keys::Tree;
 pub use memory::MemoryEngine;
 pub use node_store::{NodeStore, RecordChange};
+pub use rows::{decode_row, encode_row};
 pub use sled_engine::{SledEngine, SledOptions, SyncMode};
 pub use wipe::back_up_before_wipe;
 

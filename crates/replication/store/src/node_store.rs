@@ -29,12 +29,6 @@ struct IndexRow {
     row: Bytes,
 }
 
-fn read_position(row: &[u8]) -> Result<u64, StoreError> {
-    let sequence = <[u8; 8]>::try_from(row)
-        .map_err(|_| StoreError::Corrupt("invalid clock row".to_owned()))?;
-    Ok(u64::from_be_bytes(sequence))
-}
-
 /// A record that a batch writes, and the record that it replaces.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordChange {
@@ -76,13 +70,7 @@ impl NodeStore {
     pub fn open(engine: Arc<dyn Engine>, committer: Committer) -> Result<Self, StoreError> {
         match engine.get(Tree::Store, b"format")? {
             None => {
-                let mut batch = Batch::default();
-                batch.put(
-                    Tree::Store,
-                    Bytes::from_static(b"format"),
-                    FORMAT.to_be_bytes().to_vec(),
-                );
-                engine.apply(&batch)?;
+                engine.apply(&Batch::of(Tree::Store, "format", FORMAT.to_be_bytes().to_vec()))?;
                 engine.sync()?;
             }
             Some(found) => match <[u8; 4]>::try_from(&*found).map_or(0, u32::from_be_bytes) {
@@ -110,14 +98,51 @@ impl NodeStore {
         self.engine.get(Tree::Store, name.as_bytes())
     }
 
+    /// Reads a row that must have `N` bytes, such as a big-endian integer.
+    ///
+    /// # Errors
+    ///
+    /// A row of another length is [`StoreError::Corrupt`].
+    pub fn get_array<const N: usize>(
+        &self,
+        tree: Tree,
+        key: &[u8],
+    ) -> Result<Option<[u8; N]>, StoreError> {
+        let corrupt =
+            |_| StoreError::Corrupt(format!("invalid {tree:?} row {}", key.escape_ascii()));
+        self.engine
+            .get(tree, key)?
+            .map(|row| <[u8; N]>::try_from(&*row).map_err(corrupt))
+            .transpose()
+    }
+
+    /// Returns the row in [`Tree::Meta`] with the given name, for each Raft group that has one.
+    pub fn group_rows(&self, name: &[u8]) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+        let rows = self.engine.scan(Tree::Meta, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
+        let select = |(key, row): (Bytes, Bytes)| {
+            let (group, rest) = key.split_first_chunk()?;
+            (rest == name).then(|| (GroupId(u32::from_be_bytes(*group)), row))
+        };
+        Ok(rows.into_iter().filter_map(select).collect())
+    }
+
+    /// Applies a batch, even if the disk is full. The batch is then in the store, and only the
+    /// flush to disk is delayed.
+    pub fn apply_buffered(&self, batch: &Batch) -> Result<(), StoreError> {
+        match self.engine.apply(batch) {
+            Err(StoreError::Full { .. }) => Ok(()),
+            applied => applied,
+        }
+    }
+
     /// Returns the merged position of every origin.
     pub fn clock(&self) -> Result<Clock, StoreError> {
         let rows = self.engine.scan(Tree::Clock, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
         rows.into_iter()
             .map(|(key, row)| {
-                let origin = Origin::from_bytes(&key)
-                    .ok_or_else(|| StoreError::Corrupt("invalid clock row".to_owned()))?;
-                Ok((origin, read_position(&row)?))
+                let sequence = <[u8; 8]>::try_from(&*row).ok().map(u64::from_be_bytes);
+                let position = Origin::from_bytes(&key).zip(sequence);
+                position.ok_or_else(|| StoreError::Corrupt("invalid clock row".to_owned()))
             })
             .collect()
     }
@@ -266,8 +291,7 @@ impl NodeStore {
 
     /// Returns the sequence up to which an origin's tombstones have been collected.
     pub fn collected(&self, origin: Origin) -> Result<u64, StoreError> {
-        let row = self.engine.get(Tree::Floor, &origin.to_bytes())?;
-        row.map_or(Ok(0), |row| read_position(&row))
+        Ok(self.get_array(Tree::Floor, &origin.to_bytes())?.map_or(0, u64::from_be_bytes))
     }
 
     /// Adds the deletion of up to `limit` of an origin's tombstones, through `upto`, to `batch`.
@@ -470,10 +494,7 @@ impl NodeStore {
 
     /// Returns the merged position of one origin.
     pub fn position(&self, origin: Origin) -> Result<u64, StoreError> {
-        match self.engine.get(Tree::Clock, &origin.to_bytes())? {
-            None => Ok(0),
-            Some(row) => read_position(&row),
-        }
+        Ok(self.get_array(Tree::Clock, &origin.to_bytes())?.map_or(0, u64::from_be_bytes))
     }
 
     /// Returns the key of a Raft group's row in [`Tree::Log`], [`Tree::Meta`] or [`Tree::Local`].
@@ -516,3 +537,6 @@ impl Records for NodeStore {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! The encoding of a record row: checksum, version, dot, stamp and value.
+//! The encoding of record rows and Raft rows: checksum, version, message.
 //!
 //! Version 1 is a Protobuf message whose fields are only ever added. A later encoding must use a
 //! new version number and still read this one.
@@ -10,6 +10,8 @@ use tidegate_replica::{Dot, Origin, Record, Stamp};
 use crate::StoreError;
 
 const VERSION: u8 = 1;
+/// Checksum and version.
+const HEADER_LEN: usize = 5;
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RowV1 {
@@ -34,28 +36,42 @@ pub(crate) fn write(record: &Record) -> Bytes {
         revision: record.stamp.revision,
         value: record.value.clone(),
     };
-    let mut body = BytesMut::with_capacity(5 + row.encoded_len());
-    body.put_u32(0);
-    body.put_u8(VERSION);
-    let _grows = row.encode(&mut body);
-    let checksum = crc32fast::hash(body.get(4..).unwrap_or_default());
-    if let Some(head) = body.get_mut(..4) {
-        head.copy_from_slice(&checksum.to_be_bytes());
+    encode_row(&row)
+}
+
+/// Encodes a message as a row: checksum, version, message.
+pub fn encode_row(message: &impl Message) -> Bytes {
+    let mut row = BytesMut::with_capacity(HEADER_LEN + message.encoded_len());
+    row.put_u32(0);
+    row.put_u8(VERSION);
+    // Encoding into a growable buffer cannot fail.
+    let _infallible = message.encode(&mut row);
+    if let Some((checksum, body)) = row.split_first_chunk_mut() {
+        *checksum = crc32fast::hash(body).to_be_bytes();
     }
-    body.freeze()
+    row.freeze()
+}
+
+/// Reverses [`encode_row`].
+///
+/// # Errors
+///
+/// Returns the reason if the row is corrupt.
+pub fn decode_row<M: Message + Default>(row: &Bytes) -> Result<M, String> {
+    let (checksum, body) = row.split_first_chunk().ok_or("too short")?;
+    if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
+        return Err("checksum mismatch".to_owned());
+    }
+    match body.first() {
+        Some(&VERSION) => M::decode(row.slice(HEADER_LEN..)).map_err(|e| e.to_string()),
+        other => Err(format!("unknown version {other:?}")),
+    }
 }
 
 /// Decodes a row and verifies its checksum.
 pub(crate) fn read(key: Bytes, row: &Bytes) -> Result<Record, StoreError> {
     let corrupt = |reason: &str| StoreError::Corrupt(format!("record {key:02x?}: {reason}"));
-    let (checksum, body) = row.split_first_chunk::<4>().ok_or_else(|| corrupt("too short"))?;
-    if u32::from_be_bytes(*checksum) != crc32fast::hash(body) {
-        return Err(corrupt("checksum mismatch"));
-    }
-    if body.first() != Some(&VERSION) {
-        return Err(corrupt("unknown version"));
-    }
-    let row = RowV1::decode(row.slice(5..)).map_err(|e| corrupt(&e.to_string()))?;
+    let row: RowV1 = decode_row(row).map_err(|reason| corrupt(&reason))?;
     let origin = Origin::from_bytes(&row.origin).ok_or_else(|| corrupt("unknown origin"))?;
     Ok(Record {
         value: row.value,

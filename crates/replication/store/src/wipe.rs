@@ -50,9 +50,7 @@ pub fn back_up_before_wipe<E: Engine>(
         return Ok(());
     };
     let set_marker = |value: &[u8]| {
-        let mut batch = Batch::default();
-        batch.put(Tree::Store, WIPE_MARKER, value.to_vec());
-        engine.apply(&batch)?;
+        engine.apply(&Batch::of(Tree::Store, WIPE_MARKER, value.to_vec()))?;
         engine.sync()
     };
     let time = marker.first_chunk().copied().map_or(now, u64::from_be_bytes);
@@ -96,9 +94,7 @@ impl NodeStore {
     ///
     /// Fails if the store cannot be written.
     pub async fn mark_for_wipe(&self) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        batch.put(Tree::Store, WIPE_MARKER, Bytes::new());
-        self.committer().commit(&batch).await
+        self.committer().commit(&Batch::of(Tree::Store, WIPE_MARKER, Bytes::new())).await
     }
 
     /// Removes the wipe mark once the store's contents are complete.

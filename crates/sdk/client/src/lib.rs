@@ -66,7 +66,7 @@ use sha2::{Digest, Sha256};
 use tidegate_proto::common::v1::{AtLeastAsFresh, Consistency, consistency::Mode};
 use tonic::{
     Request, Status,
-    metadata::{MetadataMap, MetadataValue},
+    metadata::MetadataValue,
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
 };
 
@@ -304,22 +304,6 @@ impl Client {
     /// Records a response's consistency token, so that later calls never read older state.
     pub fn observe_token(&self, token: &str) {
         self.tokens.lock().observe(token);
-    }
-
-    /// Replaces the tokens sent with a request from [`Client::sign`] by the joined token in the
-    /// response metadata.
-    ///
-    /// Call this if you use the generated clients and record many tokens. [`Client::send`] and
-    /// [`Client::call`] do it automatically.
-    pub fn apply_joined_token(&self, request: &MetadataMap, response: &MetadataMap) {
-        let header = |metadata: &MetadataMap, key| {
-            metadata.get(key).and_then(|v| v.to_str().ok()).map(str::to_owned)
-        };
-        if let (Some(sent), Some(joined)) =
-            (header(request, AT_LEAST_HEADER), header(response, JOINED_HEADER))
-        {
-            self.tokens.lock().apply_join(&sent, &joined);
-        }
     }
 
     /// Returns a consistency level that covers all of this session's tokens, for read-your-writes

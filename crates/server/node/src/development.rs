@@ -71,7 +71,7 @@ pub(crate) async fn service_session(
     platform.entropy(&mut nonce);
     let sealed = session.seal(&cluster.cluster_key, nonce);
     Ok(ServiceSession {
-        session_token: sealed.map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?,
+        session_token: sealed.map_err(ServiceError::internal)?,
         access_key_id: session.access_key_id,
         secret_access_key: secret,
         consistency_token: cluster.token(&view, view.positions_of(&[GroupId::DIRECTORY]))?,

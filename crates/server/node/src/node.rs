@@ -179,11 +179,6 @@ impl Node {
         &self.cluster.propagation_delay
     }
 
-    /// Returns the metrics in Prometheus text format.
-    pub fn metrics(&self) -> String {
-        self.cluster.metrics.encode_text()
-    }
-
     /// Stops the node gracefully while its cluster keeps running: transfers leadership, drains
     /// client requests, and then calls [`Node::shutdown`].
     pub fn retire(mut self) -> BoxFuture<'static, ()> {

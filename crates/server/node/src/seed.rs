@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use tidegate_authn::{Secret, hash_password};
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_controllers::bootstrap::system_caller;
+use tidegate_controllers::bootstrap::system_envelope;
 use tidegate_model::{
     Command, Envelope,
     command::{
@@ -48,19 +48,6 @@ pub struct SeedAccount {
     pub keys: Vec<SeedKey>,
 }
 
-fn internal(error: impl core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, error.to_string())
-}
-
-fn envelope(account: u64, command: Command) -> Envelope {
-    Envelope {
-        account,
-        caller: Some(system_caller()),
-        command: Some(command),
-        ..Envelope::default()
-    }
-}
-
 async fn propose(
     cluster: &Cluster,
     group: GroupId,
@@ -70,7 +57,7 @@ async fn propose(
     let mut index = 0;
     for commands in commands.chunks(COMMANDS_MAX) {
         let batch = Command::Batch(Batch { commands: commands.to_vec() });
-        let mut batch = envelope(account, batch);
+        let mut batch = system_envelope(account, batch);
         // The idempotency key makes retries within the proposal safe.
         batch.request_id = format!("seed-{}", hex::encode(random_id(cluster.platform.as_ref())));
         (index, _) = cluster.propose(group, &batch, cluster.wait_max()).await?;
@@ -81,7 +68,7 @@ async fn propose(
 fn create_key(cluster: &Cluster, account: u64, key: &SeedKey) -> Result<Envelope, ServiceError> {
     let sealed_secret = cluster.seal_secret(&key.id, key.secret.as_bytes())?;
     let create = CreateAccessKey { user: key.user.clone(), id: key.id.clone(), sealed_secret };
-    Ok(envelope(account, Command::CreateAccessKey(create)))
+    Ok(system_envelope(account, Command::CreateAccessKey(create)))
 }
 
 /// Returns the commands for the account's Raft group.
@@ -100,7 +87,7 @@ fn group_commands(cluster: &Cluster, seed: &SeedAccount) -> Result<Vec<Envelope>
             .and_then(|c| c.control_minimum.clone()),
     });
     let commands = core::iter::once(init).chain(seed.commands.iter().cloned());
-    let mut all: Vec<_> = commands.map(|c| envelope(placement.account, c)).collect();
+    let mut all: Vec<_> = commands.map(|c| system_envelope(placement.account, c)).collect();
     for key in &seed.keys {
         all.push(create_key(cluster, placement.account, key)?);
     }
@@ -122,7 +109,7 @@ fn directory_commands(seed: &[SeedAccount], exists: impl Fn(u64) -> bool) -> Vec
             all.push(Command::ReserveAccessKey(reserve));
         }
     }
-    all.into_iter().map(|command| envelope(0, command)).collect()
+    all.into_iter().map(|command| system_envelope(0, command)).collect()
 }
 
 /// Creates the accounts and returns a consistency token that covers them. The directory is updated
@@ -182,8 +169,9 @@ pub(crate) async fn root_password(cluster: &Cluster, password: &str) -> Result<(
     let platform = cluster.platform.as_ref();
     let (password, salt) = (Secret::new(password.to_owned()), random_id(platform));
     let hash = blocking::run(platform, move || hash_password(&password, &salt)).await;
-    let change = Some(SignInChange::SetRootPassword(hash.map_err(internal)?.map_err(internal)?));
-    let command = envelope(
+    let hash = hash.map_err(ServiceError::internal)?.map_err(ServiceError::internal)?;
+    let change = Some(SignInChange::SetRootPassword(hash));
+    let command = system_envelope(
         operator.as_u64(),
         Command::ChangeSignIn(ChangeSignIn { user: String::new(), change }),
     );

@@ -55,10 +55,7 @@ impl GossipDriver {
         state.writes.retain(|record| !unproven.contains_key(&record.key));
         let mut batch = Batch::default();
         self.store.raise_floor(state.origin, *last, &mut batch)?;
-        match self.store.engine().apply(&batch) {
-            Err(StoreError::Full { .. }) => Ok(()),
-            applied => applied,
-        }
+        self.store.apply_buffered(&batch)
     }
 
     /// Returns true if a resync would replace the directory with an older one, which may predate a
@@ -89,11 +86,11 @@ impl GossipDriver {
         }
         // The state machine ignores a state that pushes have overtaken.
         let mut is_genuine = state.upto <= self.replica.merged_clock().get(state.origin);
-        if !is_genuine {
+        // Only a Raft group has a signed state, so a proof for a node-local log is forged.
+        if !is_genuine && let Some(group) = state.origin.group() {
             let clock = Clock::from_iter([(state.origin, state.upto)]);
             let (_batch, changes) =
                 self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
-            let group = state.origin.group().unwrap_or_default();
             let resulting_hash = self.digests.hash_after(group, &changes);
             is_genuine =
                 signed_state_hash(&state.proof).is_some_and(|signed| signed[..] == resulting_hash);

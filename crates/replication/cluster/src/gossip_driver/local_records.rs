@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tidegate_model::{BadRecord, GroupState, node_local::NodeLocalKey};
-use tidegate_replica::{GroupId, NodeId, Record};
+use tidegate_model::node_local::NodeLocalKey;
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::View;
 use tidegate_store::StoreError;
 
@@ -13,15 +13,6 @@ use crate::{
     local_log::{SWEEP_INTERVAL, WriterState, are_records_obsolete},
     state_machine::{AnyGroupState, generations, joining},
 };
-
-/// Applies a record to a view.
-pub(super) fn apply_record(view: &mut View, record: &Record) -> Result<(), BadRecord> {
-    let Some(group) = record.dot.origin.group() else { return view.region.apply_record(record) };
-    if group == GroupId::DIRECTORY {
-        return view.directory.apply_record(record);
-    }
-    view.groups.entry(group.0).or_insert_with(|| GroupState::new(group)).apply_record(record)
-}
 
 /// Removes a Raft group's state from a view.
 pub(super) fn remove_group(view: &mut View, group: GroupId) {
@@ -70,11 +61,7 @@ impl GossipDriver {
             }
             // Until the resync completes, freshness from before a restart does not apply.
             joining::write(&mut batch, group, position);
-            match self.store.engine().apply(&batch) {
-                // The batch is in the store. Only the flush to disk is delayed.
-                Err(StoreError::Full { .. }) => Ok(()),
-                applied => applied,
-            }
+            self.store.apply_buffered(&batch)
         };
         if let Err(error) = discard() {
             tracing::error!(%error, %group, "failed to resync Raft group");

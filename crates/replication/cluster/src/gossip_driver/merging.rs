@@ -91,11 +91,7 @@ impl GossipDriver {
         if publish && fills_directory {
             self.store.delete_retained(&mut batch)?;
         }
-        match self.store.engine().apply(&batch) {
-            // The batch is in the store. Only the flush to disk is delayed.
-            Ok(()) | Err(StoreError::Full { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        self.store.apply_buffered(&batch)?;
         self.digests.apply_changes(&changes);
         self.metrics.merged_records.inc_by(changes.len() as u64);
         let pending = &mut self.pending;

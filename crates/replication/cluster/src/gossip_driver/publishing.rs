@@ -83,8 +83,7 @@ impl GossipDriver {
                 local_records::remove_group(view, *group);
             }
             for record in records {
-                let result = local_records::apply_record(view, record);
-                if let Err(error) = result {
+                if let Err(error) = view.apply_record(record) {
                     tracing::error!(%error, dot = %record.dot, "skipped invalid record");
                     self.metrics.alarms.inc();
                 }

@@ -37,11 +37,7 @@ pub(super) fn check_forwarded_command(
             is_plain && envelope.len() <= SELF_COMMAND_BYTES_MAX,
             "not a valid command for a node to issue about itself",
         )?;
-        if cluster.group(group).is_some_and(|group| group.is_leading()) {
-            rate_limit(cluster, peer)
-        } else {
-            Ok(())
-        }
+        if cluster.leads(group) { rate_limit(cluster, peer) } else { Ok(()) }
     };
     let is_system = decoded.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
     match &decoded.command {

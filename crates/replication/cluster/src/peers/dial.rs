@@ -180,7 +180,7 @@ impl Dialer {
             Box::pin(async move { dialer.dial(node, &address).await.map(TokioIo::new) })
                 as BoxFuture<io::Result<TokioIo<BoxedIo>>>
         });
-        let id = self.views.load().directory.cluster().map(|c| c.id.clone()).unwrap_or_default();
+        let id = self.views.load().cluster_id().to_owned();
         let keys: Vec<String> = self.key_ids.iter().map(|key| format!("{key:08x}")).collect();
         let endpoint = Endpoint::from_static("http://peer")
             .user_agent(format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}", keys.join(".")))?;

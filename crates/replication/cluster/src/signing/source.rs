@@ -89,7 +89,7 @@ impl Records for AttestedStore<'_> {
         };
         if self.attestation.has_state_hashes(group) {
             if view.directory.placement(group).is_some_and(is_ended) {
-                return self.attestation.sign_ended_generation(self.store, origin, position);
+                return self.attestation.sign_ended_generation(self.store, group, origin, position);
             }
             return self.attestation.sign_state(group, origin, position);
         }

@@ -4,7 +4,6 @@
 //! Until the store reaches that position, a restart would expose older state, so freshness recorded
 //! earlier must not be used.
 
-use core::ops::Bound;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -24,9 +23,7 @@ fn key(group: GroupId) -> Bytes {
 
 /// Returns the recorded position, or 0 if the group is not being rebuilt.
 pub fn read(store: &NodeStore, group: GroupId) -> Result<u64, StoreError> {
-    let row = store.engine().get(Tree::Meta, &key(group))?;
-    let bytes = row.and_then(|row| <[u8; 8]>::try_from(&*row).ok());
-    Ok(bytes.map_or(0, u64::from_be_bytes))
+    Ok(store.get_array(Tree::Meta, &key(group))?.map_or(0, u64::from_be_bytes))
 }
 
 /// Records the position that the rebuild must reach.
@@ -59,9 +56,8 @@ pub(crate) fn is_recorded_voter(
 ) -> Result<bool, StoreError> {
     let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, VOTERS_KEY))?;
     let is_listed = row.is_some_and(|row| row.as_chunks().0.contains(&node.0.to_be_bytes()));
-    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, GENERATION_KEY))?;
-    let recorded_generation =
-        row.and_then(|row| row.first_chunk().copied()).map_or(0, u32::from_be_bytes);
+    let row = store.get_array(Tree::Meta, &NodeStore::group_key(group, GENERATION_KEY))?;
+    let recorded_generation = row.map_or(0, u32::from_be_bytes);
     Ok(is_listed && generation <= recorded_generation && published < read(store, group)?)
 }
 
@@ -76,13 +72,8 @@ pub fn delete(store: &NodeStore, group: GroupId) -> Result<(), StoreError> {
 
 /// Returns the recorded position of each group that is being rebuilt.
 pub(crate) fn all(store: &NodeStore) -> Result<BTreeMap<GroupId, u64>, StoreError> {
-    let rows = store.engine().scan(Tree::Meta, Bound::Unbounded, Bound::Unbounded, usize::MAX)?;
-    let group = |key: &Bytes| match key.split_first_chunk() {
-        Some((group, POSITION_KEY)) => Some(GroupId(u32::from_be_bytes(*group))),
-        _ => None,
-    };
-    let groups = rows.iter().filter_map(|(key, _)| group(key));
-    groups.map(|group| Ok((group, read(store, group)?))).collect()
+    let rows = store.group_rows(POSITION_KEY)?;
+    rows.into_iter().map(|(group, _)| Ok((group, read(store, group)?))).collect()
 }
 
 /// Returns true if any group is being rebuilt, or was when the node stopped.

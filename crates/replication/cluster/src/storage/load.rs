@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::mpsc, thread};
 
-use tidegate_model::GroupState;
 use tidegate_replica::{GroupId, Origin, Record};
 use tidegate_service::View;
 use tidegate_store::{NodeStore, StoreError};
@@ -101,15 +100,7 @@ fn apply_page(view: &mut View, page: &[Record]) {
     });
     let passes = if is_uniform { 2 } else { 1 };
     for record in (0..passes).flat_map(|pass| page.iter().skip(pass).step_by(passes)) {
-        let result = match record.dot.origin.group() {
-            None => view.region.apply_record(record),
-            Some(GroupId::DIRECTORY) => view.directory.apply_record(record),
-            Some(group) => {
-                let state = view.groups.entry(group.0).or_insert_with(|| GroupState::new(group));
-                state.apply_record(record)
-            }
-        };
-        if let Err(error) = result {
+        if let Err(error) = view.apply_record(record) {
             tracing::error!(%error, dot = %record.dot, "skipped invalid stored record");
         }
     }

@@ -1,6 +1,6 @@
 //! Raft membership changes, and deletion of a Raft group's local state.
 
-use core::{ops::Bound, time::Duration};
+use core::time::Duration;
 use std::{collections::BTreeSet, io};
 
 use bytes::Bytes;
@@ -12,11 +12,10 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use super::Group;
 use crate::{
     durability::CHECKPOINT_KEY,
-    stored::{applied_index, deletion_marker, io_error, is_partially_deleted, known_groups},
+    stored::{
+        applied_index, delete_rows, deletion_marker, io_error, is_partially_deleted, known_groups,
+    },
 };
-
-/// Rows deleted per batch.
-const DELETE_BATCH_ROWS: usize = 4_096;
 
 /// An incomplete membership change. It is safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -221,22 +220,8 @@ pub async fn delete_group_state(group: GroupId, store: &NodeStore) -> io::Result
         batch.delete(Tree::Meta, NodeStore::group_key(group, name));
     }
     store.committer().commit(&batch).await.map_err(io_error)?;
-    let (first, end) =
-        (NodeStore::group_key(group, &[]), NodeStore::group_key(GroupId(group.0 + 1), &[]));
-    let (from, to) = (Bound::Included(&*first), Bound::Excluded(&*end));
-    for tree in [Tree::Log, Tree::Local] {
-        loop {
-            let rows = store.engine().scan(tree, from, to, DELETE_BATCH_ROWS).map_err(io_error)?;
-            if rows.is_empty() {
-                break;
-            }
-            let mut batch = Batch::default();
-            for (key, _) in rows {
-                batch.delete(tree, key);
-            }
-            store.committer().commit(&batch).await.map_err(io_error)?;
-        }
-    }
+    delete_rows(group, store, Tree::Log).await?;
+    delete_rows(group, store, Tree::Local).await?;
     let mut batch = Batch::default();
     batch.delete(Tree::Meta, deletion_marker(group));
     store.committer().commit(&batch).await.map_err(io_error)

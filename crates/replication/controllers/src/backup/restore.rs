@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use prost::Message as _;
+use prost::{DecodeError, Message as _};
 use tidegate_audit_log::backup::{Import, ImportError};
 use tidegate_cluster::{
     OpenError,
@@ -118,15 +118,15 @@ fn new_cluster(
     directory: &DirectoryState,
     config: &NodeConfig,
     platform: &dyn Platform,
-) -> Cluster {
-    let old = directory.cluster().cloned().unwrap_or_default();
+) -> Result<Cluster, BackupError> {
+    let old = directory.cluster().ok_or(BackupError::MissingGroup(GroupId::DIRECTORY.0))?.clone();
     let mut id = [0; 16];
     platform.entropy(&mut id);
     // Existing policies keep referring to the same organization ID.
     let existing = Some(&old.organization).filter(|id| !id.is_empty());
     let revoked = directory.revoked_nodes().chain(old.formerly_revoked.iter().copied());
     let now = platform.real_wall().0;
-    Cluster {
+    Ok(Cluster {
         id: hex::encode(id),
         name: config.cluster.clone(),
         organization: existing.unwrap_or(&old.id).clone(),
@@ -138,7 +138,7 @@ fn new_cluster(
         audit_gaps: audit_gaps(&old.audit_gaps, backup.audit_coverage(), now),
         formerly_revoked: revoked.collect::<BTreeSet<_>>().into_iter().collect(),
         ..old
-    }
+    })
 }
 
 /// Rewrites the directory for a cluster of `config`'s nodes, with this one as the only voter.
@@ -147,7 +147,8 @@ fn rewrite_directory(
     config: &NodeConfig,
     cluster: &Cluster,
     dot: Dot,
-) -> Vec<Record> {
+) -> Result<Vec<Record>, BackupError> {
+    let unsupported = |error: DecodeError| BackupError::Unsupported(error.to_string());
     let mut rewritten = Vec::new();
     for mut record in records {
         let Some(value) = record.value.take() else { continue };
@@ -155,7 +156,7 @@ fn rewrite_directory(
             Some(Key::Node(_) | Key::Departed(_) | Key::SigningKey(..)) => continue,
             Some(Key::Cluster) => Some(cluster.encode_to_vec().into()),
             Some(Key::Placement(_)) => {
-                let old = Placement::decode(value).unwrap_or_default();
+                let old = Placement::decode(value).map_err(unsupported)?;
                 let settled = old.changes;
                 let (region, voters) = (config.region.clone(), vec![config.node]);
                 let leaving = Vec::new();
@@ -170,7 +171,7 @@ fn rewrite_directory(
                 Some(new.encode_to_vec().into())
             }
             Some(Key::AccountPlacement(_)) => {
-                let old = AccountPlacement::decode(value).unwrap_or_default();
+                let old = AccountPlacement::decode(value).map_err(unsupported)?;
                 Some(AccountPlacement { former_voters: Vec::new(), ..old }.encode_to_vec().into())
             }
             _ => Some(value),
@@ -184,7 +185,7 @@ fn rewrite_directory(
         stamp,
         dot,
     }));
-    rewritten
+    Ok(rewritten)
 }
 
 /// Writes one group's state and log for its only voter.
@@ -200,7 +201,7 @@ async fn write_group(
     let (mut records, local) = read_chunks(image.chunks).map_err(BackupError::from)?;
     if group == GroupId::DIRECTORY {
         let dot = Dot { origin, sequence: image.index };
-        records = rewrite_directory(records, config, cluster, dot);
+        records = rewrite_directory(records, config, cluster, dot)?;
     }
     // Sessions do not carry over to the new cluster.
     let is_session =
@@ -257,7 +258,7 @@ pub async fn restore(
     if let Some(account) = directory.migrating().next() {
         return Err(RestoreError::MigrationInProgress(account.account));
     }
-    let cluster = new_cluster(&backup, &directory, config, &platform);
+    let cluster = new_cluster(&backup, &directory, config, &platform)?;
     // Otherwise the restore would succeed, and the node would then fail to start.
     if let Some(audit) = config.audit.directory_of(config.node) {
         check_data_directory(&audit)?;
@@ -276,7 +277,8 @@ pub async fn restore(
     store.mark_for_wipe().await?;
     let mut images: BTreeMap<u32, GroupImage> = core::mem::take(&mut backup.images);
     for placement in directory.placements() {
-        let image = images.remove(&placement.group).unwrap_or_default();
+        let image =
+            images.remove(&placement.group).ok_or(BackupError::MissingGroup(placement.group))?;
         let index = image.index;
         write_group(&store, config, placement, image, &cluster).await?;
         // The caller reports each group's index.
@@ -298,6 +300,16 @@ pub async fn restore(
 mod tests {
     use super::*;
 
+    const CONFIG: &str = r#"
+        cluster = "restored"
+        node = 1
+        region = "eu-central-1"
+        data = "data"
+        cluster_key = "cluster.key"
+        listen = { grpc = "127.0.0.1:7401", peer = "127.0.0.1:7501" }
+        tls = { ca = "ca.pem", certificate = "n1.pem", key = "n1.key" }
+    "#;
+
     fn check(earlier: &[(u64, u64)], since: u64, until: u64) -> Vec<(u64, u64)> {
         let earlier: Vec<_> = earlier.iter().map(|&(start, end)| AuditGap { start, end }).collect();
         let gaps = audit_gaps(&earlier, AuditCoverage { since, until }, 1_000);
@@ -311,5 +323,20 @@ mod tests {
         let many: Vec<_> = (1..=16).map(|n| (n * 10, n * 10 + 1)).collect();
         let gaps = check(&many, 0, 900);
         assert_eq!((gaps.len(), gaps[0]), (AUDIT_GAPS_MAX, (10, 21)));
+    }
+
+    #[test]
+    fn undecodable_placement_is_rejected() {
+        let config = NodeConfig::from_toml(CONFIG).unwrap();
+        let dot = Dot { origin: generations(GroupId::DIRECTORY, &[]).1, sequence: 1 };
+        for key in [Key::Placement(1), Key::AccountPlacement(1)] {
+            let rewrite = |value: &'static [u8]| {
+                let (key, value) = (key.encode(), Some(value.into()));
+                let records = vec![Record { key, value, stamp: Stamp::default(), dot }];
+                rewrite_directory(records, &config, &Cluster::default(), dot)
+            };
+            assert!(rewrite(&[0x08, 1]).is_ok(), "{key:?}");
+            assert!(matches!(rewrite(&[0x08]), Err(BackupError::Unsupported(_))), "{key:?}");
+        }
     }
 }

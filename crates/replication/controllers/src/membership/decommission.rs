@@ -8,22 +8,19 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use tidegate_cluster::{
-    Cluster, NodeStatus,
-    gossip::{GossipInput, GossipStatus},
-};
+use tidegate_cluster::{Cluster, NodeStatus, gossip::GossipStatus};
 use tidegate_consensus::Group;
 use tidegate_model::{
-    CallerRef, Command, Envelope,
-    command::{RemoveNode, caller_kind},
+    Command,
+    command::RemoveNode,
     record::{Placement, node_state},
 };
 use tidegate_proto::peer::v1::TransferLeaderRequest;
 use tidegate_replica::{Clock, GroupId, NodeId, Origin};
 use tidegate_service::{Reason, ServiceError, View};
-use tokio::sync::oneshot;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -58,7 +55,7 @@ impl Controller for Decommission {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
         let state = view.directory.node(cluster.me.0).map_or(node_state::ACTIVE, |n| n.state);
-        let is_leader = cluster.group(GroupId::DIRECTORY).is_some_and(|group| group.is_leading());
+        let is_leader = cluster.leads(GroupId::DIRECTORY);
         let has_left =
             view.directory.departed(cluster.me.0).is_some_and(|departed| !departed.can_rejoin);
         let is_leaving = state == node_state::LEAVING && !is_member(&view, cluster.me.0);
@@ -73,7 +70,7 @@ impl Controller for Decommission {
         if state == node_state::ACTIVE && !is_disk_full && !(is_leader && departing) {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
-        let status = status(cluster).await.ok_or(ControllerError::GossipStopped)?;
+        let status = cluster.gossip.status().await.ok_or(ControllerError::GossipStopped)?;
         if state != node_state::ACTIVE || is_disk_full {
             self.last_full_disk_transfer = is_disk_full.then_some(now);
             transfer_all(cluster, &view, &status).await;
@@ -85,12 +82,6 @@ impl Controller for Decommission {
     }
 }
 
-async fn status(cluster: &Cluster) -> Option<GossipStatus> {
-    let (reply, status) = oneshot::channel();
-    cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
-    status.await.ok()
-}
-
 /// Transfers all groups that this node leads, before it stops.
 pub async fn before_stop(cluster: &Cluster) {
     let is_leader = || cluster.groups.read().values().any(Group::is_leading);
@@ -99,7 +90,7 @@ pub async fn before_stop(cluster: &Cluster) {
         while is_leader()
             && cluster.groups.read().values().any(|group| group.status().voters.len() > 1)
         {
-            let Some(status) = status(cluster).await else { return };
+            let Some(status) = cluster.gossip.status().await else { return };
             transfer_all(cluster, &cluster.views.load(), &status).await;
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
         }
@@ -171,9 +162,7 @@ fn successor(
 
 /// Transfers all groups that this node leads, concurrently.
 async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
-    let is_leader = |placement: &&Placement| {
-        cluster.group(GroupId(placement.group)).is_some_and(|group| group.is_leading())
-    };
+    let is_leader = |placement: &&Placement| cluster.leads(GroupId(placement.group));
     let transfers = view.directory.placements().filter(is_leader).map(|placement| async move {
         let group = GroupId(placement.group);
         let all = cluster.group(group).map(|group| group.status().voters).unwrap_or_default();
@@ -216,11 +205,7 @@ async fn remove_departed(
         if !(has_seen && is_log_idle && view.positions.covers_clock(&written)) {
             continue;
         }
-        let envelope = Envelope {
-            caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-            command: Some(Command::RemoveNode(RemoveNode { node })),
-            ..Envelope::default()
-        };
+        let envelope = system_envelope(0, Command::RemoveNode(RemoveNode { node }));
         match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
             Ok(_) => tracing::info!(node, "node left the cluster"),
             Err(error) => tracing::info!(node, %error, "failed to remove leaving node; will retry"),

@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use tidegate_cluster::{Cluster, config::NodeConfig};
-use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind, membership::SetIssuing};
+use tidegate_model::{Command, Envelope, membership::SetIssuing};
 use tidegate_replica::GroupId;
 use tidegate_service::View;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -18,15 +19,8 @@ use crate::{
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn command(node: u64) -> Envelope {
-    Envelope {
-        caller: Some(CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }),
-        command: Some(Command::SetIssuing(SetIssuing {
-            node,
-            revoke: true,
-            ..SetIssuing::default()
-        })),
-        ..Envelope::default()
-    }
+    let command = SetIssuing { node, revoke: true, ..SetIssuing::default() };
+    system_envelope(0, Command::SetIssuing(command))
 }
 
 /// Checks at startup that the directory would accept `--revoke-node`.

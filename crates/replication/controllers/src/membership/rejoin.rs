@@ -186,7 +186,15 @@ async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), Rej
     Ok(())
 }
 
-fn decode_positions(positions: &[OriginPosition]) -> Clock {
+pub(crate) fn encode_positions(clock: &Clock) -> Vec<OriginPosition> {
+    let encode = |(origin, sequence): (Origin, u64)| OriginPosition {
+        origin: origin.to_bytes().to_vec().into(),
+        sequence,
+    };
+    clock.iter().map(encode).collect()
+}
+
+pub(crate) fn decode_positions(positions: &[OriginPosition]) -> Clock {
     positions.iter().filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence))).collect()
 }
 
@@ -286,12 +294,7 @@ pub async fn handle(
             membership = MembershipStatus::Member;
         }
     }
-    let positions = node_local(&cluster.views.load().positions);
-    let position = |(origin, sequence): (Origin, u64)| OriginPosition {
-        origin: origin.to_bytes().to_vec().into(),
-        sequence,
-    };
-    let positions = positions.iter().map(position).collect();
+    let positions = encode_positions(&node_local(&cluster.views.load().positions));
     let row = cluster.recoveries.row(GroupId::DIRECTORY).unwrap_or_default();
     Ok(RejoinResponse {
         status: membership.into(),

@@ -10,17 +10,13 @@ use std::{
     time::Duration,
 };
 
-use tidegate_cluster::{Cluster, gossip::GossipInput};
+use tidegate_cluster::Cluster;
 use tidegate_consensus::{Group, MembershipError};
-use tidegate_model::{
-    Command, Envelope,
-    command::{CallerRef, VotersChanged, caller_kind},
-    record::Placement,
-};
+use tidegate_model::{Command, command::VotersChanged, record::Placement};
 use tidegate_replica::{GroupId, NodeId};
-use tokio::sync::oneshot;
 
 use crate::{
+    bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
 };
@@ -152,13 +148,8 @@ async fn change_voters(
     if !group.change_voters(&desired, STEP_TIMEOUT).await? {
         tracing::info!(group = %group.id(), ?desired, "changed voters");
     }
-    let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     let completion = VotersChanged { group: placement.group, change: placement.changes };
-    let envelope = Envelope {
-        caller: Some(caller),
-        command: Some(Command::VotersChanged(completion)),
-        ..Envelope::default()
-    };
+    let envelope = system_envelope(0, Command::VotersChanged(completion));
     let result = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await;
     result.map(drop).map_err(|e| MembershipError::Rejected(e.to_string()))
 }
@@ -177,9 +168,7 @@ async fn remove_learners(
         return Ok(());
     }
     if group.id() == GroupId::DIRECTORY {
-        let (reply, status) = oneshot::channel();
-        cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
-        let Ok(status) = status.await else { return Ok(()) };
+        let Some(status) = cluster.gossip.status().await else { return Ok(()) };
         let has_seen_removal = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);
             // A node that has left the cluster is not waited for.

@@ -331,7 +331,7 @@ fn response(
         lost: lost.to_vec(),
         losses: losses(cluster, plans, lost),
         executed: done,
-        cluster_id: view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default(),
+        cluster_id: view.cluster_id().to_owned(),
         coordinator: cluster.me.0,
         requires_signed_plan: cluster.recovery_key.is_some(),
     }
@@ -527,9 +527,7 @@ async fn wait_for_convergence(
 /// Returns the ends of a group's generations after the plan is applied.
 fn ended(cluster: &Cluster, plan: &GroupPlan) -> Vec<u64> {
     let view = cluster.views.load();
-    let placement = view.directory.placement(GroupId(plan.group));
-    let past = placement.map(|p| p.generation_ends.clone()).unwrap_or_default();
-    past.into_iter().chain([plan.base]).collect()
+    [view.generation_ends(GroupId(plan.group)), &[plan.base]].concat()
 }
 
 async fn close(

@@ -154,9 +154,7 @@ fn inspect(
 ) -> Result<RecoveryState, Status> {
     let view = cluster.views.load();
     let row = cluster.recoveries.in_progress(&view, group);
-    let ended =
-        view.directory.placement(group).map(|p| p.generation_ends.clone()).unwrap_or_default();
-    let (_, origin) = generations(group, &ended);
+    let origin = view.origin(group);
     let log = log_end(group, &cluster.store).map_err(internal)?;
     let merged = cluster.store.position(origin).map_err(internal)?;
     let published = view.positions.get(origin);
