@@ -108,10 +108,10 @@ impl Archive {
                 .map_or_else(|| self.blocks_containing_unindexed(&db, segment, &within), Ok)?;
             for (row, result_index) in blocks {
                 let found = rows(&db, "SELECT node, kind FROM blocks WHERE row = ?", [row])?;
-                let to_signer =
-                    |(node, kind): (u64, i32)| (node, kind.try_into().unwrap_or_default());
+                // A block of an unknown kind must not count as a copy of the event.
+                let to_signer = |(node, kind): (u64, i32)| Some((node, kind.try_into().ok()?));
                 if let Some(signers) = signers.get_mut(result_index) {
-                    signers.extend(found.into_iter().map(to_signer));
+                    signers.extend(found.into_iter().filter_map(to_signer));
                 }
             }
         }

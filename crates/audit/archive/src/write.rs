@@ -5,8 +5,8 @@ use rusqlite::Connection;
 use tidegate_audit::{BlockKind, DecodedBlock};
 
 use crate::{
-    Archive, Fact, Result, digests, ids, lists, load_block, rows, run, summaries, table::TERMS,
-    value,
+    Archive, ArchiveError, Fact, Result, digests, ids, lists, load_block, rows, run, summaries,
+    table::TERMS, value,
 };
 
 const BLOCK_WEIGHT: usize = 3;
@@ -79,7 +79,10 @@ fn trim_failure_blocks(db: &Connection, node: u64) -> Result<()> {
          LIMIT 1 OFFSET ?";
     for (row, segment) in rows::<(u64, u64)>(db, sql, (node, FAILURE_BLOCKS_MAX))? {
         // A damaged block's terms remain until their segment expires.
-        let decoded = load_block(db, row).ok().flatten().and_then(|block| block.open().ok());
+        let decoded = match load_block(db, row) {
+            Err(ArchiveError::Damaged(_)) => None,
+            loaded => loaded?.and_then(|block| block.open().ok()),
+        };
         for (term, _) in decoded.iter().flat_map(|decoded| decoded.index.terms()) {
             let sql = "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?";
             // If the block is no longer indexed, the summary's term may belong to another block.

@@ -354,5 +354,5 @@ impl AuditLog {
 }
 
 pub(crate) fn internal(error: impl core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, format!("{error}"))
+    ServiceError::internal(error)
 }

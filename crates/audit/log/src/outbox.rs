@@ -89,7 +89,10 @@ impl Destination for AuditLog {
         archive.drop_just_stored(&mut events, |entry| {
             (entry.node, entry.event_term().unwrap_or_default())
         });
-        let decode = |entry: OutboxEvent| Some((Event::decode_checked(&entry.event).ok()?, entry));
+        let decode = |entry: OutboxEvent| {
+            let event = Event::decode_checked(&entry.event);
+            Some((event.inspect_err(|_| self.report_corrupt_row()).ok()?, entry))
+        };
         let events: Vec<_> = events.into_iter().filter_map(decode).collect();
         let signers = archive.signers(events.iter().map(|(event, _)| event)).map_err(internal)?;
         let (mut missing, mut changes) = (Vec::new(), Vec::new());

@@ -1,21 +1,29 @@
 //! The stored clock that determines when blocks expire.
 
-use tidegate_archive::ArchiveError;
+use tidegate_archive::{Archive, ArchiveError};
 
 use crate::{backlog::DAY_MILLIS, log::AuditLog};
 
 /// Name of the fact that stores the retention clock.
 pub(crate) const RETENTION_CLOCK_FACT: &str = "age";
 
+/// Returns the stored retention clock, in milliseconds since the Unix epoch.
+pub(crate) fn read_retention_clock(archive: &Archive) -> Result<Option<u64>, ArchiveError> {
+    let fact = archive.fact(RETENTION_CLOCK_FACT)?;
+    Ok(fact.and_then(|fact| fact.first_chunk().copied()).map(u64::from_be_bytes))
+}
+
 /// Returns the time before which blocks have expired, in milliseconds since the Unix epoch.
 pub(crate) fn retention_cutoff(log: &AuditLog) -> Result<u64, ArchiveError> {
-    let stored =
-        log.archive.fact(RETENTION_CLOCK_FACT)?.and_then(|fact| fact.first_chunk().copied());
-    Ok(cutoff(stored.map(u64::from_be_bytes), log.now(), log.cluster.config.audit.retention_days))
+    Ok(cutoff(
+        read_retention_clock(&log.archive)?,
+        log.now(),
+        log.cluster.config.audit.retention_days,
+    ))
 }
 
 /// Returns the time `days` before the retention clock or the wall clock, whichever is earlier.
-fn cutoff(retention_clock: Option<u64>, now: u64, days: u32) -> u64 {
+pub(crate) fn cutoff(retention_clock: Option<u64>, now: u64, days: u32) -> u64 {
     retention_clock.unwrap_or(now).min(now).saturating_sub(u64::from(days) * DAY_MILLIS)
 }
 

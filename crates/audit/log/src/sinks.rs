@@ -164,9 +164,10 @@ pub(crate) fn delivers_for_accounts(log: &AuditLog) -> bool {
 }
 
 /// Returns the accounts' sinks, including recently deleted ones, if this node delivers to them.
-fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
+/// Adds the account and name of each sink that cannot be decrypted to `unreadable`.
+fn account_sinks(log: &AuditLog, unreadable: &mut BTreeSet<(u64, String)>) -> Vec<Sink> {
     if !delivers_for_accounts(log) {
-        return None;
+        return Vec::new();
     }
     let view = log.cluster.views.load();
     let accounts = view.groups.values().flat_map(tidegate_model::GroupState::accounts);
@@ -177,8 +178,12 @@ fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
         if sink.deletion.as_ref().is_some_and(|deletion| deletion.has_expired(now)) {
             return None;
         }
-        let plaintext = log.cluster.cluster_key.open_secret(&resource.id, &sink.sealed).ok()?;
-        let (since, target) = serde_json::from_slice(&plaintext).ok()?;
+        let plaintext = log.cluster.cluster_key.open_secret(&resource.id, &sink.sealed).ok();
+        let Some((since, target)) = plaintext.and_then(|text| serde_json::from_slice(&text).ok())
+        else {
+            unreadable.insert((account, resource.name.clone()));
+            return None;
+        };
         Some(Sink {
             id: format!("{account}-{}", resource.id),
             resource_id: resource.id.clone(),
@@ -188,7 +193,7 @@ fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
             secret_file: None,
         })
     });
-    Some(decrypted.collect())
+    decrypted.collect()
 }
 
 /// Encrypts the settings of an account's new sink, bound to the sink's id.
@@ -211,14 +216,19 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
             tracing::warn!(%error, "failed to compare the sinks with those of the previous run");
             Vec::new()
         });
-        let mut orphans = BTreeSet::new();
+        let (mut orphans, mut unreadable) = (BTreeSet::new(), BTreeSet::new());
         let shared = Arc::new(delivery::DeliveryShared::default());
         let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
         for target in removed {
             tasks.spawn(operator::notify_removed(Arc::clone(&log), target));
         }
         loop {
-            let sinks = operator_sinks(&log).chain(account_sinks(&log).unwrap_or_default());
+            let reported = core::mem::take(&mut unreadable);
+            let sinks = operator_sinks(&log).chain(account_sinks(&log, &mut unreadable));
+            for (account, name) in unreadable.difference(&reported) {
+                let message = format!("sink {name} receives nothing: its settings are unreadable");
+                log.report(Rule::SinkFailed, *account, message);
+            }
             let sinks: BTreeMap<String, Sink> = sinks.map(|sink| (sink.id.clone(), sink)).collect();
             for (_, task) in running.extract_if(.., |id, _| !sinks.contains_key(id)) {
                 task.abort();

@@ -12,13 +12,12 @@ use tidegate_archive::ArchiveError;
 use tidegate_audit::{BlockKind, Event, UnsealedEvents, alarms::Rule};
 
 use crate::{
-    backlog::DAY_MILLIS,
     blocks::{prepare, write, write_now},
     capacity::Window,
     coverage::UNCLEAN_SHUTDOWN,
     log::AuditLog,
     outbox::Drainer,
-    retention::RETENTION_CLOCK_FACT,
+    retention::{RETENTION_CLOCK_FACT, cutoff, read_retention_clock},
     sequence::sequence_fact,
 };
 
@@ -129,15 +128,11 @@ impl State {
         }
         let result = if is_due { Self::write_periodic_report(log) } else { Ok(()) };
         if is_due {
-            let stored =
-                archive.fact(RETENTION_CLOCK_FACT)?.and_then(|fact| fact.first_chunk().copied());
             self.retention_clock =
-                advance_retention_clock(stored.map(u64::from_be_bytes), log.now());
+                advance_retention_clock(read_retention_clock(archive)?, log.now());
         }
         if core::mem::take(&mut self.has_expired) || is_due {
-            let ago = |days: u32| {
-                self.retention_clock.min(log.now()).saturating_sub(u64::from(days) * DAY_MILLIS)
-            };
+            let ago = |days| cutoff(Some(self.retention_clock), log.now(), days);
             self.has_expired =
                 archive.expire(ago(settings.search_days), ago(settings.retention_days))?;
             archive.append(

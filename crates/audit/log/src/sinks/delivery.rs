@@ -14,7 +14,7 @@ use tidegate_archive::Fact;
 use tidegate_audit::{
     Block, BlockContents, BlockKind, DigestRecord, LoggedEvent, SinkStatus,
     alarms::{Alarm, Rule},
-    files::{DigestChain, Layout, strip_sink_prefix},
+    files::{DigestChain, File, Layout, strip_sink_prefix},
 };
 use tidegate_authn::{JwsAlgorithm, TokenKey, cluster_key_id, payload_hash};
 use tidegate_model::resource::{SinkDeletion, deleted_sink_name};
@@ -109,8 +109,14 @@ async fn store_digest_key(log: &AuditLog, pkcs8: &[u8]) -> Result<(), DeliveryEr
 /// Returns the stored key that signs digests, and re-encrypts it if the cluster key has changed.
 pub(super) async fn load_digest_key(log: &AuditLog) -> Result<Option<TokenKey>, DeliveryError> {
     let keys = &log.cluster.cluster_key;
-    let sealed = log.with_archive(|archive| archive.fact(DIGEST_KEY)).await?.unwrap_or_default();
-    let Ok(pkcs8) = keys.open(DIGEST_KEY, &sealed) else { return Ok(None) };
+    let Some(sealed) = log.with_archive(|archive| archive.fact(DIGEST_KEY)).await? else {
+        return Ok(None);
+    };
+    let Ok(pkcs8) = keys.open(DIGEST_KEY, &sealed) else {
+        // An error would stop all deliveries for good.
+        tracing::warn!("failed to decrypt the key that signs audit digests; it will be replaced");
+        return Ok(None);
+    };
     if cluster_key_id(&sealed) != Some(keys.active_id()) {
         store_digest_key(log, &pkcs8).await?;
     }
@@ -156,6 +162,11 @@ struct Delivery<'d> {
 impl Delivery<'_> {
     fn egress(&self) -> &Fetcher {
         if self.sink.account == 0 { &self.log.operator_egress } else { &self.log.account_egress }
+    }
+
+    async fn put(&self, file: File) -> Result<(), String> {
+        let now = self.log.cluster.platform.real_wall();
+        transport::put(&self.sink.target, self.egress(), file, now).await
     }
 
     fn chain_prefix(&self) -> String {
@@ -264,13 +275,7 @@ impl Delivery<'_> {
                 (chain.add_log_file(&layout(&status, account), &events, time), chain)
             });
             let (file, chain) = task.await?;
-            transport::put(
-                &self.sink.target,
-                self.egress(),
-                file,
-                self.log.cluster.platform.real_wall(),
-            )
-            .await?;
+            self.put(file).await?;
             facts.push((name, serde_json::to_vec(&chain)?));
         }
         Ok(facts)
@@ -302,13 +307,7 @@ impl Delivery<'_> {
                 let file = chain.close(&layout(&self.status, account), key, end)?;
                 let (key, hash) =
                     (strip_sink_prefix(&file.key).to_owned(), payload_hash(file.text.as_bytes()));
-                transport::put(
-                    &self.sink.target,
-                    self.egress(),
-                    file,
-                    self.log.cluster.platform.real_wall(),
-                )
-                .await?;
+                self.put(file).await?;
                 records.push(DigestRecord {
                     account,
                     sink: self.status.name.clone(),

@@ -47,6 +47,7 @@ fn differences<'a>(old: &'a Fingerprints, new: &'a Fingerprints) -> Vec<(&'a str
 async fn seal_target(log: &AuditLog, sink: &SinkConfig) -> Result<Vec<u8>, ServiceError> {
     let mut target = SinkTarget::from(sink);
     if let Some(path) = &sink.secret_file {
+        // The delivery task reports an unreadable file. Other changes must still raise alarms.
         let secret = tokio::fs::read_to_string(path).await.unwrap_or_default();
         secret.trim().clone_into(&mut target.secret);
     }
