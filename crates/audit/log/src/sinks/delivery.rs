@@ -113,7 +113,7 @@ pub(super) async fn load_digest_key(log: &AuditLog) -> Result<Option<TokenKey>, 
         return Ok(None);
     };
     let Ok(pkcs8) = keys.open(DIGEST_KEY, &sealed) else {
-        // An error would stop all deliveries for good.
+        // An error would permanently stop all deliveries.
         tracing::warn!("failed to decrypt the key that signs audit digests; it will be replaced");
         return Ok(None);
     };
