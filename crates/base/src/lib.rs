@@ -1,4 +1,5 @@
-//! The value types that all of Tidegate shares: account IDs, ARNs, timestamps and readable units.
+//! The value types and encodings that all of Tidegate shares: account IDs, ARNs, timestamps,
+//! readable units, percent-encoding and XML escaping.
 //!
 //! They have their own crate so that their users do not have to wait for the policy engine to
 //! compile, and are not rebuilt when it changes.
@@ -8,8 +9,9 @@ mod arn;
 mod percent;
 mod time;
 pub mod units;
+pub mod xml;
 
 pub use account::{AccountId, AccountIdError};
 pub use arn::{Arn, ArnError, PARTITIONS, path_and_name};
-pub use percent::percent_decode;
+pub use percent::{URI_RESERVED, has_valid_escapes, percent_decode};
 pub use time::{UnixMillis, parse_date};

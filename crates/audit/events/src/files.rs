@@ -6,7 +6,7 @@ use std::io::{self, Read as _, Write as _};
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tidegate_authn::{SigningError, TokenKey, payload_hash, verify_rsa};
+use tidegate_authn::{SigningError, TokenKey, amz_date, payload_hash, verify_rsa};
 use tidegate_base::UnixMillis;
 
 use crate::LoggedEvent;
@@ -81,7 +81,7 @@ pub fn fingerprint(public_key: &[u8]) -> String {
 
 /// Formats a time for a file name, such as `20261218T1000`.
 pub fn format_minute(time: u64) -> String {
-    UnixMillis(time).to_string().replace(['-', ':'], "").chars().take(13).collect()
+    format!("{:.13}", amz_date(UnixMillis(time)))
 }
 
 /// Returns the part of an object key that follows the sink's prefix.
@@ -167,7 +167,7 @@ impl DigestFile {
 impl Layout<'_> {
     fn key(&self, kind: &str, time: u64, rest: &str) -> String {
         let Self { prefix, region, account, .. } = self;
-        let day: String = UnixMillis(time).to_string().replace('-', "/").chars().take(10).collect();
+        let day = UnixMillis(time).to_utc().date().to_string().replace('-', "/");
         let slash = if prefix.is_empty() { "" } else { "/" };
         format!(
             "{prefix}{slash}AWSLogs/{account:012}/{kind}/{region}/{day}/\
@@ -207,7 +207,7 @@ impl DigestChain {
         end: u64,
     ) -> Result<File, SigningError> {
         let Layout { bucket, trail, region, account, .. } = *layout;
-        let rest = format!("{trail}_{region}_{}{:02}Z", format_minute(end), end / 1_000 % 60);
+        let rest = format!("{trail}_{region}_{}", amz_date(UnixMillis(end)));
         let key = layout.key("CloudTrail-Digest", end, &rest);
         let (previous, end_time) = (self.previous.as_ref(), UnixMillis(end).to_string());
         let digest = json!({

@@ -37,17 +37,11 @@ pub fn member_name(member: &str) -> String {
 
 /// Formats a time as IAM records do. STS records have an extra comma.
 pub fn format_date(time: UnixMillis, service: &str) -> Value {
-    let text = time.to_string();
-    let mut parts = text.split(['-', 'T', ':', 'Z']).map(|part| part.parse().unwrap_or(0));
-    let [year, month, day, hour, minute, second]: [usize; 6] =
-        [(); 6].map(|()| parts.next().unwrap_or(0));
-    let month = "- Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec"
-        .split(' ')
-        .nth(month)
-        .unwrap_or_default();
+    let time = time.to_utc();
+    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.as_hms());
     let comma = if service == "sts" { "," } else { "" };
     let (hour, half) = ((hour + 11) % 12 + 1, if hour < 12 { "AM" } else { "PM" });
-    json!(format!("{month} {day}, {year}{comma} {hour}:{minute:02}:{second:02} {half}"))
+    json!(format!("{month:.3} {day}, {year}{comma} {hour}:{minute:02}:{second:02} {half}"))
 }
 
 /// Passes allowlisted strings through, and tracks the others so that error messages cannot leak

@@ -1,21 +1,10 @@
-//! HTTP and URI syntax that all modules must read in the same way.
+//! HTTP syntax that all modules must read in the same way.
 
 use http::{HeaderMap, HeaderValue};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 
 use crate::{Error, ErrorKind};
 
 pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
-
-/// All bytes but RFC 3986's unreserved characters.
-pub(crate) const RESERVED: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
-/// Returns whether two hexadecimal digits follow every `%`.
-pub(crate) fn has_valid_escapes(text: &str) -> bool {
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    text.split('%').skip(1).all(is_escape)
-}
 
 /// Returns the value of a header that must not be repeated.
 pub(crate) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Error> {

@@ -127,8 +127,7 @@ fn describe_expiry(expires_ms: i64, remaining_ms: i64) -> String {
     if remaining_ms > CENTURY_MS {
         return "valid for more than 100 years".to_owned();
     }
-    let time = UnixMillis(expires_ms.unsigned_abs()).to_string();
-    let date = time.split('T').next().unwrap_or_default();
+    let date = UnixMillis(expires_ms.unsigned_abs()).to_utc().date();
     format!("expires in {}, on {date}", magnitude(remaining_ms))
 }
 

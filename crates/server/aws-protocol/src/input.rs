@@ -5,7 +5,7 @@ mod constraint;
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use tidegate_base::{UnixMillis, parse_date};
+use tidegate_base::UnixMillis;
 
 use self::constraint::Violations;
 use crate::{
@@ -206,9 +206,8 @@ fn parse_scalar(kind: &Kind, text: &str) -> Result<Value, AwsError> {
             _ => return Err(malformed(format!("boolean must follow xsd1.1 definition: {text}"))),
         },
         Kind::Timestamp => {
-            let millis = parse_date(text).and_then(|t| u64::try_from(t).ok());
-            let millis = millis.ok_or_else(|| malformed(format!("Invalid timestamp: {text}")))?;
-            Value::Time(UnixMillis(millis))
+            let time = UnixMillis::parse(text);
+            Value::Time(time.ok_or_else(|| malformed(format!("Invalid timestamp: {text}")))?)
         }
         Kind::Blob => Value::Blob(
             STANDARD.decode(text).map_err(|_| malformed("a blob must be encoded in base64"))?,

@@ -1,12 +1,12 @@
 //! Encodes responses as XML, exactly as AWS does.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quick_xml::{
     Writer,
     events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event},
 };
-use tidegate_base::UnixMillis;
+use tidegate_base::{URI_RESERVED, xml::escape};
 
 use crate::{
     AwsError, Fields, Service, Value,
@@ -46,25 +46,12 @@ fn element(xml: &mut Xml, name: &str, write_children: impl FnOnce(&mut Xml)) {
 }
 
 fn text(xml: &mut Xml, text: &str) {
-    // XML 1.0 (section 2.2) cannot represent other characters even when escaped, so use U+FFFD.
-    let is_invalid =
-        |c: char| !matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..='\u{10ffff}');
-    if text.contains(is_invalid) {
-        event(xml, Event::Text(BytesText::new(&text.replace(is_invalid, "\u{fffd}"))));
-    } else {
-        event(xml, Event::Text(BytesText::new(text)));
-    }
+    event(xml, Event::Text(BytesText::from_escaped(escape(text))));
 }
 
 /// Percent-encodes all but RFC 3986's unreserved characters, as AWS does for policy documents.
 pub fn percent_encode(text: &str) -> String {
-    const SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, SET).collect()
-}
-
-/// Formats a time with one-second precision, as IAM and STS do.
-fn format_timestamp(time: UnixMillis) -> String {
-    UnixMillis(time.0 / 1000 * 1000).to_string()
+    utf8_percent_encode(text, URI_RESERVED).collect()
 }
 
 struct ResponseEncoder<'a> {
@@ -160,7 +147,7 @@ fn scalar(kind: &Kind, shape: &Shape, value: &Value) -> Option<String> {
         (Kind::Text, Value::Text(text)) => Some(text.clone()),
         (Kind::Integer, Value::Integer(number)) => Some(number.to_string()),
         (Kind::Boolean, Value::Boolean(flag)) => Some(flag.to_string()),
-        (Kind::Timestamp, Value::Time(time)) => Some(format_timestamp(*time)),
+        (Kind::Timestamp, Value::Time(time)) => Some(time.to_string()),
         (Kind::Blob, Value::Blob(bytes)) => Some(base64(bytes)),
         _ => None,
     }

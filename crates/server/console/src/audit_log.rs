@@ -130,7 +130,7 @@ impl Event {
     }
 
     pub(crate) fn time(&self) -> UnixMillis {
-        humanize::parse_time(self.get("/eventTime")).unwrap_or(UnixMillis(0))
+        UnixMillis::parse(self.get("/eventTime")).unwrap_or(UnixMillis(0))
     }
 
     pub(crate) fn date(&self) -> String {

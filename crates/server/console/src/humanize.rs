@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use tidegate_base::UnixMillis;
 pub(crate) use tidegate_base::units::duration;
-use tidegate_base::{UnixMillis, parse_date};
 
 pub(crate) const DAY_MILLIS: u64 = 86_400_000;
 
@@ -42,11 +42,7 @@ pub(crate) fn is_old(then: UnixMillis, now: UnixMillis) -> bool {
 
 /// Formats a time, such as `2026-03-14 22:41:07 UTC`.
 pub(crate) fn date(time: UnixMillis) -> String {
-    UnixMillis(time.0 / 1_000 * 1_000).to_string().replace('T', " ").replace('Z', " UTC")
-}
-
-pub(crate) fn parse_time(text: &str) -> Option<UnixMillis> {
-    u64::try_from(parse_date(text)?).ok().map(UnixMillis)
+    time.to_string().replace('T', " ").replace('Z', " UTC")
 }
 
 pub(crate) fn from_proto_timestamp(time: prost_types::Timestamp) -> UnixMillis {

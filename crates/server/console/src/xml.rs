@@ -2,7 +2,7 @@
 
 use tidegate_base::{UnixMillis, percent_decode};
 
-use crate::{humanize, node::ConsoleError};
+use crate::node::ConsoleError;
 
 /// An XML element. Missing children read as empty elements.
 #[derive(Clone, Debug, Default)]
@@ -54,7 +54,7 @@ impl Xml {
     }
 
     pub(crate) fn time(&self, name: &str) -> Option<UnixMillis> {
-        humanize::parse_time(self.get(name))
+        UnixMillis::parse(self.get(name))
     }
 
     /// Returns a policy document, decoding IAM's percent-encoding.

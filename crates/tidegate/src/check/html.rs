@@ -3,6 +3,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use tidegate_base::xml::escape;
 use tidegate_history::{guarantee::Guarantee, log::EventKind};
 
 use super::report::{CheckReport, Verdict};
@@ -25,10 +26,6 @@ const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:72rem;mar
      th{border-color:#2b3641}pre,\
      code{background:#1b242d}.passed{color:#5fd394}.violated{color:#ff8a80}\
      svg text{fill:#dbe3ea}}";
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
 
 fn css_class(verdict: Verdict) -> &'static str {
     match verdict {

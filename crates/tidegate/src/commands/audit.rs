@@ -142,12 +142,10 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
     if let Ok(ago) = humantime::parse_duration(text) {
         return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
     }
-    let millis = tidegate_base::parse_date(text)
-        .filter(|_| text.contains('-'))
-        .and_then(|ms| u64::try_from(ms).ok());
-    let millis =
-        millis.ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")?;
-    Ok(UNIX_EPOCH + Duration::from_millis(millis))
+    let time = tidegate_base::UnixMillis::parse(text).filter(|_| text.contains('-'));
+    let time =
+        time.ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")?;
+    Ok(UNIX_EPOCH + Duration::from_millis(time.0))
 }
 
 /// Returns the field at `pointer`, escaped for a single terminal line.

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use http::StatusCode;
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
+use tidegate_base::URI_RESERVED;
 
-use crate::{Permission, s3, syntax::RESERVED};
+use crate::{Permission, s3};
 
 /// The most requests for one look-up. A resource has up to 50 tags, and a page at least 10.
 const PAGES_MAX: usize = 8;
@@ -165,7 +166,7 @@ impl KeyLookup {
         let kms = |name: &str| {
             call("1.1", &format!("TrentService.{name}"), json!({ "KeyId": arn }), "Marker")
         };
-        let escaped = utf8_percent_encode(arn, RESERVED);
+        let escaped = utf8_percent_encode(arn, URI_RESERVED);
         Some(match (&self.subject, self.target.service.as_str()) {
             (Subject::Nothing, _) => return None,
             (Subject::S3Tags(target), _) => http::Request::get(target).body(Bytes::new()),

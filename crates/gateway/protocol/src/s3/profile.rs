@@ -2,12 +2,13 @@
 //!
 //! The profiles record the results of `testdata/s3/probe.py` for the versions named below.
 
+use tidegate_base::xml;
+
 use super::{
     error::{bad_request, invalid_argument, no_such_upload, not_implemented},
     garage, minio,
     operation::{Feature, Operation},
     uri::is_bucket_name,
-    xml::is_xml_char,
 };
 use crate::Error;
 
@@ -232,7 +233,7 @@ impl Profile {
         let has_filer_layout = matches!(self, Self::Conservative | Self::SeaweedFs);
         // Parts and old versions are files that an ordinary key could address.
         let is_internal = |segment: &str| segment == ".uploads" || segment.ends_with(".versions");
-        let problem = if key.chars().any(|c| c.is_ascii_control() || !is_xml_char(c)) {
+        let problem = if key.chars().any(|c| c.is_ascii_control() || !xml::is_char(c)) {
             "a control character"
         } else if self != Self::Moto && key.starts_with('/') {
             "a leading slash"

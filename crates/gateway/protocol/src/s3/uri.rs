@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use http::{header::HOST, request::Parts, uri::Authority};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use tidegate_base::percent_decode;
+use tidegate_base::{URI_RESERVED, percent_decode};
 
 use super::error::{bad_request, invalid_argument};
-use crate::{Error, syntax::RESERVED};
+use crate::Error;
 
-const PATH: &AsciiSet = &RESERVED.remove(b'/');
+const PATH: &AsciiSet = &URI_RESERVED.remove(b'/');
 
 /// Decoded query parameters or headers, by name.
 pub(super) type Fields = BTreeMap<String, String>;
@@ -73,7 +73,7 @@ pub(super) fn parse_query(query: &str) -> Result<Fields, Error> {
 }
 
 pub(super) fn encode_query(fields: &Fields) -> String {
-    let encode = |text| utf8_percent_encode(text, RESERVED);
+    let encode = |text| utf8_percent_encode(text, URI_RESERVED);
     let pairs: Vec<_> =
         fields.iter().map(|(k, v)| format!("{}={}", encode(k), encode(v))).collect();
     pairs.join("&")

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use tidegate_base::{UnixMillis, parse_date};
+use tidegate_base::UnixMillis;
 
 use super::{
     bucket::{document, request},
@@ -149,7 +149,7 @@ impl Forward {
         })?;
         self.head.parameters.insert("versionId".into(), version.into());
 
-        let millis = |date: Option<&str>| u64::try_from(parse_date(date?)?).ok();
+        let millis = |date: Option<&str>| Some(UnixMillis::parse(date?)?.0);
         let Some(mode) = header("x-amz-object-lock-mode") else { return Ok(()) };
         let until = millis(header("x-amz-object-lock-retain-until-date")).unwrap_or(u64::MAX);
         let extends = self.document.field("Mode") == Some(mode)

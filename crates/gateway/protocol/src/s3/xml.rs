@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, header::CONTENT_TYPE};
 use quick_xml::{Reader, escape::resolve_xml_entity, events::Event};
+use tidegate_base::xml;
 
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 const DEPTH_MAX: usize = 8;
@@ -16,11 +17,6 @@ pub(super) struct Element {
     /// Empty if there are children.
     pub(super) text: String,
     pub(super) children: Vec<Element>,
-}
-
-/// Returns whether XML 1.0 can represent the character.
-pub(super) fn is_xml_char(c: char) -> bool {
-    matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
 /// Returns a successful response with an XML body.
@@ -89,7 +85,7 @@ impl Element {
         if !self.children.is_empty() && !std::mem::take(&mut self.text).trim_ascii().is_empty() {
             return None;
         }
-        self.text.chars().all(is_xml_char).then_some(self)
+        self.text.chars().all(xml::is_char).then_some(self)
     }
 
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
@@ -124,16 +120,7 @@ impl Element {
             out.extend([" xmlns=\"", NAMESPACE, "\""]);
         }
         out.push('>');
-        for c in self.text.chars() {
-            match c {
-                '&' => out.push_str("&amp;"),
-                '<' => out.push_str("&lt;"),
-                '>' => out.push_str("&gt;"),
-                '\r' => out.push_str("&#13;"),
-                c if is_xml_char(c) => out.push(c),
-                _ => out.push(char::REPLACEMENT_CHARACTER),
-            }
-        }
+        out.push_str(&xml::escape_content(&self.text));
         for child in &self.children {
             child.write(out, false);
         }

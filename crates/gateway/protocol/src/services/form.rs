@@ -1,15 +1,13 @@
 //! Query strings, and the form bodies of the Query and EC2 protocols.
 
-use percent_encoding::{percent_decode_str, utf8_percent_encode};
+use percent_encoding::utf8_percent_encode;
+use tidegate_base::{URI_RESERVED, percent_decode};
 
 use super::{
     invalid, quote,
     value::{Map, Value, require_distinct},
 };
-use crate::{
-    Error,
-    syntax::{RESERVED, has_valid_escapes},
-};
+use crate::Error;
 
 const PARAMETERS_MAX: usize = 5_000;
 const NAME_SEGMENTS_MAX: usize = 16;
@@ -17,14 +15,11 @@ const NAME_SEGMENTS_MAX: usize = 16;
 pub(super) type Pairs = Vec<(String, String)>;
 
 pub(super) fn escape(text: &str) -> String {
-    utf8_percent_encode(text, RESERVED).to_string()
+    utf8_percent_encode(text, URI_RESERVED).to_string()
 }
 
 pub(super) fn unescape(text: &str) -> Result<String, Error> {
-    match percent_decode_str(text).decode_utf8() {
-        Ok(decoded) if has_valid_escapes(text) => Ok(decoded.into_owned()),
-        _ => Err(invalid("A parameter is not valid percent-encoded UTF-8")),
-    }
+    percent_decode(text).ok_or_else(|| invalid("A parameter is not valid percent-encoded UTF-8"))
 }
 
 pub(super) fn decode(text: &str) -> Result<Pairs, Error> {

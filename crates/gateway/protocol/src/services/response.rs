@@ -173,10 +173,9 @@ fn message_member(error: &Error) -> &'static str {
     if error.kind == ErrorKind::AccessDenied { "Message" } else { "message" }
 }
 
-/// Escapes text, and replaces the characters that XML cannot represent.
+/// Escapes text, and replaces all control characters, including line breaks.
 fn xml_text(text: &str) -> String {
-    let is_illegal = |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}');
-    quick_xml::escape::escape(text.replace(is_illegal, "\u{fffd}")).into_owned()
+    tidegate_base::xml::escape(&text.replace(char::is_control, "\u{fffd}")).into_owned()
 }
 
 fn query_code(kind: ErrorKind) -> (u16, &'static str) {

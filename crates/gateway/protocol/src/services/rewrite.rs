@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use bytes::Bytes;
-use quick_xml::escape::escape;
 use roxmltree::{Document, Node};
+use tidegate_base::xml::escape;
 
 use super::{
     policy::visible,
@@ -51,7 +51,7 @@ impl Request {
                     "NextToken" => text.to_owned(),
                     _ => continue,
                 };
-                let _ = write!(result, "<{name}>{}</{name}>", escape(text));
+                let _ = write!(result, "<{name}>{}</{name}>", escape(&text));
             }
             return Ok(self.xml_response(Some(&result), request_id).into());
         }

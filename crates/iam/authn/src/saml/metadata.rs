@@ -2,7 +2,7 @@
 
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use tidegate_base::{UnixMillis, parse_date};
+use tidegate_base::UnixMillis;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{
@@ -101,12 +101,9 @@ impl SamlMetadata {
         let entity_id =
             xml::attribute(root, "entityID").filter(|id| (1..=1024).contains(&id.len()));
         let entity_id = entity_id.ok_or(malformed("entityID is missing or too long"))?.to_owned();
-        let date =
-            |text: &str| parse_date(text).and_then(|d| u64::try_from(d).ok()).map(UnixMillis);
-        let valid_until = match xml::attribute(root, "validUntil") {
-            Some(text) => Some(date(text).ok_or(malformed("validUntil is not a valid date"))?),
-            None => None,
-        };
+        let valid_until = xml::attribute(root, "validUntil")
+            .map(|text| UnixMillis::parse(text).ok_or(malformed("validUntil is not a valid date")))
+            .transpose()?;
         let mut descriptors = xml::children(root, METADATA, "IDPSSODescriptor").peekable();
         descriptors
             .peek()

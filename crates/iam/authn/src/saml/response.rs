@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use roxmltree::{Document, Node};
-use tidegate_base::{UnixMillis, parse_date};
+use tidegate_base::UnixMillis;
 
 use super::{
     SamlError, SamlMetadata, SamlRejection,
@@ -115,8 +115,7 @@ const fn malformed(reason: &'static str) -> SamlError {
 
 fn time(node: Node<'_, '_>, name: &str) -> Result<Option<u64>, SamlError> {
     let Some(text) = xml::attribute(node, name) else { return Ok(None) };
-    let millis = parse_date(text).and_then(|d| u64::try_from(d).ok());
-    millis.map(Some).ok_or(malformed("invalid timestamp"))
+    UnixMillis::parse(text).map(|time| Some(time.0)).ok_or(malformed("invalid timestamp"))
 }
 
 /// Verifies a base64-encoded response and returns its contents. The identity is read only from

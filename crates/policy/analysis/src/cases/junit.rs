@@ -2,6 +2,8 @@
 
 use core::fmt::Write as _;
 
+use tidegate_base::xml::escape_attribute as escape;
+
 use super::report::{CaseResult, Report, Verdict};
 
 /// Renders reports as one `JUnit` document with a suite per file. Known failures are reported as
@@ -66,26 +68,4 @@ fn write_test_case(out: &mut String, file: &str, result: &CaseResult) {
 fn write_line(out: &mut String, text: core::fmt::Arguments<'_>) {
     // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{text}");
-}
-
-/// Escapes text for an element or a quoted attribute. Control characters that XML 1.0 forbids
-/// become U+FFFD.
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&apos;"),
-            // Attribute normalization would turn these into spaces.
-            '\t' => out.push_str("&#9;"),
-            '\n' => out.push_str("&#10;"),
-            '\r' => out.push_str("&#13;"),
-            '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
-    }
-    out
 }

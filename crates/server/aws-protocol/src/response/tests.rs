@@ -1,5 +1,7 @@
 //! Byte-exact tests of responses and errors.
 
+use tidegate_base::UnixMillis;
+
 use super::*;
 use crate::{Code, Form, OperationRef};
 

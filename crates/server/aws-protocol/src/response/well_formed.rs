@@ -1,7 +1,7 @@
 //! Property tests: parsers that share no code with the encoders accept every response.
 
 use proptest::prelude::*;
-use tidegate_base::percent_decode;
+use tidegate_base::{UnixMillis, percent_decode};
 use tinyjson::JsonValue;
 
 use super::*;

@@ -6,7 +6,7 @@ use tidegate_base::UnixMillis;
 use tidegate_model::AccountState;
 use tidegate_policy::aws_managed::{self, ManagedPolicy};
 
-use crate::{context::PageContext, humanize, kind::Kind};
+use crate::{context::PageContext, kind::Kind};
 
 /// The party that maintains an entity. Only policies can be built in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl<'a> ListEntry<'a> {
     }
 
     fn built_in(policy: &'a ManagedPolicy) -> Self {
-        let created = humanize::parse_time(&policy.create_date);
+        let created = UnixMillis::parse(&policy.create_date);
         Self { name: &policy.name, path: &policy.path, id: "", created, is_built_in: true }
     }
 

@@ -1,5 +1,6 @@
 //! The status section of a user's page, and its forms.
 
+use tidegate_base::UnixMillis;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{
@@ -124,7 +125,7 @@ fn type_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
 
 fn update_request(ctx: &PageContext<'_>) -> Result<pb::UpdateUserStatusRequest, ConsoleError> {
     let parse = |text: &str| {
-        let time = humanize::parse_time(text.trim())
+        let time = UnixMillis::parse(text.trim())
             .ok_or_else(|| ConsoleError::invalid("Enter a date such as 2030-03-31."))?;
         let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
         Ok::<_, ConsoleError>(prost_types::Timestamp { seconds, nanos: 0 })

@@ -139,8 +139,7 @@ impl SelectedProvider {
                 ],
             );
         }
-        let destination =
-            sign_in_url.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+        let destination = tidegate_base::xml::escape(sign_in_url);
         let request = format!(
             r#"<p:AuthnRequest xmlns:p="urn:oasis:names:tc:SAML:2.0:protocol" Version="2.0"
  ID="{id}" IssueInstant="{now}" Destination="{destination}"

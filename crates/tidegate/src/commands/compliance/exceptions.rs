@@ -63,10 +63,9 @@ pub(crate) struct CreateArgs {
 }
 
 fn parse_date(text: &str) -> Result<SystemTime, String> {
-    let millis = tidegate_base::parse_date(text).filter(|_| text.contains('-'));
-    let millis = millis.and_then(|millis| u64::try_from(millis).ok());
-    let millis = millis.ok_or("expected a date such as 2027-03-31 or 2027-03-31T18:00:00Z")?;
-    Ok(UNIX_EPOCH + Duration::from_millis(millis))
+    let time = tidegate_base::UnixMillis::parse(text).filter(|_| text.contains('-'));
+    let time = time.ok_or("expected a date such as 2027-03-31 or 2027-03-31T18:00:00Z")?;
+    Ok(UNIX_EPOCH + Duration::from_millis(time.0))
 }
 
 pub(crate) async fn run(

@@ -4,7 +4,7 @@
 //! for shapes that have all of the members it can set.
 
 use tidegate_aws_protocol::{Fields, Value};
-use tidegate_base::{Arn, UnixMillis, parse_date};
+use tidegate_base::{Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses, record};
 use tidegate_policy::aws_managed;
 use tidegate_service::display_trust_policy;
@@ -164,7 +164,7 @@ pub(crate) fn policy(account: &AccountState, p: &record::Policy) -> Fields {
 }
 
 fn date(text: &str) -> UnixMillis {
-    UnixMillis(parse_date(text).and_then(|d| u64::try_from(d).ok()).unwrap_or_default())
+    UnixMillis::parse(text).unwrap_or_default()
 }
 
 /// Derives the ID of an AWS managed policy from its ARN, because AWS does not publish it.

@@ -7,7 +7,7 @@ use crate::{
     audit_log::{self, EventPage},
     command::Command,
     context::PageContext,
-    humanize::{self, DAY_MILLIS},
+    humanize::DAY_MILLIS,
     node::ConsoleError,
     request::link,
 };
@@ -48,7 +48,7 @@ fn parse_day(label: &str, text: &str) -> Result<Option<UnixMillis>, ConsoleError
         return Ok(None);
     }
     let midnight = format!("{text}T00:00:00Z");
-    let day = humanize::parse_time(&midnight).filter(|day| day.to_string() == midnight);
+    let day = UnixMillis::parse(&midnight).filter(|day| day.to_string() == midnight);
     day.map(Some).ok_or_else(|| {
         ConsoleError::invalid(format!(
             "The {label} “{text:.40}” is not valid. Enter a date from 1970 on, as YYYY-MM-DD."

@@ -55,8 +55,7 @@ fn sink_name(path: &str) -> Option<&str> {
 }
 
 fn parse_time(text: &str) -> Option<SystemTime> {
-    let millis = u64::try_from(tidegate_base::parse_date(text)?).ok()?;
-    Some(UNIX_EPOCH + Duration::from_millis(millis))
+    Some(UNIX_EPOCH + Duration::from_millis(tidegate_base::UnixMillis::parse(text)?.0))
 }
 
 fn digest(path: &str, hash: String, end: &str) -> Option<Digest> {

@@ -56,7 +56,7 @@ struct Header {
 
 impl Header {
     fn search_start(&self) -> SystemTime {
-        let millis = tidegate_base::parse_date(&self.started).and_then(|t| u64::try_from(t).ok());
+        let millis = tidegate_base::UnixMillis::parse(&self.started).map(|time| time.0);
         UNIX_EPOCH + Duration::from_millis(millis.unwrap_or(0)).saturating_sub(MARGIN)
     }
 }

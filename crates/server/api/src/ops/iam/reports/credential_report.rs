@@ -41,7 +41,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Formats a time as ISO 8601 in UTC, to the second.
 fn format_time(millis: u64) -> String {
-    UnixMillis(millis / 1000 * 1000).to_string()
+    UnixMillis(millis).to_string()
 }
 
 fn format_bool(value: bool) -> String {
