@@ -333,7 +333,8 @@ pub(crate) fn check_entity(
     arn: &str,
 ) -> Result<(), ServiceError> {
     let account = Arn::parse(arn).ok().and_then(|arn| arn.account_id());
-    let state = account.and_then(|account| view.account(account).ok());
+    // Without a fenced account's tags, a `Deny` that depends on them would not match.
+    let state = account.map(|account| view.find_account(account)).transpose()?.flatten();
     let subject = state.map_or_else(
         || TargetResource::from_trusted_arn(arn),
         |state| TargetResource::entity_by_arn(state, arn),

@@ -17,7 +17,7 @@ use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{caller_ref_from_session, check_issuer},
     check_caller_status, quarantine_error,
-    quarantine_status::{find_quarantine, foreign_lineage},
+    quarantine_status::{check_lineage_accounts, find_quarantine, foreign_lineage},
     sts::{SessionSpec, issue},
 };
 
@@ -59,6 +59,7 @@ pub fn check_brokered(view: &View, caller: &Caller, now: UnixMillis) -> Result<(
     let is_barred = |state: &AccountState, lineage: &[String]| {
         lineage_user(lineage).is_some_and(|user| state.is_barred_from_sign_in(user, now.0))
     };
+    check_lineage_accounts(view, lineage)?;
     let is_barred_elsewhere = foreign_lineage(lineage).iter().any(|(account, lineage)| {
         let state = AccountId::from_u64(*account).ok().and_then(|id| view.account(id).ok());
         state.is_some_and(|state| is_barred(state, lineage))

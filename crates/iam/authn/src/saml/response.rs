@@ -163,7 +163,9 @@ fn read_assertion(
     check_times(assertion, response, now)?;
     let (recipient, request) = check_audience_and_recipient(assertion, response, expected, now)?;
     result.in_response_to = request.filter(|id| !id.is_empty()).map(str::to_owned);
-    xml::attribute(assertion, "ID").unwrap_or_default().clone_into(&mut result.assertion_id);
+    // The ID is what detects a replayed assertion.
+    let id = xml::attribute(assertion, "ID").filter(|id| !id.is_empty());
+    id.ok_or(malformed("the assertion has no ID"))?.clone_into(&mut result.assertion_id);
     read_subject(assertion, metadata, expected, recipient, &mut result)?;
     read_attributes(assertion, &mut result)?;
     for statement in xml::children(assertion, ASSERTION, "AuthnStatement") {

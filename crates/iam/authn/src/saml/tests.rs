@@ -223,6 +223,17 @@ fn rejects_tampered_response() {
     assert_eq!(provider.verify(&unsigned_response()), Err(SamlError::Signature), "unsigned");
 }
 
+#[test]
+fn rejects_assertion_without_id() {
+    let provider = Provider::new();
+    let verify = |id| {
+        let document = response(&format!("{SIGNATURE_PLACEHOLDER}{}", assertion(id, "ada", "")));
+        provider.verify(&provider.sign_as(&document, "_r1", SIGNATURE))
+    };
+    assert_eq!(verify("_a1").unwrap().assertion_id, "_a1");
+    assert_eq!(verify(""), Err(SamlError::Malformed("the assertion has no ID")));
+}
+
 /// The eight signature wrapping attacks (Somorovsky et al., "On Breaking SAML", 2012), plus
 /// duplicate id and comment attacks.
 #[test]

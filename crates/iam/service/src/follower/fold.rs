@@ -72,7 +72,8 @@ fn decode<M: Message + Default>(value: Bytes) -> Result<M, FoldError> {
 impl State {
     fn apply(&mut self, Entry { key, value }: Entry) -> Result<(), FoldError> {
         if key == PROFILE_KEY {
-            return self.set_profile(decode(value.unwrap_or_default())?);
+            let value = value.ok_or_else(|| FoldError("the profile has no value".to_owned()))?;
+            return self.set_profile(decode(value)?);
         }
         match Key::decode(&key) {
             Some(Key::Registration(_)) => self.directory.apply_record(&record(key, value))?,
