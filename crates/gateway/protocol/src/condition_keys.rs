@@ -178,9 +178,9 @@ impl ConditionKeys {
         if let Some(version) = request.tls_version {
             set("s3:TlsVersion", version);
         }
-        if let Some(Signature { credential, payload_hash, .. }) = request.signature {
+        if let Some(Signature { credential, .. }) = request.signature {
             set("s3:signatureversion", "AWS4-HMAC-SHA256");
-            set("s3:x-amz-content-sha256", payload_hash);
+            set("s3:x-amz-content-sha256", &credential.content_sha256);
             if credential.expires_at.is_some() {
                 let age = request.now.0.saturating_sub(credential.signed_at.0);
                 set("s3:authType", "REST-QUERY-STRING");

@@ -1,7 +1,8 @@
 //! Signature Version 4 for a proxy that does not have the client's secret.
 //!
 //! [`parse`] reduces a request to a [`Signature`], which a node can verify without seeing the
-//! request. [`UpstreamKey`] signs the rebuilt request.
+//! request. [`UpstreamKey`] signs the rebuilt request. The algorithm is in
+//! [`tidegate_authn::sigv4`]; this module adds the rules of S3 and rejects ambiguous requests.
 //!
 //! # The normalized head
 //!
@@ -16,32 +17,27 @@
 //! - `host` is set, also for HTTP/2.
 //! - For services other than S3, the path has no `.`, `..` or empty segments.
 
-mod canonical;
 mod normalize;
 mod params;
 mod upstream;
 
-use core::fmt;
-
 use http::{HeaderMap, HeaderValue, header::HOST, request::Parts};
-use tidegate_authn::{Secret, UNSIGNED_PAYLOAD, payload_hash};
-use tidegate_base::UnixMillis;
+use tidegate_authn::{
+    RequestSignature, UNSIGNED_PAYLOAD, payload_hash,
+    sigv4::{CanonicalRequest, NotCurrent, Query, SKEW_MAX_MILLIS, remove_dots},
+};
+use tidegate_base::{UnixMillis, has_valid_escapes};
 
 use crate::{
     Error, ErrorKind, SignedString,
     syntax::{CONTENT_SHA256, invalid, single},
 };
-use canonical::Query;
-use params::Params;
 
 pub use upstream::{Destination, UpstreamKey};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const S3: &str = "s3";
 const DATE: &str = "x-amz-date";
 const SECURITY_TOKEN: &str = "x-amz-security-token";
-/// Maximum clock skew of a client: 15 minutes, as in S3.
-const SKEW_MAX_MILLIS: u64 = 900_000;
 /// Maximum number of headers, and of query parameters.
 const FIELDS_MAX: usize = 256;
 /// Maximum total size of the headers. [`http::Uri`] has the same limit.
@@ -68,93 +64,57 @@ pub enum Authentication {
     NeedsBody(PendingSignature),
 }
 
-/// The signer and the scope and time of a signature.
-#[derive(Clone, Debug)]
-pub struct Credential {
-    /// The access key ID.
-    pub access_key_id: String,
-    /// The session token of temporary credentials.
-    pub session_token: Option<Secret>,
-    /// The date in the credential scope, such as `20261123`.
-    pub date: String,
-    /// The region in the credential scope: letters, digits, `-`, `_` and `.`.
-    pub region: String,
-    /// The service in the credential scope, with the same characters as the region.
-    pub service: String,
-    /// The signing time.
-    pub signed_at: UnixMillis,
-    /// The expiration time if the request is presigned.
-    pub expires_at: Option<UnixMillis>,
-}
-
 /// The values that a node needs to verify a request's signature.
 #[derive(Clone, Debug)]
 pub struct Signature {
-    /// The values that select the signing key.
-    pub credential: Credential,
+    /// The signer, scope, time and payload hash. The access key ID, region and service consist of
+    /// letters, digits, `-`, `_` and `.`.
+    pub credential: RequestSignature,
     /// The string to sign and the signature.
     pub signed: SignedString,
-    /// The signed hash of the body, or a placeholder such as `UNSIGNED-PAYLOAD`.
-    pub payload_hash: String,
 }
 
 /// A signature whose string to sign depends on a body that has not been read yet.
+#[derive(Debug)]
 pub struct PendingSignature {
-    credential: Credential,
-    /// The canonical request without its last line, the payload hash.
-    canonical: Vec<u8>,
-    signature: [u8; 32],
-}
-
-impl fmt::Debug for PendingSignature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PendingSignature")
-            .field("credential", &self.credential)
-            .finish_non_exhaustive()
-    }
+    credential: RequestSignature,
+    canonical: CanonicalRequest,
 }
 
 impl PendingSignature {
     /// Returns the credential, whose service determines how to route the request.
-    pub fn credential(&self) -> &Credential {
+    pub fn credential(&self) -> &RequestSignature {
         &self.credential
     }
 
     /// Completes the signature with the whole body, as received.
     pub fn with_body(self, body: &[u8]) -> Signature {
-        self.with_hash(payload_hash(body).as_bytes())
+        self.with_hash(payload_hash(body))
     }
 
-    fn with_hash(self, hash: &[u8]) -> Signature {
-        let Self { credential, canonical, signature } = self;
-        let scope = canonical::scope(&credential.date, &credential.region, &credential.service);
-        let string_to_sign =
-            canonical::string_to_sign(credential.signed_at, &scope, canonical, hash);
-        let payload_hash = String::from_utf8_lossy(hash).into_owned();
-        Signature { credential, signed: SignedString { string_to_sign, signature }, payload_hash }
+    fn with_hash(self, hash: String) -> Signature {
+        let Self { mut credential, canonical } = self;
+        credential.content_sha256 = hash;
+        let (string_to_sign, signature) =
+            (credential.string_to_sign(canonical), credential.signature);
+        Signature { credential, signed: SignedString { string_to_sign, signature } }
     }
 }
 
-impl Credential {
-    fn check_time(&self, now: UnixMillis) -> Result<(), Error> {
-        if let Some(expires_at) = self.expires_at {
-            if now > expires_at {
-                let message = format!("Request has expired: it was valid until {expires_at}");
-                return Err(Error::new(ErrorKind::RequestExpired, message));
-            }
-            if self.signed_at <= now {
-                return Ok(());
-            }
+fn check_time(credential: &RequestSignature, now: UnixMillis) -> Result<(), Error> {
+    credential.check_time(SKEW_MAX_MILLIS, now).map_err(|problem| match problem {
+        NotCurrent::Expired(expires_at) => {
+            let message = format!("Request has expired: it was valid until {expires_at}");
+            Error::new(ErrorKind::RequestExpired, message)
         }
-        if self.signed_at.0.abs_diff(now.0) > SKEW_MAX_MILLIS {
+        NotCurrent::Future | NotCurrent::Past => {
             let message = format!(
                 "the request was signed at {}, more than 15 minutes from the server's time, {now}",
-                self.signed_at
+                credential.signed_at
             );
-            return Err(Error::new(ErrorKind::RequestTimeTooSkewed, message));
+            Error::new(ErrorKind::RequestTimeTooSkewed, message)
         }
-        Ok(())
-    }
+    })
 }
 
 /// Parses a request's signature and checks its time. It does not verify the signature.
@@ -168,22 +128,26 @@ pub fn parse(head: &Parts, now: UnixMillis) -> Result<Parsed, Error> {
     if head.headers.len() > FIELDS_MAX || size > HEADER_BYTES_MAX {
         return Err(Error::new(ErrorKind::TooLarge, "the request's headers are too large"));
     }
-    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    let query = query(head)?;
     let mut normalized = head.clone();
     normalized.headers.insert(HOST, host(head)?);
-    let Some(params) = Params::parse(&head.headers, &query)? else {
+    let Some(credential) = params::parse(&head.headers, &query)? else {
         normalize::apply(&mut normalized, head.uri.path(), &query)?;
         return Ok(Parsed { authentication: Authentication::Anonymous, head: normalized });
     };
-    let Params { credential, signed_headers, signature } = params;
-    credential.check_time(now)?;
-    let names = signed_header_names(&signed_headers, &head.headers)?;
-    let canonical = canonical::request(&normalized, &query, &names, &credential.service)?;
+    check_time(&credential, now)?;
+    let names = signed_header_names(&credential, &head.headers)?;
+    if credential.service == S3 {
+        check_escapes(head.uri.path())?;
+    }
+    let headers = header_values(&normalized.headers, &names)?;
+    let canonical =
+        credential.canonical_request(head.method.as_str(), head.uri.path(), &query, &headers);
     normalize::join_repeated(&mut normalized.headers, &names)?;
-    let pending = PendingSignature { credential, canonical, signature };
+    let pending = PendingSignature { credential, canonical };
 
     if pending.credential.service != S3 {
-        normalize::apply(&mut normalized, &canonical::remove_dots(head.uri.path()), &query)?;
+        normalize::apply(&mut normalized, &remove_dots(head.uri.path()), &query)?;
         return Ok(Parsed { authentication: Authentication::NeedsBody(pending), head: normalized });
     }
     normalize::apply(&mut normalized, head.uri.path(), &query)?;
@@ -192,8 +156,22 @@ pub fn parse(head: &Parts, now: UnixMillis) -> Result<Parsed, Error> {
         None if pending.credential.expires_at.is_some() => UNSIGNED_PAYLOAD,
         None => return Err(invalid(format!("missing required header `{CONTENT_SHA256}`"))),
     };
-    let authentication = Authentication::S3(pending.with_hash(hash.as_bytes()));
+    let authentication = Authentication::S3(pending.with_hash(hash.to_owned()));
     Ok(Parsed { authentication, head: normalized })
+}
+
+fn query(head: &Parts) -> Result<Query, Error> {
+    let text = head.uri.query().unwrap_or_default();
+    if text.split('&').filter(|pair| !pair.is_empty()).count() > FIELDS_MAX {
+        return Err(Error::new(ErrorKind::TooLarge, "the query has too many parameters"));
+    }
+    check_escapes(text)?;
+    Ok(Query::parse(text))
+}
+
+fn check_escapes(text: &str) -> Result<(), Error> {
+    let malformed = || invalid("the URI has a malformed percent-encoding");
+    has_valid_escapes(text).then_some(()).ok_or_else(malformed)
 }
 
 /// Returns the `host` header or the URI's authority. If both are present, they must be equal.
@@ -210,12 +188,13 @@ fn host(head: &Parts) -> Result<HeaderValue, Error> {
 }
 
 /// Splits `SignedHeaders`, and checks that it lists every header that must be signed.
-fn signed_header_names<'a>(list: &'a str, headers: &HeaderMap) -> Result<Vec<&'a str>, Error> {
-    let names: Vec<&str> = list.split(';').take(FIELDS_MAX + 1).collect();
-    let is_canonical = names.is_sorted_by(|a, b| a < b) && !list.contains(char::is_uppercase);
-    if names.len() > FIELDS_MAX || !is_canonical {
+fn signed_header_names<'a>(
+    credential: &'a RequestSignature,
+    headers: &HeaderMap,
+) -> Result<Vec<&'a str>, Error> {
+    let Some(names) = credential.signed_header_names(FIELDS_MAX) else {
         return Err(incomplete("`SignedHeaders` must be lowercase, sorted and without duplicates"));
-    }
+    };
     if !names.contains(&"host") {
         return Err(incomplete("`SignedHeaders` must include `host`"));
     }
@@ -228,6 +207,20 @@ fn signed_header_names<'a>(list: &'a str, headers: &HeaderMap) -> Result<Vec<&'a
     Ok(names)
 }
 
+/// Returns every value of each header in `names`.
+fn header_values<'a>(
+    headers: &'a HeaderMap,
+    names: &[&'a str],
+) -> Result<Vec<(&'a str, &'a HeaderValue)>, Error> {
+    if let Some(name) = names.iter().find(|name| !headers.contains_key(**name)) {
+        return Err(incomplete(format!("the signed header `{name:.64}` is missing")));
+    }
+    Ok(names
+        .iter()
+        .flat_map(|&name| headers.get_all(name).iter().map(move |v| (name, v)))
+        .collect())
+}
+
 fn incomplete(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::IncompleteSignature, message)
 }
@@ -235,7 +228,7 @@ fn incomplete(message: impl Into<String>) -> Error {
 /// Normalizes a head without reading its signature.
 #[cfg(test)]
 pub(crate) fn normalized(head: &Parts) -> Result<Parts, Error> {
-    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    let query = query(head)?;
     let mut normalized = head.clone();
     normalized.headers.insert(HOST, host(head)?);
     normalize::apply(&mut normalized, head.uri.path(), &query)?;

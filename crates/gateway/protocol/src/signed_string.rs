@@ -20,12 +20,6 @@ impl fmt::Debug for SignedString {
     }
 }
 
-/// Parses a signature or SHA-256 hash: exactly 64 lowercase hexadecimal digits.
-pub(crate) fn parse_hex(text: &str) -> Option<[u8; 32]> {
-    let is_lowercase = text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    is_lowercase.then(|| hex::decode_to_array(text).ok()).flatten()
-}
-
 /// Parses a decimal number without a sign.
 pub(crate) fn parse_decimal(text: &str) -> Option<u64> {
     text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok()).flatten()

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
+use tidegate_authn::RequestSignature;
 use tidegate_base::UnixMillis;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, SignedString,
     access_log::{Effect, Outcome, PermissionRecord, Statement},
     condition_keys::{PermissionKeys, RequestFacts},
     payload::Batch,
-    signature::{Credential, Signature},
+    signature::Signature,
 };
 pub(crate) use tidegate_proto::gateway::v1::Signer;
 use tidegate_proto::{
@@ -201,7 +202,7 @@ pub(crate) async fn revalidate(gateway: &Gateway, signature: &Signature) -> Resu
 /// Has a node verify the signatures of a streamed body.
 pub(crate) async fn verify_chunks(
     gateway: &Gateway,
-    credential: &Credential,
+    credential: &RequestSignature,
     batch: &Batch,
 ) -> Result<(), Error> {
     let request = pb::VerifySignaturesRequest {
@@ -329,7 +330,7 @@ fn effect(decision: &decision::Decision) -> Effect {
 }
 
 /// Converts the reason why a node rejected a client to the error that AWS returns.
-fn rejection(error: &DecisionError, credential: &Credential) -> Error {
+fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
     let is_s3 = credential.service == "s3";
     let (kind, message) = match error.reason() {
         ErrorReason::InvalidClientTokenId | ErrorReason::AccountNotFound => (
@@ -384,15 +385,14 @@ fn invalid_response() -> Error {
     Error::new(ErrorKind::Unavailable, "The authorization service returned an invalid response")
 }
 
-fn to_wire_credential(credential: &Credential) -> pb::Credential {
+fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
     let timestamp = |time: UnixMillis| prost_types::Timestamp {
         seconds: i64::try_from(time.0 / 1000).unwrap_or(i64::MAX),
         nanos: 0,
     };
-    let token = credential.session_token.as_ref();
     pb::Credential {
         access_key_id: credential.access_key_id.clone(),
-        session_token: token.map(|token| token.expose().to_owned()).unwrap_or_default(),
+        session_token: credential.session_token.clone().unwrap_or_default(),
         region: credential.region.clone(),
         service: credential.service.clone(),
         signed_at: Some(timestamp(credential.signed_at)),

@@ -3,7 +3,7 @@
 //! Verification is a pure function of bytes, keys and a time that the caller passes in; this crate
 //! does no I/O.
 //!
-//! - AWS Signature Version 4: [`RequestSignature`], [`SigningKey`], [`SigningKeyCache`].
+//! - AWS Signature Version 4 ([`sigv4`]): [`RequestSignature`] and [`RequestSigner`].
 //! - Encryption and authentication with the cluster key: [`ClusterKey`], [`Session`], [`Mac`].
 //! - Federation: [`IdentityToken`] for OIDC and [`verify_saml`] for SAML.
 //! - Console sign-in: [`hash_password`] and the TOTP [`Seed`].
@@ -33,7 +33,7 @@ mod saml;
 mod seal;
 mod secret;
 mod session;
-mod sigv4;
+pub mod sigv4;
 mod ssh_key;
 mod totp;
 mod verified;
@@ -70,8 +70,8 @@ pub use session::{
 };
 pub use sigv4::{
     AuthnError, CachedKey, HttpRequest, RELAY_HEADER, RELAY_PATH, RelayHeader, RelayedCredential,
-    RequestSignature, SigningKey, SigningKeyCache, UNSIGNED_PAYLOAD, amz_date, is_own_service,
-    payload_hash, sign, sign_put, sign_request, string_to_sign,
+    RequestSignature, RequestSigner, SigningKey, SigningKeyCache, UNSIGNED_PAYLOAD, amz_date,
+    is_own_service, payload_hash,
 };
 pub use ssh_key::{SshKey, SshKeyError};
 pub use totp::{SEED_BYTES, Seed, SeedError};

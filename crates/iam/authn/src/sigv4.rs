@@ -1,7 +1,22 @@
-//! Signature Version 4 for gRPC, as specified in `docs/reference/signing.md`. The variant for AWS's
-//! own services is in `http.rs`.
+//! Signature Version 4: the one implementation of parsing, canonicalization, key derivation,
+//! verification and signing.
+//!
+//! Each protocol adds its own rules and error messages:
+//!
+//! | | gRPC (`grpc.rs`) | AWS APIs (`http.rs`) | gateway (`tidegate-gateway-protocol`) |
+//! |--|--|--|--|
+//! | clock skew | 5 minutes | 15 minutes | 15 minutes |
+//! | presigned | no | for 15 minutes | for `X-Amz-Expires`, up to 7 days |
+//! | must sign | host, date, token, hash | host, date, token | host and all `x-amz-*` headers |
+//! | payload hash | declared | computed | declared for S3, otherwise computed |
+//! | malformed escapes | signed as they are | signed as they are | rejected |
+//!
+//! A gateway has no secrets, so it sends the string to sign to a node (`relayed.rs`).
 
+mod canonical;
+mod grpc;
 mod http;
+mod params;
 mod relay_header;
 mod relayed;
 
@@ -9,21 +24,26 @@ use std::collections::{BTreeMap, VecDeque};
 
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
-use subtle::ConstantTimeEq;
 use tidegate_base::UnixMillis;
 
 use crate::{IssuerSignature, Secret, VerifiedSignatures};
 
+pub use canonical::{CanonicalRequest, Query, remove_dots};
 pub use http::HttpRequest;
+pub use params::{Malformed, parse_hex};
 pub use relay_header::{RELAY_HEADER, RELAY_PATH, RelayHeader};
 pub use relayed::{RelayedCredential, is_own_service};
 
 /// The `x-amz-content-sha256` value for an unsigned payload, used for streams over TLS.
 pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
-/// Maximum clock skew of a client: five minutes, as in AWS.
-const SKEW_MAX_MILLIS: u64 = 300_000;
+/// Maximum clock skew of an AWS client: 15 minutes, as in IAM, STS and S3.
+pub const SKEW_MAX_MILLIS: u64 = 15 * 60_000;
+/// Maximum validity of a presigned URL, as in S3.
+pub const PRESIGNED_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const SERVICE: &str = "tidegate";
+const GRPC_SERVICE: &str = "tidegate";
+/// Maximum number of signed headers in a request to a node.
+const SIGNED_HEADERS_MAX: usize = 64;
 /// Maximum number of cached signing keys. The oldest is evicted first.
 const KEYS_MAX: usize = 4_096;
 /// Maximum number of keys granted by voters that are cached per day. Further grants are dropped.
@@ -66,27 +86,48 @@ pub enum AuthnError {
     WrongScope(String),
 }
 
+/// The reason why a signature is not valid at some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotCurrent {
+    /// The signing time is too far in the future.
+    Future,
+    /// The signing time is too far in the past, and the request is not presigned.
+    Past,
+    /// The presigned request expired at this time.
+    Expired(UnixMillis),
+}
+
 /// A request's parsed signature, not yet verified.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RequestSignature {
     /// The access key id.
     pub access_key_id: String,
+    /// The session token, if any.
+    pub session_token: Option<String>,
     /// The date in the credential scope, such as `20261123`.
     pub date: String,
     /// The region in the credential scope.
     pub region: String,
     /// The service in the credential scope.
     pub service: String,
-    /// The signing time, such as `20261123T210000Z`.
-    pub amz_date: String,
-    /// The hex-encoded payload hash, or [`UNSIGNED_PAYLOAD`].
+    /// The signing time.
+    pub signed_at: UnixMillis,
+    /// The expiration time if the request is presigned.
+    pub expires_at: Option<UnixMillis>,
+    /// The hex-encoded payload hash, or a placeholder such as [`UNSIGNED_PAYLOAD`]. It is empty
+    /// until the protocol has determined it.
     pub content_sha256: String,
-    /// The session token, if any.
-    pub session_token: Option<String>,
+    /// The signature that the client presented.
+    pub signature: [u8; 32],
+    /// The signing time, such as `20261123T210000Z`.
+    amz_date: String,
     signed_headers: String,
-    signature: [u8; 32],
-    /// The validity period of a presigned request.
-    presigned_ttl_ms: Option<u64>,
+}
+
+impl core::fmt::Debug for RequestSignature {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "RequestSignature({}/{})", self.access_key_id, self.scope())
+    }
 }
 
 /// A signing key derived for one access key, day, region and service.
@@ -127,6 +168,12 @@ impl SigningKey {
 
     fn from_bytes(bytes: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, bytes))
+    }
+
+    /// Checks a signature in constant time.
+    fn verify(&self, string_to_sign: &str, signature: &[u8]) -> Result<(), AuthnError> {
+        hmac::verify(&self.0, string_to_sign.as_bytes(), signature)
+            .map_err(|_| AuthnError::SignatureDoesNotMatch)
     }
 }
 
@@ -258,160 +305,47 @@ pub fn amz_date(now: UnixMillis) -> String {
     now.to_string().chars().filter(|c| !matches!(c, '-' | ':')).collect()
 }
 
-fn parse_amz_date(text: &str) -> Option<u64> {
-    let part = |from: usize, to: usize| text.get(from..to);
-    if text.len() != 16 {
-        return None;
+/// The credentials and the scope with which requests are signed.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestSigner<'a> {
+    /// The access key id.
+    pub access_key_id: &'a str,
+    /// The secret access key.
+    pub secret: &'a Secret,
+    /// The region in the credential scope.
+    pub region: &'a str,
+    /// The service in the credential scope: `tidegate` for gRPC.
+    pub service: &'a str,
+}
+
+impl RequestSigner<'_> {
+    /// Returns the `authorization` header for a request with the raw `path`. `headers` are the
+    /// signed headers, sorted by name, and must include `host` and the `x-amz-date` of `now`.
+    pub fn authorization(
+        &self,
+        method: &str,
+        path: &str,
+        query: &Query,
+        headers: &[(&str, impl AsRef<[u8]>)],
+        content_sha256: &str,
+        now: UnixMillis,
+    ) -> String {
+        let Self { access_key_id, secret, region, service } = *self;
+        let (path, time) = (canonical::path(path, service), amz_date(now));
+        let date = format!("{time:.8}");
+        let request = CanonicalRequest::new(method, &path, &query.canonical(false), headers);
+        let (names, scope) = (request.names.clone(), canonical::scope(&date, region, service));
+        let key = derive_key_bytes(secret, &date, region, service);
+        let text = request.string_to_sign(&time, &scope, content_sha256);
+        let signature = hex::encode(hmac_sha256(key.as_ref(), &text));
+        format!(
+            "{ALGORITHM} Credential={access_key_id}/{scope}, SignedHeaders={names}, \
+             Signature={signature}"
+        )
     }
-    let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
-    let (hour, minute, second) = (part(9, 11)?, part(11, 13)?, part(13, 15)?);
-    let iso = [year, "-", month, "-", day, "T", hour, ":", minute, ":", second, "Z"].concat();
-    u64::try_from(tidegate_base::parse_date(&iso)?).ok()
-}
-
-/// Returns the string to sign for a gRPC request. `headers` are the signed headers, sorted by name.
-pub fn string_to_sign(
-    path: &str,
-    headers: &[(&str, &str)],
-    content_sha256: &str,
-    amz_date: &str,
-    region: &str,
-) -> String {
-    let mut canonical = String::with_capacity(512);
-    canonical.extend(["POST\n", path, "\n\n"]);
-    for &(name, value) in headers {
-        canonical.extend([name, ":", value.trim(), "\n"]);
-    }
-    canonical.push('\n');
-    for (n, &(name, _)) in headers.iter().enumerate() {
-        canonical.extend([if n > 0 { ";" } else { "" }, name]);
-    }
-    canonical.extend(["\n", content_sha256]);
-    string_to_sign_for(&canonical, amz_date, region, SERVICE)
-}
-
-/// Returns the string to sign for a canonical request.
-fn string_to_sign_for(canonical: &str, amz_date: &str, region: &str, service: &str) -> String {
-    let date = amz_date.get(..8).unwrap_or_default();
-    let hash = payload_hash(canonical.as_bytes());
-    [ALGORITHM, "\n", amz_date, "\n", date, "/", region, "/", service, "/aws4_request\n", &hash]
-        .concat()
-}
-
-/// Returns the `authorization` header for an S3 `PutObject`. `headers` must be sorted by name and
-/// include `host`, `x-amz-content-sha256` and `x-amz-date`. `path` must not need encoding.
-pub fn sign_put(
-    access_key_id: &str,
-    secret: &Secret,
-    region: &str,
-    path: &str,
-    headers: &[(&str, &str)],
-) -> String {
-    sign_request(access_key_id, secret, (region, "s3"), ("PUT", path), headers)
-}
-
-/// Like [`sign_put`], for any service and method.
-pub fn sign_request(
-    access_key_id: &str,
-    secret: &Secret,
-    (region, service): (&str, &str),
-    (method, path): (&str, &str),
-    headers: &[(&str, &str)],
-) -> String {
-    let header =
-        |wanted: &str| headers.iter().find(|(name, _)| *name == wanted).map_or("", |h| h.1);
-    let (amz_date, hash) = (header("x-amz-date"), header("x-amz-content-sha256"));
-    let lines: String = headers.iter().flat_map(|(name, value)| [name, ":", value, "\n"]).collect();
-    let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-    let signed = string_to_sign_for(
-        &format!("{method}\n{path}\n\n{lines}\n{names}\n{hash}"),
-        amz_date,
-        region,
-        service,
-    );
-    let date = amz_date.get(..8).unwrap_or_default();
-    let signature = hex::encode(hmac::sign(
-        &SigningKey::new(secret, date, region, service).0,
-        signed.as_bytes(),
-    ));
-    format!(
-        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{service}/aws4_request, \
-         SignedHeaders={names}, Signature={signature}"
-    )
-}
-
-/// Returns the `authorization` header for a gRPC request. `headers` are the signed headers, sorted
-/// by name.
-pub fn sign(
-    key: &SigningKey,
-    access_key_id: &str,
-    path: &str,
-    headers: &[(&str, &str)],
-    content_sha256: &str,
-    amz_date: &str,
-    region: &str,
-) -> String {
-    let signed = string_to_sign(path, headers, content_sha256, amz_date, region);
-    let signature = hex::encode(hmac::sign(&key.0, signed.as_bytes()));
-    let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
-    let date = amz_date.get(..8).unwrap_or_default();
-    format!(
-        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{SERVICE}/aws4_request, \
-         SignedHeaders={}, Signature={signature}",
-        names.join(";")
-    )
 }
 
 impl RequestSignature {
-    /// Parses the signature of a gRPC request. `header` looks up a header by its lowercase name.
-    pub fn parse<'h>(header: &impl Fn(&str) -> Option<&'h str>) -> Result<Self, AuthnError> {
-        let authorization =
-            header("authorization").ok_or(AuthnError::MissingAuthenticationToken)?;
-        let incomplete = AuthnError::IncompleteSignature;
-        let rest = authorization
-            .strip_prefix(ALGORITHM)
-            .ok_or(incomplete("the algorithm must be AWS4-HMAC-SHA256"))?;
-        let (mut credential, mut signed_headers, mut signature) = (None, None, None);
-        for part in rest.split(',') {
-            match part.trim().split_once('=') {
-                Some(("Credential", value)) => credential = Some(value),
-                Some(("SignedHeaders", value)) => signed_headers = Some(value),
-                Some(("Signature", value)) => signature = Some(value),
-                _ => return Err(incomplete("`authorization` has an unknown parameter")),
-            }
-        }
-        let credential = credential.ok_or(incomplete("`Credential` is missing"))?;
-        let [id, date, region, SERVICE, "aws4_request"] =
-            *credential.split('/').collect::<Vec<_>>()
-        else {
-            return Err(incomplete("`Credential` must be KEY/DATE/REGION/tidegate/aws4_request"));
-        };
-        let mut bytes = [0; 32];
-        let signature = signature.ok_or(incomplete("`Signature` is missing"))?;
-        hex::decode_to_slice(signature, &mut bytes)
-            .map_err(|_| incomplete("`Signature` must be 64 hexadecimal digits"))?;
-        let amz_date = header("x-amz-date").ok_or(incomplete("`x-amz-date` is missing"))?;
-        if amz_date.get(..8) != Some(date) {
-            return Err(incomplete("the credential's date must match `x-amz-date`"));
-        }
-        Ok(Self {
-            access_key_id: id.to_owned(),
-            date: date.to_owned(),
-            region: region.to_owned(),
-            service: SERVICE.to_owned(),
-            amz_date: amz_date.to_owned(),
-            content_sha256: header("x-amz-content-sha256")
-                .ok_or(incomplete("`x-amz-content-sha256` is missing"))?
-                .to_owned(),
-            session_token: header("x-amz-security-token").map(str::to_owned),
-            signed_headers: signed_headers
-                .ok_or(incomplete("`SignedHeaders` is missing"))?
-                .to_owned(),
-            signature: bytes,
-            presigned_ttl_ms: None,
-        })
-    }
-
     /// Returns an id that is unique to the signed request. Only the signer can produce a different
     /// id for the same request.
     pub fn signature_id(&self) -> String {
@@ -428,49 +362,46 @@ impl RequestSignature {
         self.content_sha256 != UNSIGNED_PAYLOAD
     }
 
-    /// Verifies the time and the signature. The caller must check that the payload matches its
-    /// hash.
-    pub fn verify<'h>(
-        &self,
-        key: &SigningKey,
-        path: &str,
-        header: &impl Fn(&str) -> Option<&'h str>,
-        now: UnixMillis,
-    ) -> Result<(), AuthnError> {
-        let incomplete = AuthnError::IncompleteSignature;
-        let signed_at = parse_amz_date(&self.amz_date)
-            .ok_or(incomplete("`x-amz-date` must have the form 20261123T210000Z"))?;
-        let skew = signed_at.abs_diff(now.0);
-        if skew > SKEW_MAX_MILLIS {
-            return Err(AuthnError::RequestTimeTooSkewed {
-                signed: self.amz_date.clone(),
-                off_seconds: skew / 1000,
-            });
+    /// Checks that the signature is valid at `now`, allowing for a difference between the clocks.
+    pub fn check_time(&self, skew_max_millis: u64, now: UnixMillis) -> Result<(), NotCurrent> {
+        let is_skewed = self.signed_at.0.abs_diff(now.0) > skew_max_millis;
+        match self.expires_at {
+            Some(expires_at) if now > expires_at => Err(NotCurrent::Expired(expires_at)),
+            _ if is_skewed && self.signed_at > now => Err(NotCurrent::Future),
+            None if is_skewed => Err(NotCurrent::Past),
+            _ => Ok(()),
         }
-        let mut headers = Vec::with_capacity(4);
-        for name in self.signed_headers.split(';') {
-            let value = header(name).ok_or(incomplete("a signed header is missing"))?;
-            headers.push((name, value));
-        }
-        let covers = |name: &str| headers.iter().any(|(n, _)| *n == name);
-        if !covers("host") || !covers("x-amz-date") || !covers("x-amz-content-sha256") {
-            return Err(incomplete("host, x-amz-date and x-amz-content-sha256 must be signed"));
-        }
-        if self.session_token.is_some() && !covers("x-amz-security-token") {
-            return Err(incomplete("x-amz-security-token must be signed"));
-        }
-        let signed =
-            string_to_sign(path, &headers, &self.content_sha256, &self.amz_date, &self.region);
-        self.check_signature(key, &signed)
     }
 
-    fn check_signature(&self, key: &SigningKey, signed: &str) -> Result<(), AuthnError> {
-        let expected = hmac::sign(&key.0, signed.as_bytes());
-        if bool::from(expected.as_ref().ct_eq(&self.signature)) {
-            Ok(())
-        } else {
-            Err(AuthnError::SignatureDoesNotMatch)
-        }
+    /// Returns the names of the signed headers. Returns `None` unless they are lowercase, sorted,
+    /// distinct and at most `count_max`.
+    pub fn signed_header_names(&self, count_max: usize) -> Option<Vec<&str>> {
+        let names: Vec<&str> = self.signed_headers.split(';').take(count_max + 1).collect();
+        let is_canonical =
+            names.is_sorted_by(|a, b| a < b) && !self.signed_headers.contains(char::is_uppercase);
+        (names.len() <= count_max && is_canonical).then_some(names)
+    }
+
+    /// Returns the canonical request for the raw `path`. `headers` has every value of each of the
+    /// [signed headers](Self::signed_header_names), in that order.
+    pub fn canonical_request(
+        &self,
+        method: &str,
+        path: &str,
+        query: &Query,
+        headers: &[(&str, impl AsRef<[u8]>)],
+    ) -> CanonicalRequest {
+        let query = query.canonical(self.expires_at.is_some());
+        CanonicalRequest::new(method, &canonical::path(path, &self.service), &query, headers)
+    }
+
+    /// Completes a canonical request with `content_sha256`, and returns the string to sign.
+    pub fn string_to_sign(&self, request: CanonicalRequest) -> String {
+        request.string_to_sign(&self.amz_date, &self.scope(), &self.content_sha256)
+    }
+
+    fn scope(&self) -> String {
+        canonical::scope(&self.date, &self.region, &self.service)
     }
 }
 

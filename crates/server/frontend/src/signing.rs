@@ -9,7 +9,7 @@ use tidegate_api::{
     Api,
     request::{Source, TOKEN_HEADER},
 };
-use tidegate_authn::{Secret, amz_date, payload_hash, sign_request};
+use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::Query};
 use tidegate_aws_protocol::{GLOBAL_REGION, HINT_HEADER};
 use tidegate_console::node::IamResponse;
 use tidegate_net::platform::random_id;
@@ -36,13 +36,14 @@ impl Signer<'_> {
     /// Builds the head of a signed request.
     pub(crate) fn signed_head(
         &self,
-        scope: (&str, &str),
+        (region, service): (&str, &str),
         path: &str,
         content_type: &str,
         payload: &[u8],
     ) -> Result<Parts, http::Error> {
         let platform = self.api.cluster.platform.as_ref();
-        let (hash, date) = (payload_hash(payload), amz_date(platform.real_wall()));
+        let now = platform.real_wall();
+        let (hash, date) = (payload_hash(payload), amz_date(now));
         // Without it, a voter would treat two identical requests within a second as a retry.
         let invocation_id = hex::encode(random_id(platform));
         let mut headers = vec![
@@ -54,8 +55,9 @@ impl Signer<'_> {
         if !self.token.is_empty() {
             headers.push(("x-amz-security-token", self.token));
         }
-        let signature =
-            sign_request(self.access_key_id, self.secret, scope, ("POST", path), &headers);
+        let Self { access_key_id, secret, .. } = *self;
+        let signer = RequestSigner { access_key_id, secret, region, service };
+        let signature = signer.authorization("POST", path, &Query::default(), &headers, &hash, now);
         let mut request = Request::post(path)
             .header(header::AUTHORIZATION, signature)
             .header(header::CONTENT_TYPE, content_type)

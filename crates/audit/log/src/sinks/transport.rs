@@ -13,7 +13,7 @@ use tidegate_audit::{
     LoggedEvent, alarms,
     files::{self, File},
 };
-use tidegate_authn::{Secret, amz_date, payload_hash, sign_put};
+use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::Query};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_base::UnixMillis;
 use tidegate_cluster::config::audit::SinkTarget;
@@ -101,13 +101,10 @@ pub(super) async fn put(
         ]);
     }
     let region = if target.region.is_empty() { GLOBAL_REGION } else { &target.region };
-    let signed = sign_put(
-        &target.access_key_id,
-        &Secret::new(target.secret.clone()),
-        region,
-        &path,
-        &headers,
-    );
+    let secret = &Secret::new(target.secret.clone());
+    let signed =
+        RequestSigner { access_key_id: &target.access_key_id, secret, region, service: "s3" }
+            .authorization("PUT", &path, &Query::default(), &headers, &hash, now);
     let request = Request::put(&path).header("authorization", signed);
     let request =
         headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));

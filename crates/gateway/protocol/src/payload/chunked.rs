@@ -9,9 +9,10 @@
 
 use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
+use tidegate_authn::sigv4::parse_hex;
 
 use super::{Batch, incomplete};
-use crate::{Error, ErrorKind, signed_string::parse_hex};
+use crate::{Error, ErrorKind};
 
 /// Maximum size of a chunk's header line, or of everything after the last chunk.
 const FRAMING_BYTES_MAX: usize = 512;

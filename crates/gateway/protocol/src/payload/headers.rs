@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{self, SHA256};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, request::Parts};
 use md5::Md5;
-use tidegate_authn::UNSIGNED_PAYLOAD;
+use tidegate_authn::{UNSIGNED_PAYLOAD, sigv4::parse_hex};
 
 use super::{
     Batch, Chunked, Verifier,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, SignedString,
-    signed_string::{parse_decimal, parse_hex},
+    signed_string::parse_decimal,
     syntax::{CONTENT_SHA256, single},
 };
 

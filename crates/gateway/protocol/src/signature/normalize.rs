@@ -28,7 +28,7 @@ pub(super) fn apply(head: &mut Parts, path: &str, query: &Query) -> Result<(), E
     }
     let mut target = path.to_owned();
     let mut hoisted = HeaderMap::new();
-    for (name, value) in query.0.iter().filter(|(name, _)| !is_presigned_param(name)) {
+    for (name, value) in query.pairs().iter().filter(|(name, _)| !is_presigned_param(name)) {
         if name.get(..6).is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-")) {
             let value: Vec<u8> = percent_decode_str(value).collect();
             let (name, value) = header(&percent_decode_str(name).decode_utf8_lossy(), &value)?;

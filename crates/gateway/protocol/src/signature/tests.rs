@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::Request;
 use proptest::{collection::vec, prelude::*, sample::select};
-use tidegate_authn::{HttpRequest, RequestSignature, SigningKey};
+use tidegate_authn::{HttpRequest, Secret, SigningKey};
 
 use super::*;
 use crate::UpstreamBody;
@@ -41,7 +41,7 @@ fn verifies_published_and_recorded_requests() {
     for sample in recorded().into_iter().chain(published_uploads()) {
         let signature = signature(&head(&sample.head), &sample.body, sample.time()).unwrap();
         assert!(is_valid(SECRET, &signature.signed), "{}", sample.name);
-        let token = signature.credential.session_token.as_ref().map(Secret::expose);
+        let token = signature.credential.session_token.as_deref();
         let is_recorded = !sample.name.starts_with("published");
         assert_eq!(token, is_recorded.then_some("session/token+1="), "{}", sample.name);
     }

@@ -1,16 +1,13 @@
 //! Signing of rebuilt requests with the upstream's key.
 
-use aws_lc_rs::hmac;
 use http::{
     HeaderName, HeaderValue, Method, Request,
     header::{CONTENT_LENGTH, HOST},
 };
-use tidegate_authn::{Secret, SigningKey, amz_date, payload_hash};
+use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash};
 use tidegate_base::UnixMillis;
 
-use super::{
-    ALGORITHM, CONTENT_SHA256, DATE, Query, S3, SECURITY_TOKEN, canonical, invalid, single,
-};
+use super::{CONTENT_SHA256, DATE, S3, SECURITY_TOKEN, header_values, invalid, query, single};
 use crate::{Error, UpstreamBody};
 
 /// The gateway's own credentials for the upstream.
@@ -67,8 +64,7 @@ impl UpstreamKey {
                 .to_owned(),
         };
         head.headers.insert(HOST, value(host)?);
-        let time = amz_date(now);
-        head.headers.insert(DATE, value(&time)?);
+        head.headers.insert(DATE, value(&amz_date(now))?);
         head.headers.remove(CONTENT_SHA256);
         if service == S3 {
             head.headers.insert(CONTENT_SHA256, value(&hash)?);
@@ -83,19 +79,11 @@ impl UpstreamKey {
             matches!(*n, "host" | "content-md5" | "content-type") || n.starts_with("x-amz-")
         });
         names.sort_unstable();
-        let query = Query::parse(head.uri.query().unwrap_or_default())?;
-        let request = canonical::request(&head, &query, &names, service)?;
-        let date = time.get(..8).unwrap_or_default();
-        let scope = canonical::scope(date, region, service);
-        let text = canonical::string_to_sign(now, &scope, request, hash.as_bytes());
-        let key = SigningKey::derive_bytes(&self.secret, date, region, service);
-        let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes());
-        let authorization = format!(
-            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={}, Signature={}",
-            self.access_key_id,
-            names.join(";"),
-            hex::encode(signature)
-        );
+        let headers = header_values(&head.headers, &names)?;
+        let (method, path, query) = (head.method.as_str(), head.uri.path(), query(&head)?);
+        let Self { access_key_id, secret, .. } = self;
+        let signer = RequestSigner { access_key_id, secret, region, service };
+        let authorization = signer.authorization(method, path, &query, &headers, &hash, now);
         head.headers.insert("authorization", sensitive(&authorization)?);
         Ok(Request::from_parts(head, body))
     }

@@ -12,7 +12,7 @@ use std::{fmt, net::IpAddr};
 
 use tidegate_base::UnixMillis;
 
-use super::{AuthnError, HttpRequest, SERVICE, SigningKey, amz_date, payload_hash, sign};
+use super::{AuthnError, GRPC_SERVICE, HttpRequest, Query, RequestSigner, amz_date, payload_hash};
 use crate::Secret;
 
 /// The name of the header. In a response, it marks a rejection of the gateway's header.
@@ -52,14 +52,15 @@ impl RelayHeader {
             address: address.to_canonical(),
             tls: tls.to_owned(),
             body_hash: payload_hash(request.body),
-            amz_date: amz_date(UnixMillis(now.0 / 1000 * 1000)),
+            amz_date: amz_date(now),
             session_token: session_token.unwrap_or_default().to_owned(),
             authorization: String::new(),
         };
-        let (hash, time) = (header.payload_hash(request), &header.amz_date);
-        let key = SigningKey::new(secret, time.get(..8).unwrap_or_default(), REGION, SERVICE);
+        let signer = RequestSigner { access_key_id, secret, region: REGION, service: GRPC_SERVICE };
+        let hash = header.payload_hash(request);
         let signed = header.signed_headers(&hash);
-        header.authorization = sign(&key, access_key_id, RELAY_PATH, &signed, &hash, time, REGION);
+        header.authorization =
+            signer.authorization("POST", RELAY_PATH, &Query::default(), &signed, &hash, now);
         header
     }
 
@@ -126,7 +127,7 @@ impl RelayHeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RequestSignature;
+    use crate::{RequestSignature, SigningKey};
 
     const NOW: UnixMillis = UnixMillis(1_795_467_600_123);
 

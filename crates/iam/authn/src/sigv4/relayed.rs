@@ -3,15 +3,13 @@
 //! The gateway sends the string to sign instead of the request. Its first three lines must match
 //! the credential, so that the time and scope that are checked are the ones that were signed.
 
-use aws_lc_rs::hmac;
 use tidegate_base::UnixMillis;
 
-use super::{ALGORITHM, AuthnError, RequestSignature, SigningKey, amz_date};
+use super::{
+    ALGORITHM, AuthnError, NotCurrent, PRESIGNED_MILLIS_MAX, RequestSignature, SKEW_MAX_MILLIS,
+    SigningKey, amz_date,
+};
 
-/// Maximum clock skew of a client, as in S3.
-const SKEW_MAX_MILLIS: u64 = 15 * 60_000;
-/// Maximum validity of a presigned URL, as in S3.
-const PRESIGNED_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
 /// How long after a request was signed the chunks of its body are accepted.
 const UPLOAD_MILLIS_MAX: u64 = 24 * 3_600_000;
 /// The start of the year 10000, which `x-amz-date` cannot express.
@@ -31,16 +29,9 @@ pub fn is_own_service(service: &str) -> bool {
 }
 
 /// The signer, scope and time of a relayed signature, not yet verified.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct RelayedCredential {
     scope: RequestSignature,
-    signed_at: u64,
-}
-
-impl core::fmt::Debug for RelayedCredential {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "RelayedCredential({})", self.scope.access_key_id)
-    }
 }
 
 fn is_name(text: &str) -> bool {
@@ -50,6 +41,11 @@ fn is_name(text: &str) -> bool {
 
 fn is_hash(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn not_current() -> AuthnError {
+    let message = "The difference between the request time and the current time is too large.";
+    AuthnError::SignatureNotCurrent(message.to_owned())
 }
 
 impl RelayedCredential {
@@ -75,12 +71,10 @@ impl RelayedCredential {
         if signed_at >= TIME_LIMIT_MILLIS {
             return Err(incomplete("the signing time is out of range"));
         }
-        let validity = |expires_at: UnixMillis| {
-            let millis = expires_at.0.checked_sub(signed_at);
-            millis
-                .filter(|millis| *millis <= PRESIGNED_MILLIS_MAX)
-                .ok_or(incomplete("a presigned URL must expire within 604800 seconds"))
-        };
+        let validity = signed_at..=signed_at + PRESIGNED_MILLIS_MAX;
+        if expires_at.is_some_and(|expires_at| !validity.contains(&expires_at.0)) {
+            return Err(incomplete("a presigned URL must expire within 604800 seconds"));
+        }
         let amz_date = amz_date(UnixMillis(signed_at));
         let scope = RequestSignature {
             access_key_id,
@@ -92,9 +86,10 @@ impl RelayedCredential {
             session_token,
             signed_headers: String::new(),
             signature: [0; 32],
-            presigned_ttl_ms: expires_at.map(validity).transpose()?,
+            signed_at: UnixMillis(signed_at),
+            expires_at,
         };
-        Ok(Self { scope, signed_at })
+        Ok(Self { scope })
     }
 
     /// Returns the access key and scope, for looking up the signing key.
@@ -113,10 +108,10 @@ impl RelayedCredential {
         signature: &[u8],
         now: UnixMillis,
     ) -> Result<(), AuthnError> {
-        match self.scope.presigned_ttl_ms {
-            Some(ttl) if now.0 > self.signed_at + ttl => return Err(AuthnError::RequestExpired),
-            ttl => self.check_age(ttl.unwrap_or(SKEW_MAX_MILLIS), now)?,
-        }
+        self.scope.check_time(SKEW_MAX_MILLIS, now).map_err(|problem| match problem {
+            NotCurrent::Expired(_) => AuthnError::RequestExpired,
+            NotCurrent::Future | NotCurrent::Past => not_current(),
+        })?;
         self.verify(key, &[(ALGORITHM, 1)], string_to_sign, signature)
     }
 
@@ -132,18 +127,12 @@ impl RelayedCredential {
         signature: &[u8],
         now: UnixMillis,
     ) -> Result<(), AuthnError> {
-        self.check_age(UPLOAD_MILLIS_MAX, now)?;
-        self.verify(key, &BODY_ALGORITHMS, string_to_sign, signature)
-    }
-
-    fn check_age(&self, age_max: u64, now: UnixMillis) -> Result<(), AuthnError> {
-        let limit = if self.signed_at > now.0 { SKEW_MAX_MILLIS } else { age_max };
-        if self.signed_at.abs_diff(now.0) <= limit {
-            return Ok(());
+        if now.0 > self.scope.signed_at.0 + UPLOAD_MILLIS_MAX
+            || self.scope.check_time(SKEW_MAX_MILLIS, now) == Err(NotCurrent::Future)
+        {
+            return Err(not_current());
         }
-        Err(AuthnError::SignatureNotCurrent(
-            "The difference between the request time and the current time is too large.".to_owned(),
-        ))
+        self.verify(key, &BODY_ALGORITHMS, string_to_sign, signature)
     }
 
     fn verify(
@@ -153,18 +142,15 @@ impl RelayedCredential {
         string_to_sign: &str,
         signature: &[u8],
     ) -> Result<(), AuthnError> {
-        let RequestSignature { amz_date, date, region, service, .. } = &self.scope;
-        let header = format!("\n{amz_date}\n{date}/{region}/{service}/aws4_request\n");
+        let header = format!("\n{}\n{}\n", self.scope.amz_date, self.scope.scope());
         let is_well_formed =
             string_to_sign.split_once(&header).is_some_and(|(algorithm, hashes)| {
                 hashes.split('\n').all(is_hash)
                     && algorithms.contains(&(algorithm, hashes.split('\n').count()))
             });
-        // `hmac::verify` compares in constant time.
-        if is_well_formed && hmac::verify(&key.0, string_to_sign.as_bytes(), signature).is_ok() {
-            Ok(())
-        } else {
-            Err(AuthnError::SignatureDoesNotMatch)
+        if !is_well_formed {
+            return Err(AuthnError::SignatureDoesNotMatch);
         }
+        key.verify(string_to_sign, signature)
     }
 }

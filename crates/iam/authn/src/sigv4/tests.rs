@@ -18,13 +18,12 @@ const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
 const PATH: &str = "/tidegate.iam.v1.IamService/CreateUser";
 const BODY: &[u8] = b"\x0a\x03ada";
 
+fn secret() -> Secret {
+    Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".into())
+}
+
 fn key() -> SigningKey {
-    SigningKey::new(
-        &Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".into()),
-        "20261123",
-        "eu-central-1",
-        SERVICE,
-    )
+    SigningKey::new(&secret(), "20261123", "eu-central-1", GRPC_SERVICE)
 }
 
 type Headers = Vec<(String, String)>;
@@ -33,7 +32,10 @@ fn signed_headers() -> Headers {
     let (date, hash) = (amz_date(NOW), payload_hash(BODY));
     let headers =
         [("host", "127.0.0.1:7401"), ("x-amz-content-sha256", &*hash), ("x-amz-date", &*date)];
-    let authorization = sign(&key(), "AKIAEXAMPLE", PATH, &headers, &hash, &date, "eu-central-1");
+    let (secret, region) = (&secret(), "eu-central-1");
+    let signer =
+        RequestSigner { access_key_id: "AKIAEXAMPLE", secret, region, service: GRPC_SERVICE };
+    let authorization = signer.authorization("POST", PATH, &Query::default(), &headers, &hash, NOW);
     let mut all: Headers =
         headers.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
     all.push(("authorization".into(), authorization));
@@ -107,6 +109,49 @@ fn rejects_modified_request() {
     let mut with_token = signed_headers();
     with_token.push(("x-amz-security-token".into(), "t".into()));
     assert!(matches!(check(&with_token, PATH, NOW), Err(AuthnError::IncompleteSignature(_))));
+}
+
+#[test]
+fn rejects_noncanonical_parameters() {
+    let uppercase = signed_headers()[3].1.rsplit('=').next().unwrap().to_uppercase();
+    for (header, from, to, expected) in [
+        (3, "SHA256 ", "SHA256", "algorithm"),
+        (3, ", Signature", ", Signature=1, Signature", "duplicate"),
+        (3, ", Signature", ", Other=1, Signature", "unknown"),
+        (3, "Signature=", "Other=", "`Signature` is missing"),
+        (3, "/tidegate/", "/iam/", "KEY/DATE"),
+        (3, "Signature=", "Signature=0x", "hexadecimal"),
+        (3, &uppercase.to_lowercase(), &uppercase, "hexadecimal"),
+        (3, "host;", "host;host;", "sorted"),
+        (3, "host;", "x-amz-date;host;", "sorted"),
+        (3, "host;", "Host;host;", "sorted"),
+        (2, "T", "t", "must have the form"),
+        (2, "Z", "X", "must have the form"),
+        (2, "2026", "+2026", "must have the form"),
+        (2, "210000", "205960", "must have the form"),
+        (2, "210000", "240000", "must have the form"),
+    ] {
+        let mut headers = signed_headers();
+        headers[header].1 = headers[header].1.replacen(from, to, 1);
+        let error = check(&headers, PATH, NOW).unwrap_err();
+        assert!(matches!(error, AuthnError::IncompleteSignature(_)), "{to}: {error}");
+        assert!(error.to_string().contains(expected), "{to}: {error}");
+    }
+}
+
+#[test]
+fn canonical_path_depends_on_the_service() {
+    let path = "/a//./%7e%20=";
+    assert_eq!(canonical::path(path, GRPC_SERVICE), path);
+    assert_eq!(canonical::path(path, "s3"), "/a//./~%20%3D");
+    assert_eq!(canonical::path(path, "iam"), "/a/%257e%2520%3D");
+}
+
+#[test]
+fn canonical_headers_are_joined_and_their_spaces_collapsed() {
+    let request =
+        CanonicalRequest::new("GET", "/", "", &[("a", " b \t c "), ("a", "d"), ("e", "")]);
+    assert_eq!(request.text, b"GET\n/\n\na:b c,d\ne:\n\na;e\n");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Tests who can quarantine whom, and that a quarantine blocks every kind of access.
 
 use prost::Message;
-use tidegate_authn::{RequestSignature, Secret, SigningKey, SigningKeyCache, amz_date, sign};
+use tidegate_authn::{
+    RequestSignature, RequestSigner, Secret, SigningKeyCache, amz_date, sigv4::Query,
+};
 use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
@@ -341,8 +343,9 @@ fn request_id_is_idempotent() {
 fn signed_request(id: &str) -> RequestSignature {
     let date = amz_date(NOW);
     let headers = [("host", "h"), ("x-amz-content-sha256", "x"), ("x-amz-date", &*date)];
-    let key = SigningKey::new(&Secret::new("secret".into()), &date[..8], "r", "tidegate");
-    let authorization = sign(&key, id, "/p", &headers, "x", &date, "r");
+    let secret = &Secret::new("secret".into());
+    let signer = RequestSigner { access_key_id: id, secret, region: "r", service: "tidegate" };
+    let authorization = signer.authorization("POST", "/p", &Query::default(), &headers, "x", NOW);
     let header = |name: &str| match name {
         "authorization" => Some(&*authorization),
         name => headers.iter().find(|(n, _)| *n == name).map(|(_, v)| *v),

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::Secret;
+use crate::{Secret, sigv4::canonical};
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 /// 2015-08-30T12:36:00Z, the signing time of the test vectors.
@@ -83,7 +83,9 @@ fn passes_aws_test_suite() {
     for (name, request, canonical) in all {
         let test_request = TestRequest::parse(request);
         let ours = test_request.with_request(|r| {
-            RequestSignature::parse_http(r).unwrap().canonical_request(r).unwrap()
+            let signature = RequestSignature::parse_http(r).unwrap();
+            let text = signature.canonicalize(r).unwrap().text;
+            String::from_utf8(text).unwrap() + &signature.content_sha256
         });
         assert_eq!(ours, canonical, "{name}");
         assert_eq!(test_request.check(NOW), Ok(()), "{name}");
@@ -177,6 +179,12 @@ fn rejects_missing_and_duplicate_parameters() {
 }
 
 #[test]
+fn only_a_presigned_query_omits_the_signature_parameter() {
+    let altered = TestRequest { query: "X-Amz-Signature=1".into(), ..vector("get-vanilla header") };
+    assert_eq!(altered.check(NOW), Err(AuthnError::SignatureDoesNotMatch));
+}
+
+#[test]
 fn session_token_must_be_signed() {
     let mut test_request = vector("get-vanilla header");
     test_request.headers.push(("x-amz-security-token".into(), "t".into()));
@@ -226,7 +234,7 @@ fn canonical_encoding_preserves_every_byte() {
         ("a=%ff&b=%fe&c=ü", "a=%FF&b=%FE&c=%C3%BC"),
         ("a=%&b=%4&c=%zz&d=%%41&e=%+1", "a=%25&b=%254&c=%25zz&d=%25A&e=%25%201"),
     ] {
-        assert_eq!(canonical_query(query, false), expected);
+        assert_eq!(Query::parse(query).canonical(false), expected);
     }
-    assert_eq!(canonical_path("/a%20b/c+d/~ü"), "/a%2520b/c%2Bd/~%C3%BC");
+    assert_eq!(canonical::path("/a%20b/c+d/~ü", "iam"), "/a%2520b/c%2Bd/~%C3%BC");
 }

@@ -1,0 +1,72 @@
+//! Verification of gRPC requests, as specified in `docs/reference/signing.md`.
+
+use tidegate_base::UnixMillis;
+
+use super::{
+    AuthnError, GRPC_SERVICE, Malformed, Query, RequestSignature, SIGNED_HEADERS_MAX, SigningKey,
+};
+
+/// Maximum clock skew of a client: five minutes, as in AWS.
+const SKEW_MAX_MILLIS: u64 = 300_000;
+
+const INCOMPLETE: fn(&'static str) -> AuthnError = AuthnError::IncompleteSignature;
+
+fn malformed(error: Malformed<'_>) -> AuthnError {
+    INCOMPLETE(match error {
+        Malformed::Algorithm(_) => "the algorithm must be AWS4-HMAC-SHA256",
+        Malformed::Duplicate => "`authorization` has a duplicate parameter",
+        Malformed::Missing("Credential") => "`Credential` is missing",
+        Malformed::Missing("SignedHeaders") => "`SignedHeaders` is missing",
+        Malformed::Missing(_) => "`Signature` is missing",
+        Malformed::MissingTime => "`x-amz-date` is missing",
+        Malformed::Credential => "`Credential` must be KEY/DATE/REGION/tidegate/aws4_request",
+        Malformed::Time => "`x-amz-date` must have the form 20261123T210000Z",
+        Malformed::Date => "the credential's date must match `x-amz-date`",
+        Malformed::Signature => "`Signature` must be 64 lowercase hexadecimal digits",
+        _ => "`authorization` has an unknown parameter",
+    })
+}
+
+impl RequestSignature {
+    /// Parses the signature of a gRPC request. `header` looks up a header by its lowercase name.
+    pub fn parse<'h>(header: &impl Fn(&str) -> Option<&'h str>) -> Result<Self, AuthnError> {
+        let authorization =
+            header("authorization").ok_or(AuthnError::MissingAuthenticationToken)?;
+        let (time, token) = (header("x-amz-date"), header("x-amz-security-token"));
+        let parsed = Self::from_header(authorization, time, token).map_err(malformed)?;
+        if parsed.service != GRPC_SERVICE {
+            return Err(malformed(Malformed::Credential));
+        }
+        let hash = header("x-amz-content-sha256");
+        let hash = hash.ok_or(INCOMPLETE("`x-amz-content-sha256` is missing"))?;
+        Ok(Self { content_sha256: hash.to_owned(), ..parsed })
+    }
+
+    /// Verifies the time and the signature. The caller must check that the payload matches its
+    /// hash.
+    pub fn verify<'h>(
+        &self,
+        key: &SigningKey,
+        path: &str,
+        header: &impl Fn(&str) -> Option<&'h str>,
+        now: UnixMillis,
+    ) -> Result<(), AuthnError> {
+        self.check_time(SKEW_MAX_MILLIS, now).map_err(|_| AuthnError::RequestTimeTooSkewed {
+            signed: self.amz_date.clone(),
+            off_seconds: self.signed_at.0.abs_diff(now.0) / 1000,
+        })?;
+        let names = self.signed_header_names(SIGNED_HEADERS_MAX);
+        let names =
+            names.ok_or(INCOMPLETE("`SignedHeaders` must be at most 64 names in sorted order"))?;
+        let headers: Option<Vec<_>> = names.iter().map(|&n| Some((n, header(n)?))).collect();
+        let headers = headers.ok_or(INCOMPLETE("a signed header is missing"))?;
+        if !["host", "x-amz-date", "x-amz-content-sha256"].iter().all(|n| names.contains(n)) {
+            return Err(INCOMPLETE("host, x-amz-date and x-amz-content-sha256 must be signed"));
+        }
+        if self.session_token.is_some() && !names.contains(&"x-amz-security-token") {
+            return Err(INCOMPLETE("x-amz-security-token must be signed"));
+        }
+        let canonical = self.canonical_request("POST", path, &Query::default(), &headers);
+        key.verify(&self.string_to_sign(canonical), &self.signature)
+    }
+}
