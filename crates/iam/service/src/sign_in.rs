@@ -12,8 +12,7 @@ use tidegate_policy::{Context, PrincipalKind};
 use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{caller_ref_from_session, check_issuer},
-    quarantine_status::check_not_quarantined,
-    quarantine_status::foreign_lineage,
+    quarantine_status::{check_lineage_accounts, check_not_quarantined, foreign_lineage},
     sts::{SessionSpec, issue},
 };
 
@@ -47,6 +46,7 @@ pub fn check_brokered(view: &View, caller: &Caller, now: UnixMillis) -> Result<(
     let is_barred = |state: &AccountState, lineage: &[String]| {
         lineage_user(lineage).is_some_and(|user| state.is_barred_from_sign_in(user, now.0))
     };
+    check_lineage_accounts(view, lineage)?;
     let is_barred_elsewhere = foreign_lineage(lineage).iter().any(|(account, lineage)| {
         let state = AccountId::from_u64(*account).ok().and_then(|id| view.account(id).ok());
         state.is_some_and(|state| is_barred(state, lineage))

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use roxmltree::{Document, Node};
-use tidegate_base::{UnixMillis, parse_date};
+use tidegate_base::UnixMillis;
 
 use super::{
     SamlError, SamlMetadata, SamlRejection,
@@ -115,8 +115,7 @@ const fn malformed(reason: &'static str) -> SamlError {
 
 fn time(node: Node<'_, '_>, name: &str) -> Result<Option<u64>, SamlError> {
     let Some(text) = xml::attribute(node, name) else { return Ok(None) };
-    let millis = parse_date(text).and_then(|d| u64::try_from(d).ok());
-    millis.map(Some).ok_or(malformed("invalid timestamp"))
+    UnixMillis::parse(text).map(|time| Some(time.0)).ok_or(malformed("invalid timestamp"))
 }
 
 /// Verifies a base64-encoded response and returns its contents. The identity is read only from
@@ -164,7 +163,9 @@ fn read_assertion(
     check_times(assertion, response, now)?;
     let (recipient, request) = check_audience_and_recipient(assertion, response, expected, now)?;
     result.in_response_to = request.filter(|id| !id.is_empty()).map(str::to_owned);
-    xml::attribute(assertion, "ID").unwrap_or_default().clone_into(&mut result.assertion_id);
+    // The ID is what detects a replayed assertion.
+    let id = xml::attribute(assertion, "ID").filter(|id| !id.is_empty());
+    id.ok_or(malformed("the assertion has no ID"))?.clone_into(&mut result.assertion_id);
     read_subject(assertion, metadata, expected, recipient, &mut result)?;
     read_attributes(assertion, &mut result)?;
     for statement in xml::children(assertion, ASSERTION, "AuthnStatement") {
