@@ -19,7 +19,7 @@ use crate::profile::{self, Endpoint, Profile, ProfileError};
 
 /// Failure to inject a fault on some or all nodes.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FaultError {
+pub enum FaultError {
     /// The request is invalid. Nothing was changed.
     #[error("{0}")]
     InvalidRequest(String),
@@ -31,24 +31,27 @@ pub(crate) enum FaultError {
 }
 
 /// A connection to one node.
+#[derive(Debug)]
 struct NodeClient {
     endpoint: Endpoint,
     client: Client,
 }
 
 /// Injects faults through connections to all nodes of a development cluster.
-pub(crate) struct FaultInjector {
+#[derive(Debug)]
+pub struct FaultInjector {
     clients: Vec<NodeClient>,
 }
 
 /// A change that is held back on a node.
-pub(crate) struct NodeHeldChange {
-    pub(crate) node: String,
-    pub(crate) change: HeldChange,
+#[derive(Debug)]
+pub struct NodeHeldChange {
+    pub node: String,
+    pub change: HeldChange,
 }
 
 /// Fills in the caller of each held change, from the nodes that recorded it.
-pub(crate) fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[RecentChange]) {
+fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[RecentChange]) {
     let callers: BTreeMap<_, _> =
         noted.iter().map(|n| ((n.group, n.revision), &n.principal)).collect();
     for NodeHeldChange { change, .. } in held {
@@ -59,7 +62,7 @@ pub(crate) fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[RecentChange
 }
 
 /// Describes a held change in one line, such as `role/job created, by user/deployer`.
-pub(crate) fn describe_change(change: &HeldChange) -> String {
+pub fn describe_change(change: &HeldChange) -> String {
     let summary = change.summaries.join("; ");
     match change.principal.splitn(6, ':').last().filter(|by| !by.is_empty()) {
         Some(by) => format!("{summary}, by {by}"),
@@ -91,7 +94,7 @@ fn partition_links(
 
 impl FaultInjector {
     /// Connects to every node of a profile.
-    pub(crate) async fn connect(profile: &Profile) -> Result<Self, FaultError> {
+    pub async fn connect(profile: &Profile) -> Result<Self, FaultError> {
         let mut clients = Vec::new();
         for endpoint in &profile.endpoints {
             let client = profile::connect(profile, &endpoint.node).await?;
@@ -147,7 +150,7 @@ impl FaultInjector {
 
     /// Partitions `region` from all others in both directions, or heals it. `None` selects all
     /// regions.
-    pub(crate) async fn partition(
+    pub async fn partition(
         &self,
         region: Option<&str>,
         partitioned: bool,
@@ -165,7 +168,7 @@ impl FaultInjector {
     }
 
     /// Sets the faults of a link in one direction.
-    pub(crate) async fn set_link(&self, link: Link) -> Result<(), FaultError> {
+    pub async fn set_link(&self, link: Link) -> Result<(), FaultError> {
         self.check_region(&link.from_region)?;
         self.check_region(&link.to_region)?;
         let request = &SetLinkRequest { link: Some(link) };
@@ -174,7 +177,7 @@ impl FaultInjector {
     }
 
     /// Pauses or resumes propagation on the selected nodes.
-    pub(crate) async fn freeze(&self, target: &str, frozen: bool) -> Result<(), FaultError> {
+    pub async fn freeze(&self, target: &str, frozen: bool) -> Result<(), FaultError> {
         let clients = self.select(target)?;
         if let (true, Some(voter)) = (frozen, clients.iter().find(|m| self.is_home(m))) {
             let message = format!(
@@ -200,28 +203,20 @@ impl FaultInjector {
     }
 
     /// Sets the propagation delay model of the selected nodes.
-    pub(crate) async fn set_model(
-        &self,
-        target: &str,
-        model: &str,
-        seed: u64,
-    ) -> Result<(), FaultError> {
+    pub async fn set_model(&self, target: &str, model: &str, seed: u64) -> Result<(), FaultError> {
         let request = &SetPropagationModelRequest { model: model.to_owned(), seed };
         let clients = self.select(target)?;
         Self::broadcast(clients, |client| async move { client.send(request).await.map(drop) }).await
     }
 
     /// Adjusts the cluster-wide clock.
-    pub(crate) async fn set_clock(
-        &self,
-        request: SetClockRequest,
-    ) -> Result<Option<Clock>, FaultError> {
+    pub async fn set_clock(&self, request: SetClockRequest) -> Result<Option<Clock>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(None) };
         Ok(member.with_node_name(member.client.send(&request).await)?.clock)
     }
 
     /// Returns the adjusted clock, or `None` if the nodes use system time.
-    pub(crate) async fn current_clock(&self) -> Result<Option<Clock>, FaultError> {
+    pub async fn current_clock(&self) -> Result<Option<Clock>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(None) };
         Ok(member
             .with_node_name(member.client.send(&DescribeClusterRequest::default()).await)?
@@ -229,7 +224,7 @@ impl FaultInjector {
     }
 
     /// Returns the status of every node.
-    pub(crate) async fn nodes(&self) -> Result<Vec<DescribeNodeResponse>, FaultError> {
+    pub async fn nodes(&self) -> Result<Vec<DescribeNodeResponse>, FaultError> {
         let mut all = Vec::new();
         for member in &self.clients {
             all.push(member.with_node_name(member.client.send(&DescribeNodeRequest {}).await)?);
@@ -238,16 +233,13 @@ impl FaultInjector {
     }
 
     /// Returns the link faults. All nodes have the same set.
-    pub(crate) async fn links(&self) -> Result<Vec<Link>, FaultError> {
+    pub async fn links(&self) -> Result<Vec<Link>, FaultError> {
         let Some(member) = self.clients.first() else { return Ok(Vec::new()) };
         Ok(member.with_node_name(member.client.send(&ListLinksRequest {}).await)?.links)
     }
 
     /// Returns the changes that the selected nodes have received but not yet made visible.
-    pub(crate) async fn held_changes(
-        &self,
-        target: &str,
-    ) -> Result<Vec<NodeHeldChange>, FaultError> {
+    pub async fn held_changes(&self, target: &str) -> Result<Vec<NodeHeldChange>, FaultError> {
         let selected: BTreeSet<&str> =
             self.select(target)?.into_iter().map(|m| m.endpoint.node.as_str()).collect();
         let (mut held, mut noted) = (Vec::new(), Vec::new());

@@ -22,18 +22,18 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A fully buffered HTTP request.
 #[derive(Clone, Debug)]
-pub(crate) struct HttpRequest {
-    pub(crate) method: String,
-    pub(crate) path: String,
-    pub(crate) query: String,
+pub struct HttpRequest {
+    pub method: String,
+    pub path: String,
+    pub query: String,
     headers: HeaderMap,
-    pub(crate) body: bytes::Bytes,
+    pub body: bytes::Bytes,
 }
 
 impl HttpRequest {
     /// Builds a test request for localhost. Header names must be lowercase.
     #[cfg(test)]
-    pub(crate) fn new(method: &str, path: &str, headers: &[(&'static str, &str)]) -> Self {
+    pub fn new(method: &str, path: &str, headers: &[(&'static str, &str)]) -> Self {
         let header = |(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap())
         };
@@ -51,28 +51,28 @@ impl HttpRequest {
     }
 
     /// Returns a header's value if it is valid text.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 }
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HttpResponse {
-    pub(crate) status: u16,
-    pub(crate) headers: Vec<(&'static str, String)>,
-    pub(crate) body: String,
+pub struct HttpResponse {
+    pub status: u16,
+    pub headers: Vec<(&'static str, String)>,
+    pub body: String,
 }
 
 impl HttpResponse {
     /// Creates a plain-text response.
-    pub(crate) fn text(status: u16, body: impl Into<String>) -> Self {
+    pub fn text(status: u16, body: impl Into<String>) -> Self {
         let headers = vec![("content-type", "text/plain".to_owned())];
         Self { status, headers, body: body.into() }
     }
 
     /// Creates a JSON response.
-    pub(crate) fn json(status: u16, body: &serde_json::Value) -> Self {
+    pub fn json(status: u16, body: &serde_json::Value) -> Self {
         let headers = vec![("content-type", "application/json".to_owned())];
         Self { status, headers, body: body.to_string() }
     }
@@ -119,7 +119,7 @@ fn limit_hops(stream: &TcpStream, hops: u8) -> io::Result<()> {
 
 /// Serves until the future is dropped. `hops` is the hop limit of responses, or `None` for the
 /// system default.
-pub(crate) async fn serve<H, F>(listener: TcpListener, hops: Option<u8>, handler: H)
+pub async fn serve<H, F>(listener: TcpListener, hops: Option<u8>, handler: H)
 where
     H: Fn(HttpRequest) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = HttpResponse> + Send,

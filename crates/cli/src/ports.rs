@@ -28,7 +28,7 @@ const FIRST_EPHEMERAL: u16 = 32_768;
 ///
 /// # Errors
 /// Returns an error if there are not enough free ports.
-pub(crate) fn free_ports(count: usize) -> io::Result<Vec<u16>> {
+pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let range = candidates(fs::read_to_string(EPHEMERAL_RANGE).ok().as_deref());
     // Not `temp_dir()`: processes with different `TMPDIR`s still share the machine's ports.
     let path = format!("/tmp/tidegate-ports-{}", rustix::process::geteuid().as_raw());

@@ -6,78 +6,84 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidegate_client::{Client, ClientError, Credentials};
 
 use crate::redact;
 
+/// The name of a development cluster's gateway access log, which is next to its profile.
+pub const ACCESS_LOG_FILE: &str = "access.jsonl";
+
 /// The contents of a profile file.
 #[derive(Clone, Default, Deserialize, Serialize)]
-pub(crate) struct Profile {
+#[expect(missing_debug_implementations, reason = "contains a secret")]
+pub struct Profile {
     /// The access key ID. Empty if `login` is set.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) access_key_id: String,
+    pub access_key_id: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) secret_access_key: String,
+    pub secret_access_key: String,
     /// Path of the token cache from `tidegate login`, used instead of an access key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) login: Option<PathBuf>,
+    pub login: Option<PathBuf>,
     /// The session token of temporary credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) session_token: Option<String>,
+    pub session_token: Option<String>,
     /// Path of the trusted CA certificates. Without it, the system's CAs are trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) ca: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// Path of the private recovery key, for operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) recovery_key: Option<PathBuf>,
-    pub(crate) endpoints: Vec<Endpoint>,
+    pub recovery_key: Option<PathBuf>,
+    pub endpoints: Vec<Endpoint>,
     /// The admin endpoint of a development cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) admin: Option<AdminEndpoint>,
+    pub admin: Option<AdminEndpoint>,
     /// A development cluster node outside the home region, where the propagation model delays
     /// changes. Also listed in `endpoints`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) delayed: Option<Endpoint>,
+    pub delayed: Option<Endpoint>,
 }
 
 /// The admin endpoint of a development cluster.
 #[derive(Clone, Deserialize, Serialize)]
-pub(crate) struct AdminEndpoint {
+#[expect(missing_debug_implementations, reason = "contains a secret")]
+pub struct AdminEndpoint {
     /// The `host:port` to connect to over plain HTTP.
-    pub(crate) address: String,
+    pub address: String,
     /// The bind address, if it differs from `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) listen: Option<SocketAddr>,
+    pub listen: Option<SocketAddr>,
     /// The bearer token that requests must include.
-    pub(crate) token: String,
+    pub token: String,
 }
 
 /// The client-facing addresses of one node.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Endpoint {
-    pub(crate) region: String,
+pub struct Endpoint {
+    pub region: String,
     /// The node's name, such as `n1`.
-    pub(crate) node: String,
+    pub node: String,
     /// The gRPC URL, `https://host:port`.
-    pub(crate) address: String,
+    pub address: String,
     /// The AWS-compatible API's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) aws: String,
+    pub aws: String,
     /// The console's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) console: String,
+    pub console: String,
     /// The HTTPS URL of the node's gateway. Only `tidegate dev --upstream` sets it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) gateway: String,
+    pub gateway: String,
     /// The plain HTTP URL of the same gateway.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) gateway_http: String,
+    pub gateway_http: String,
 }
 
 /// Failure to load, save or connect with a profile.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ProfileError {
+pub enum ProfileError {
     #[error("failed to read `{path}`; pass --profile, or start a cluster with `tidegate dev`")]
     Read { path: PathBuf, source: io::Error },
     #[error("invalid profile `{path}`: {reason}")]
@@ -93,7 +99,7 @@ pub(crate) enum ProfileError {
 }
 
 /// Reads a profile. Relative paths in it start at its directory.
-pub(crate) fn read(path: &Path) -> Result<Profile, ProfileError> {
+pub fn read(path: &Path) -> Result<Profile, ProfileError> {
     let text = fs::read_to_string(path)
         .map_err(|source| ProfileError::Read { path: path.into(), source })?;
     let invalid = |reason| ProfileError::Syntax { path: path.into(), reason };
@@ -138,7 +144,7 @@ pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileErr
 }
 
 /// Returns the endpoints that match a node or region name, or all of them if it is empty.
-pub(crate) fn endpoints<'a>(
+pub fn endpoints<'a>(
     profile: &'a Profile,
     target: &str,
 ) -> Result<Vec<&'a Endpoint>, ProfileError> {
@@ -153,27 +159,30 @@ pub(crate) fn endpoints<'a>(
 }
 
 /// Returns the CAs in the file `ca`, or else the system's, as PEM.
-pub(crate) fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
+pub fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
     let Some(path) = ca else { return Ok(tidegate_client::system_roots()) };
     fs::read_to_string(path).map_err(|source| ProfileError::Read { path: path.into(), source })
 }
 
 /// Connects to the endpoints that match a node or region name, or to any if it is empty.
-pub(crate) async fn connect(profile: &Profile, target: &str) -> Result<Client, ProfileError> {
-    let credentials = match &profile.login {
-        Some(tokens) => {
-            Box::pin(crate::login::credentials(tokens)).await.map_err(ProfileError::Login)?
-        }
-        None if profile.access_key_id.is_empty() => {
-            return Err(ProfileError::Login("access_key_id is not set".into()));
-        }
-        None => Credentials {
-            access_key_id: profile.access_key_id.clone(),
-            secret_access_key: profile.secret_access_key.clone(),
-            session_token: profile.session_token.clone(),
-        },
-    };
-    connect_with(profile, target, credentials).await
+pub fn connect<'a>(
+    profile: &'a Profile,
+    target: &'a str,
+) -> BoxFuture<'a, Result<Client, ProfileError>> {
+    Box::pin(async move {
+        let credentials = match &profile.login {
+            Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login)?,
+            None if profile.access_key_id.is_empty() => {
+                return Err(ProfileError::Login("access_key_id is not set".into()));
+            }
+            None => Credentials {
+                access_key_id: profile.access_key_id.clone(),
+                secret_access_key: profile.secret_access_key.clone(),
+                session_token: profile.session_token.clone(),
+            },
+        };
+        connect_with(profile, target, credentials).await
+    })
 }
 
 /// Like [`connect`], but ignores the profile's own credentials.

@@ -59,7 +59,7 @@ pub(crate) fn secrets_in(value: &str) -> Vec<&str> {
 }
 
 /// Removes from `message` every part of `inputs` that looks like a secret.
-pub(crate) fn scrub(message: &str, inputs: &[impl AsRef<str>]) -> String {
+pub fn scrub(message: &str, inputs: &[impl AsRef<str>]) -> String {
     let secrets = inputs.iter().flat_map(|input| secrets_in(input.as_ref()));
     secrets.fold(message.to_owned(), |message, secret| message.replace(secret, REDACTED))
 }
@@ -71,7 +71,7 @@ fn takes_secret(name: &str) -> bool {
 }
 
 /// Removes from `message` the secrets in this process's arguments and environment variables.
-pub(crate) fn scrub_process_inputs(message: &str) -> String {
+pub fn scrub_process_inputs(message: &str) -> String {
     let text = |value: OsString| value.to_string_lossy().into_owned();
     let args: Vec<String> = std::env::args_os().map(text).collect();
     let variables: Vec<(String, String)> = std::env::vars_os()
@@ -107,7 +107,7 @@ pub(crate) fn without_value(message: &str) -> String {
 }
 
 /// Parses a TOML file that may contain secrets. An error gives the position but no excerpt.
-pub(crate) fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error: toml::de::Error| {
         let message = without_value(error.message());
         let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {

@@ -1,103 +1,23 @@
 //! Command-line parsing, dispatch and exit codes.
 
 mod agent;
-mod audit;
-mod backup;
-mod call;
-mod check;
-mod client;
-mod compliance;
-mod credentials;
-mod demo;
-mod dev;
-mod doctor;
-mod document;
-mod faults;
 mod gateway;
-mod health;
 mod help;
-mod human;
-mod init;
 mod join;
-mod login;
-mod metadata;
 mod node;
-mod output;
-mod plan;
-mod policy;
-mod quarantine;
-mod recover;
-mod report;
-mod service;
-mod settings;
 mod sim;
-mod verbs;
 
-use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
+use std::{ffi::OsString, io::Write, process::ExitCode};
 
-use crate::BoxError;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use tidegate_cli::{
+    BoxError,
+    commands::{self as cli, GlobalOptions, client, environment, init, output, report},
+    redact,
+};
 use tidegate_cluster::config::TelemetryConfig;
+use tidegate_dev::commands::{check, demo, dev};
 use tidegate_net::telemetry::trace::Telemetry;
-
-/// Options shared by all client commands.
-#[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Client options")]
-pub(crate) struct GlobalOptions {
-    /// Profile file with the endpoints, CA and access key
-    ///
-    /// `tidegate init` and `tidegate dev` write one.
-    #[arg(long, global = true, env = "TIDEGATE_PROFILE", default_value = "data/profile.toml")]
-    profile: PathBuf,
-    /// Node or region to connect to; any node if empty
-    #[arg(long, global = true, env = "TIDEGATE_AT", default_value = "")]
-    at: String,
-    /// Output format
-    ///
-    /// Data goes to stdout and progress to stderr.
-    #[arg(
-        long,
-        short,
-        global = true,
-        value_enum,
-        env = "TIDEGATE_OUTPUT",
-        default_value = "table"
-    )]
-    output: output::OutputFormat,
-    /// Read consistency: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN
-    #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
-    consistency: call::ConsistencyArg,
-    /// Wait until the change has reached: all (default), followers, quorum, region:NAME or nodes:n4
-    #[arg(
-        long,
-        global = true,
-        value_name = "SCOPE",
-        num_args = 0..=1,
-        default_missing_value = "all",
-        require_equals = true,
-        value_parser = call::parse_wait_scope,
-        conflicts_with = "dry_run"
-    )]
-    wait: Option<call::WaitScope>,
-    /// Request timeout, including retries; applies separately to --wait
-    #[arg(long, global = true, default_value = "30s")]
-    timeout: humantime::Duration,
-    /// Validate the change without applying it
-    #[arg(long, global = true)]
-    dry_run: bool,
-    /// Idempotency key; retries of the change take effect once
-    #[arg(long, global = true, value_name = "NAME")]
-    request_id: Option<String>,
-    /// Save returned credentials to a new profile instead of printing them
-    #[arg(long, global = true, value_name = "FILE")]
-    save_profile: Option<PathBuf>,
-    /// Maximum number of items to list
-    #[arg(long, global = true, default_value_t = 100_000)]
-    max_items: usize,
-    /// Log filter, in `RUST_LOG` syntax
-    #[arg(long, global = true, env = "TIDEGATE_LOG", default_value = "warn,openraft=off")]
-    log: String,
-}
 
 /// Self-hosted, AWS-compatible IAM and STS with observable, bounded propagation
 #[derive(Debug, Parser)]
@@ -126,7 +46,7 @@ enum Command {
     /// Print the environment variables that point AWS clients at the cluster
     ///
     /// Use it as: eval "$(tidegate env)"
-    Env(dev::environment::EnvArgs),
+    Env(environment::EnvArgs),
     /// Run a node
     ///
     /// Settings come from a TOML file, environment variables and flags.
@@ -151,42 +71,8 @@ enum Command {
     /// Runs a mixed workload, optionally with injected faults, and reports which guarantees held.
     /// Exits with 0 if all did.
     Check(check::CheckArgs),
-    /// Diagnose cluster problems and suggest fixes
-    ///
-    /// Checks each node's health and its view of its peers. Exits with 5 if a check fails.
-    Doctor(doctor::DoctorArgs),
-    /// Search, follow and verify the audit log
-    #[command(subcommand)]
-    Audit(audit::AuditCommand),
-    /// Enforce controls, review access and collect evidence for PCI DSS
-    #[command(subcommand)]
-    Compliance(compliance::ComplianceCommand),
-    /// Declare the actions, resource types and condition keys of your own services
-    #[command(subcommand)]
-    Service(service::ServiceCommand),
-    /// Sign in with a browser
-    ///
-    /// Writes a profile that needs no access key to login.toml next to the current profile, or to
-    /// --save-profile.
-    Login(login::LoginArgs),
-    /// Reset a locked-out root user's password
-    ///
-    /// Requires the recovery key. The reset takes effect after 24 hours.
-    RecoverRoot(login::RecoverRootArgs),
-    /// Create and manage backups of a running cluster
-    #[command(subcommand)]
-    Backup(backup::BackupCommand),
-    /// Create a new cluster from a backup
-    ///
-    /// The original cluster is not affected if it is still running.
-    Restore(backup::RestoreArgs),
-    /// Serve instance role credentials to local applications
-    #[command(subcommand)]
-    Metadata(metadata::MetadataCommand),
-    /// Check that a node is alive, ready or safe to stop
-    ///
-    /// Exits with 0 if the check passes. Otherwise prints the reasons and exits with 1.
-    Health(health::HealthArgs),
+    #[command(flatten)]
+    Admin(cli::AdminCommand),
     /// Run the deterministic fault simulator
     ///
     /// Simulates clusters under faults and checks every guarantee, for one seed or thousands.
@@ -206,10 +92,7 @@ enum Command {
 
 /// Builds the full command tree, including the commands generated from the API.
 fn command() -> clap::Command {
-    let extend = |noun: clap::Command| {
-        if noun.get_name() == "policy" { policy::add_subcommands(noun) } else { noun }
-    };
-    Cli::command().subcommands(verbs::commands().into_iter().map(extend))
+    Cli::command().subcommands(cli::generated_commands())
 }
 
 /// Parses `args`, runs the command and returns its exit code.
@@ -231,7 +114,7 @@ fn print_usage(error: &clap::Error) -> ExitCode {
     let is_usage_error = error.use_stderr();
     // clap quotes unexpected arguments, and its help shows the values of environment variables.
     let text = error.to_string();
-    let scrubbed = crate::redact::scrub_process_inputs(&text);
+    let scrubbed = redact::scrub_process_inputs(&text);
     if scrubbed == text {
         let _printed = error.print();
     } else if is_usage_error {
@@ -240,15 +123,6 @@ fn print_usage(error: &clap::Error) -> ExitCode {
         let _printed = output::print(&scrubbed);
     }
     if is_usage_error { ExitCode::from(report::exit_code::USAGE) } else { ExitCode::SUCCESS }
-}
-
-async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {
-    let profile = crate::profile::read(&globals.profile)?;
-    let client = crate::profile::connect(&profile, &globals.at).await?;
-    Ok(client.with_retries(tidegate_client::Retries {
-        total_timeout: *globals.timeout,
-        ..tidegate_client::Retries::default()
-    }))
 }
 
 /// Initializes logging and tracing. Traces are exported to `OTEL_EXPORTER_OTLP_ENDPOINT` if set,
@@ -271,42 +145,19 @@ async fn dispatch(
     let is_node = matches.subcommand_name() == Some("node");
     let _telemetry =
         (!is_node).then(|| init_telemetry(globals, false, &TelemetryConfig::default()));
-    if let Some((verb, sub_matches)) = verbs::selected(matches) {
-        if faults::handles(verb) {
-            return faults::run(verb, sub_matches, globals).await;
-        }
-        if recover::handles(verb) {
-            return recover::run(verb, sub_matches, globals).await;
-        }
-        let client = connect(globals).await?;
-        let token = call::run(&client, verb, sub_matches, globals).await?;
-        return match (&globals.wait, token) {
-            (Some(scope), Some(token)) => client::wait(&client, &token, scope, globals).await,
-            _ => Ok(ExitCode::SUCCESS),
-        };
-    }
-    if let Some(sub_matches) = policy::offline_matches(matches) {
-        return policy::run(sub_matches, globals).await;
+    if let Some(command) = cli::run_generated(matches, globals) {
+        return command.await;
     }
     match Cli::from_arg_matches(matches)?.command {
         Command::Init(args) => init::run(*args, globals),
-        Command::Env(args) => dev::environment::print(&args, globals).await,
+        Command::Env(args) => environment::print(&args, globals).await,
         Command::Node(args) => node::run(args, globals).await,
         Command::Dev(args) => dev::run(args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
         Command::Agent(args) => agent::run(args, globals).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Check(args) => check::run(args, globals).await,
-        Command::Doctor(args) => doctor::run(args, globals).await,
-        Command::Audit(command) => audit::run(command, globals).await,
-        Command::Compliance(command) => compliance::run(command, globals).await,
-        Command::Service(command) => service::run(command, globals).await,
-        Command::Login(args) => login::run(args, globals).await,
-        Command::RecoverRoot(args) => login::recover_root(args, globals).await,
-        Command::Backup(command) => backup::run(command, globals).await,
-        Command::Restore(args) => backup::restore(args, globals).await,
-        Command::Metadata(command) => metadata::run(command, globals).await,
-        Command::Health(args) => health::run(args).await,
+        Command::Admin(command) => cli::run_admin(command, globals).await,
         Command::Sim(args) => sim::run(args).await,
         Command::Client(command) => client::run(command, globals).await,
         Command::Protocol => {

@@ -1,22 +1,12 @@
-//! The `tidegate` CLI: runs nodes (`node`, `dev`, `demo`) and administers a cluster over its API.
+//! The `tidegate` command line. It runs the servers (`node`, `gateway`, `agent`) itself, and passes
+//! the other commands to `tidegate-cli` and `tidegate-dev`.
 //!
 //! [`run`], the only entry point, parses the arguments, runs the command and returns the exit code.
 //! This is a library so that Cargo can compile it while its dependencies are in code generation.
 
-mod check;
 mod commands;
-mod dev;
-mod http;
-mod init;
-mod login;
-mod metadata;
-mod profile;
-mod redact;
 
 use std::process::ExitCode;
-
-/// An error to report to the user.
-pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Parses the process's arguments and runs the command.
 ///

@@ -29,7 +29,7 @@ const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", 
 
 /// Subcommands of `tidegate audit`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum AuditCommand {
+pub enum AuditCommand {
     /// Search events, newest first
     ///
     /// With -o json, the output has the format of a `CloudTrail` log file.
@@ -70,7 +70,7 @@ pub(crate) enum AuditCommand {
 /// Event filters. An event must match all of them.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
-pub(crate) struct EventFilters {
+pub struct EventFilters {
     /// Filter by caller
     ///
     /// The name or ARN of a user, role or session, a source identity, or root.

@@ -33,7 +33,7 @@ const SUFFIX: &str = "tidegate-backup";
 
 /// Subcommands of `tidegate backup`.
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum BackupCommand {
+pub enum BackupCommand {
     /// Back up all accounts and the audit log to a directory or S3 bucket
     ///
     /// The cluster keeps accepting writes during the backup.
@@ -71,7 +71,7 @@ pub(crate) enum BackupCommand {
 
 /// Arguments of `tidegate restore`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct RestoreArgs {
+pub struct RestoreArgs {
     /// Backup file or `s3://BUCKET/PREFIX/FILE`
     file: String,
     /// Config file of the new cluster's first node
@@ -287,7 +287,7 @@ pub(crate) async fn restore(
     args: RestoreArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let config: NodeConfig = super::node::load_config_file(&args.config)?;
+    let config: NodeConfig = super::settings::load(Some(&args.config), &[])?;
     let source = location::open(&args.file).await?;
     let backup =
         backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets).await?;

@@ -1,6 +1,6 @@
 //! Executes a generated command: builds the request, paginates, and prints the response.
 
-use std::{fs, io::Read, time::Duration};
+use std::{fs, io::Read, process::ExitCode, time::Duration};
 
 use clap::ArgMatches;
 use prost::Message;
@@ -14,7 +14,9 @@ use tidegate_proto::{
 };
 
 use super::{
-    BoxError, GlobalOptions, credentials, human,
+    BoxError, GlobalOptions,
+    client::wait,
+    connect, credentials, human,
     output::{self, message_to_json, print_structured},
     report::{UsageError, WriteError},
     verbs::{ArgKind, Verb},
@@ -29,11 +31,11 @@ pub(crate) fn wire_duration(d: Duration) -> prost_types::Duration {
 
 /// Parsed `--consistency` value. `None` means eventual.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ConsistencyArg(pub(crate) Option<Consistency>);
+pub struct ConsistencyArg(pub Option<Consistency>);
 
 /// Parsed `--wait` scope. `None` means all nodes.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct WaitScope(pub(crate) Option<Scope>);
+pub struct WaitScope(pub(crate) Option<Scope>);
 
 /// Parses the value of `--consistency`.
 pub(crate) fn parse_consistency(text: &str) -> Result<ConsistencyArg, BoxError> {
@@ -337,13 +339,13 @@ fn consistency_token(response: &DynamicMessage) -> Option<String> {
     Some(consistency_token).filter(|t| !t.is_empty())
 }
 
-/// Executes a command and prints the response. Returns the consistency token if it was a write.
+/// Executes a command and prints the response. With `--wait`, then waits for it to propagate.
 pub(crate) async fn run(
-    client: &Client,
     verb: &Verb,
     matches: &ArgMatches,
     globals: &GlobalOptions,
-) -> Result<Option<String>, BoxError> {
+) -> Result<ExitCode, BoxError> {
+    let client = &connect(globals).await?;
     if globals.save_profile.is_some() && !credentials::returns_credentials(verb.method) {
         let message = format!(
             "`{} {}` does not return credentials, so --save-profile does not apply",
@@ -367,5 +369,5 @@ pub(crate) async fn run(
             _ => human::print_fields(&response)?,
         }
     }
-    Ok(consistency_token(&response))
+    wait(client, consistency_token(&response), globals).await
 }

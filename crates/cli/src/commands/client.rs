@@ -20,7 +20,7 @@ use tidegate_proto::{
 };
 
 use super::{
-    BoxError, GlobalOptions,
+    BoxError, CommandFuture, GlobalOptions,
     call::{WaitScope, parse_wait_scope},
     human::{self, format_duration, format_proto_duration, new_table, render_table},
     output::{
@@ -33,7 +33,7 @@ use super::{
 
 /// Top-level client commands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ClientCommand {
+pub enum ClientCommand {
     /// Show Raft groups and nodes, as seen by one node
     Status,
     /// Show the identity of the profile's credentials
@@ -83,7 +83,7 @@ pub(crate) enum ClientCommand {
 
 /// Subcommands of `tidegate propagation`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum PropagationCommand {
+pub enum PropagationCommand {
     /// Print changes as they reach each node, until interrupted
     Watch,
     /// List the connected followers of an account, with their lag and staleness
@@ -98,7 +98,7 @@ pub(crate) enum PropagationCommand {
 
 /// An authorization request.
 #[derive(Debug, Default, clap::Args)]
-pub(crate) struct AuthorizeArgs {
+pub struct AuthorizeArgs {
     /// Action, such as `s3:GetObject`
     action: String,
     /// Resource ARN
@@ -136,7 +136,7 @@ pub(crate) struct AuthorizeArgs {
 
 /// An authorization request for the caller.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CanIArgs {
+pub struct CanIArgs {
     /// Action, such as `s3:GetObject`
     action: String,
     /// Resource ARN
@@ -171,18 +171,17 @@ pub(crate) fn format_arrival(a: &PropagationEvent) -> String {
 }
 
 /// Runs a client command.
-pub(crate) async fn run(
-    command: ClientCommand,
-    globals: &GlobalOptions,
-) -> Result<ExitCode, BoxError> {
-    use ClientCommand::{Authorize, Explain, Plan};
-    let agent = match &command {
-        Authorize(args) | Explain(args) | Plan(args) => args.agent.clone(),
-        _ => None,
-    };
-    execute(command, globals).await.map_err(|error| match agent {
-        Some(address) => at_agent(error, address),
-        None => error,
+pub fn run(command: ClientCommand, globals: &GlobalOptions) -> CommandFuture<'_> {
+    Box::pin(async move {
+        use ClientCommand::{Authorize, Explain, Plan};
+        let agent = match &command {
+            Authorize(args) | Explain(args) | Plan(args) => args.agent.clone(),
+            _ => None,
+        };
+        execute(command, globals).await.map_err(|error| match agent {
+            Some(address) => at_agent(error, address),
+            None => error,
+        })
     })
 }
 
@@ -462,14 +461,15 @@ fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
     if result.covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) }
 }
 
-/// Implements `--wait`. Exits with 3 if the change does not propagate in time.
+/// Implements `--wait` for the change that `token` covers, if there was one. Exits with 3 if it does
+/// not propagate in time.
 pub(crate) async fn wait(
     client: &Client,
-    token: &str,
-    scope: &WaitScope,
+    token: Option<String>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let result = follow_propagation(client, token, scope, globals).await?;
+    let (Some(scope), Some(token)) = (&globals.wait, token) else { return Ok(ExitCode::SUCCESS) };
+    let result = follow_propagation(client, &token, scope, globals).await?;
     eprintln!("{}", summarize(&result));
     Ok(propagation_exit_code(&result))
 }

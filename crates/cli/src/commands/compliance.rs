@@ -14,7 +14,7 @@ use super::{BoxError, GlobalOptions};
 
 /// Subcommands of `tidegate compliance`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ComplianceCommand {
+pub enum ComplianceCommand {
     /// Show and change the controls that are enforced on users and access keys
     #[command(subcommand)]
     Controls(controls::ControlsCommand),

@@ -28,7 +28,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `tidegate doctor`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct DoctorArgs {
+pub struct DoctorArgs {
     /// Also show checks that passed
     #[arg(long)]
     all: bool,

@@ -7,8 +7,7 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
 
 use crate::{
-    BoxError,
-    commands::{GlobalOptions, output},
+    commands::{CommandFuture, GlobalOptions, output},
     profile::{self, Endpoint, Profile},
 };
 
@@ -17,7 +16,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `tidegate dev env`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct EnvArgs {
+pub struct EnvArgs {
     /// Read consistency for the client's IAM and STS requests
     ///
     /// `eventual` matches AWS. `read-your-writes` applies to the chosen node.
@@ -33,7 +32,7 @@ pub(crate) struct EnvArgs {
 }
 
 /// Quotes `value` for a POSIX shell.
-pub(crate) fn shell_quote(value: &str) -> String {
+pub fn shell_quote(value: &str) -> String {
     format!("'{}'", value.replace('\'', r"'\''"))
 }
 
@@ -100,30 +99,32 @@ async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
 ///
 /// The default is the first node, which is in the home region. If a propagation model is set, the
 /// default is the delayed node, because tests would never see a delay in the home region.
-pub(crate) async fn print(args: &EnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let profile = profile::read(&globals.profile)?;
-    let mut chosen = profile::endpoints(&profile, &globals.at)?
-        .into_iter()
-        .find(|e| !e.aws.is_empty())
-        .ok_or("no endpoint in the profile has an `aws` address")?;
-    if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
-        && let Some(model) = delay_model(&profile, delayed).await
-    {
-        eprintln!(
-            "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
+pub fn print<'a>(args: &'a EnvArgs, globals: &'a GlobalOptions) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let profile = profile::read(&globals.profile)?;
+        let mut chosen = profile::endpoints(&profile, &globals.at)?
+            .into_iter()
+            .find(|e| !e.aws.is_empty())
+            .ok_or("no endpoint in the profile has an `aws` address")?;
+        if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
+            && let Some(model) = delay_model(&profile, delayed).await
+        {
+            eprintln!(
+                "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
              `--at {}` for the home region.",
-            delayed.node, delayed.region, chosen.node
-        );
-        chosen = delayed;
-    }
-    if args.http && chosen.gateway_http.is_empty() {
-        return Err("--http needs a gateway: start the cluster with --upstream".into());
-    }
-    // An empty path unsets the variables, which leaves the system's CAs.
-    let ca = profile.ca.clone().unwrap_or_default();
-    let ca = ca.canonicalize().unwrap_or(ca);
-    output::print(&shell_exports(&profile, chosen, &ca, args))?;
-    Ok(ExitCode::SUCCESS)
+                delayed.node, delayed.region, chosen.node
+            );
+            chosen = delayed;
+        }
+        if args.http && chosen.gateway_http.is_empty() {
+            return Err("--http needs a gateway: start the cluster with --upstream".into());
+        }
+        // An empty path unsets the variables, which leaves the system's CAs.
+        let ca = profile.ca.clone().unwrap_or_default();
+        let ca = ca.canonicalize().unwrap_or(ca);
+        output::print(&shell_exports(&profile, chosen, &ca, args))?;
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 #[cfg(test)]

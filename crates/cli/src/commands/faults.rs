@@ -13,7 +13,7 @@ use super::{
     verbs::Verb,
 };
 use crate::{
-    dev::faults::{FaultInjector, NodeHeldChange, describe_change},
+    faults::{FaultInjector, NodeHeldChange, describe_change},
     profile,
 };
 

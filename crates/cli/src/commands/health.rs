@@ -22,7 +22,7 @@ const MAX_RESPONSE_BYTES: u64 = 16_384;
 
 /// Arguments of `tidegate health`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct HealthArgs {
+pub struct HealthArgs {
     /// The node's `listen.metrics` address (host:port)
     address: String,
     /// The check to run

@@ -18,7 +18,7 @@ pub(crate) fn format_duration(d: Duration) -> String {
 }
 
 /// Formats a protobuf duration, or `-` if it is absent.
-pub(crate) fn format_proto_duration(d: Option<&prost_types::Duration>) -> String {
+pub fn format_proto_duration(d: Option<&prost_types::Duration>) -> String {
     let convert =
         |d: &prost_types::Duration| Duration::new(d.seconds.unsigned_abs(), d.nanos.unsigned_abs());
     d.map_or_else(|| "-".to_owned(), |d| format_duration(convert(d)))

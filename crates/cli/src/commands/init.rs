@@ -8,24 +8,24 @@ use std::{
 
 use super::{
     BoxError, GlobalOptions,
-    dev::environment::shell_quote,
+    environment::shell_quote,
     human::{new_table, render_table},
     output::{print, print_structured},
     report::UsageError,
 };
 use crate::{
-    dev::ports::free_ports,
     init::{
         Layout,
         ca::{Ca, NODE_DAYS},
         topology::{Description, Node, NodeSpec, Role, Topology},
     },
+    ports::free_ports,
     redact,
 };
 
 /// Arguments of `tidegate init`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct InitArgs {
+pub struct InitArgs {
     /// Directory for the cluster's files
     #[arg(default_value = "prod")]
     dir: PathBuf,
@@ -128,7 +128,7 @@ impl NewCluster {
 }
 
 /// Runs the command.
-pub(crate) fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     if globals.dry_run {
         return Err(UsageError("this command does not support --dry-run".to_owned()).into());
     }

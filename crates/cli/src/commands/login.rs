@@ -26,7 +26,7 @@ use crate::{
 const LOGIN_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct LoginArgs {
+pub struct LoginArgs {
     /// Console URL [default: from the profile]
     #[arg(long, value_name = "URL")]
     console: Option<Url>,
@@ -36,7 +36,7 @@ pub(crate) struct LoginArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct RecoverRootArgs {
+pub struct RecoverRootArgs {
     /// The 12-digit account ID
     account: String,
     /// File containing the cluster's private recovery key
@@ -201,7 +201,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
     );
     output::print(&format!(
         "export TIDEGATE_PROFILE={}\n",
-        super::dev::shell_quote(&path.display().to_string())
+        super::environment::shell_quote(&path.display().to_string())
     ))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rand::RngCore;
 use tokio::{net::TcpListener, sync::watch};
 
-use super::{BoxError, GlobalOptions, node::shutdown_signal, output, report::UsageError};
+use super::{BoxError, GlobalOptions, output, report::UsageError, shutdown_signal};
 use crate::{
     http,
     metadata::{
@@ -26,7 +26,7 @@ use crate::{
 
 /// Subcommands of `tidegate metadata`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum MetadataCommand {
+pub enum MetadataCommand {
     /// Serve instance metadata and container credentials to local applications
     Serve(ServeArgs),
 }
@@ -49,7 +49,7 @@ impl core::fmt::Debug for Redacted {
 
 /// Arguments of `tidegate metadata serve`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ServeArgs {
+pub struct ServeArgs {
     /// Address to listen on
     ///
     /// Use a loopback address, or 169.254.169.254:80 if it is assigned to this machine. Port 0
@@ -212,7 +212,7 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     let address = listener.local_addr()?;
     let container = args.container_token_file.as_ref().map(|path| (path, random_token()));
     if let Some((path, token)) = &container {
-        crate::dev::write_private(path, token)?;
+        crate::files::write_private(path, token)?;
     }
     let machine = MachineInfo {
         availability_zone: args.availability_zone.clone(),

@@ -11,7 +11,7 @@ use super::BoxError;
 
 /// Output format of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum OutputFormat {
+pub enum OutputFormat {
     /// Human-readable text
     #[default]
     Table,
@@ -53,7 +53,7 @@ pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMe
 /// # Errors
 ///
 /// Fails if the pipe is closed, as with `| head`. The program then exits quietly.
-pub(crate) fn print(text: &str) -> Result<(), BoxError> {
+pub fn print(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
@@ -68,7 +68,7 @@ pub(crate) fn escape_control(text: &str) -> String {
 }
 
 /// Prints `value` as JSON or YAML. Returns `false` without printing if the format is `table`.
-pub(crate) fn print_structured(format: OutputFormat, value: &Value) -> Result<bool, BoxError> {
+pub fn print_structured(format: OutputFormat, value: &Value) -> Result<bool, BoxError> {
     match format {
         OutputFormat::Table => return Ok(false),
         OutputFormat::Json => print(&format!("{}\n", serde_json::to_string_pretty(value)?))?,

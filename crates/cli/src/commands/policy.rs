@@ -25,7 +25,7 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 use tidegate_policy::{PolicyKind, catalog::ServiceDefinitions};
 
 use self::{registry::Registry, services::ServiceArgs};
-use super::{BoxError, GlobalOptions, report::UsageError, verbs};
+use super::{BoxError, GlobalOptions, report::UsageError};
 
 /// Offline subcommands of `tidegate policy`.
 #[derive(Debug, Subcommand)]
@@ -132,12 +132,6 @@ impl From<PolicyKindArg> for PolicyKind {
 pub(crate) fn add_subcommands(command: clap::Command) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     PolicyCommand::augment_subcommands(command).about(about)
-}
-
-/// Returns the `policy` arguments if an offline subcommand was selected.
-pub(crate) fn offline_matches(matches: &ArgMatches) -> Option<&ArgMatches> {
-    let policy = matches.subcommand_matches("policy")?;
-    verbs::selected(matches).is_none().then_some(policy)
 }
 
 /// Runs an offline `tidegate policy` subcommand.

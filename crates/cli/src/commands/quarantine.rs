@@ -21,7 +21,7 @@ use super::{
 
 /// Subcommands of `tidegate quarantine`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum QuarantineCommand {
+pub enum QuarantineCommand {
     /// Immediately deny all requests from a principal, key or account
     ///
     /// Works on any node, and prints each node's acknowledgment as it arrives. Exits with 3 if the
@@ -54,7 +54,7 @@ pub(crate) enum QuarantineCommand {
 
 /// Arguments of `tidegate quarantine add`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct AddArgs {
+pub struct AddArgs {
     /// Principal ARN, access key ID or account ID
     ///
     /// Accepts the ARN of a user, role or root user, and both long-term and session access key IDs.
@@ -267,10 +267,7 @@ async fn lift(
     )? {
         print("lifted; takes effect on each node as it propagates\n")?;
     }
-    match &globals.wait {
-        Some(scope) => wait(client, &token, scope, globals).await,
-        None => Ok(ExitCode::SUCCESS),
-    }
+    wait(client, Some(token), globals).await
 }
 
 #[cfg(test)]

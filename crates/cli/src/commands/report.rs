@@ -9,27 +9,27 @@ use tidegate_proto::common::v1::ErrorReason;
 use super::BoxError;
 
 /// Exit codes, as listed in `--help`.
-pub(crate) mod exit_code {
+pub mod exit_code {
     /// Any error without a more specific code.
-    pub(crate) const ERROR: u8 = 1;
+    pub const ERROR: u8 = 1;
     /// The authorization request was denied.
-    pub(crate) const DENIED: u8 = 2;
+    pub const DENIED: u8 = 2;
     /// The change has not fully propagated.
-    pub(crate) const NOT_PROPAGATED: u8 = 3;
+    pub const NOT_PROPAGATED: u8 = 3;
     /// The node's data exceeds the staleness bound.
-    pub(crate) const TOO_STALE: u8 = 4;
+    pub const TOO_STALE: u8 = 4;
     /// A guarantee or requirement was violated, or the cluster is unhealthy.
-    pub(crate) const CHECK_FAILED: u8 = 5;
+    pub const CHECK_FAILED: u8 = 5;
     /// No check failed, but some lacked the data for a result.
-    pub(crate) const CHECK_UNKNOWN: u8 = 6;
+    pub const CHECK_UNKNOWN: u8 = 6;
     /// Invalid arguments (`EX_USAGE`).
-    pub(crate) const USAGE: u8 = 64;
+    pub const USAGE: u8 = 64;
 }
 
 /// Invalid command-line arguments.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct UsageError(pub(crate) String);
+pub struct UsageError(pub String);
 
 /// A failed write request.
 #[derive(Debug, thiserror::Error)]
@@ -222,7 +222,7 @@ fn describe_with(
 }
 
 /// Prints an error and returns its exit code.
-pub(crate) fn report(error: &BoxError) -> ExitCode {
+pub fn report(error: &BoxError) -> ExitCode {
     let is_broken_pipe = |e: &io::Error| e.kind() == io::ErrorKind::BrokenPipe;
     if error.downcast_ref::<io::Error>().is_some_and(is_broken_pipe) {
         return ExitCode::SUCCESS;

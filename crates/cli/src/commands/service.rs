@@ -21,7 +21,7 @@ use super::{
 
 /// Subcommands of `tidegate service`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ServiceCommand {
+pub enum ServiceCommand {
     /// Create or replace a service definition
     ///
     /// See docs/guides/service-definitions.md for the format.
@@ -138,10 +138,7 @@ pub(super) async fn finish_write(
         let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
         print(&format!("{summary}\n"))?;
     }
-    match &globals.wait {
-        Some(scope) => client::wait(client, &token, scope, globals).await,
-        None => Ok(ExitCode::SUCCESS),
-    }
+    client::wait(client, Some(token), globals).await
 }
 
 fn to_table(definitions: &[pb::ServiceDefinition]) -> Result<String, BoxError> {

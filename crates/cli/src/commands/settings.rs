@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 use tidegate_cluster::config::NodeConfig;
+use tidegate_store::check_data_directory;
 use toml::{Table, Value};
 
 use super::{BoxError, report::UsageError};
@@ -40,15 +41,15 @@ const ADDRESSES: &[&str] = &["listen.advertised_grpc", "listen.advertised_peer"]
 const NAMES: &[&str] = &["bootstrap.operator_account", "cluster", "region"];
 
 /// The sources of a node's settings.
-pub(crate) struct Sources<'a> {
+struct Sources<'a> {
     /// The text of the config file.
-    pub(crate) file: &'a str,
+    file: &'a str,
     /// The directory at which the file's relative paths start.
-    pub(crate) directory: &'a Path,
-    pub(crate) environment: &'a [(String, String)],
+    directory: &'a Path,
+    environment: &'a [(String, String)],
     /// The `KEY=VALUE` arguments of `--set`.
-    pub(crate) flags: &'a [String],
-    pub(crate) hostname: Option<&'a str>,
+    flags: &'a [String],
+    hostname: Option<&'a str>,
 }
 
 /// The `node_from_hostname` setting.
@@ -137,9 +138,35 @@ fn derive_node(table: &mut Table, hostname: Option<&str>) -> Result<(), String> 
     Ok(())
 }
 
+/// Loads the config file, then applies environment variables and the `set` overrides.
+pub fn load(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError> {
+    let text = match file {
+        Some(path) => std::fs::read_to_string(path)
+            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
+        None => String::new(),
+    };
+    let environment: Vec<(String, String)> = std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
+        .collect();
+    let hostname = std::env::var("HOSTNAME").ok().filter(|name| !name.is_empty());
+    let hostname = hostname.or_else(|| std::fs::read_to_string("/proc/sys/kernel/hostname").ok());
+    let settings = merge(&Sources {
+        file: &text,
+        directory: file.and_then(Path::parent).unwrap_or(Path::new("")),
+        environment: &environment,
+        flags: set,
+        hostname: hostname.as_deref().map(str::trim),
+    })?;
+    // An incompatible build's settings may be invalid too, so report its data directory first.
+    if let Some(data) = settings.get("data").and_then(toml::Value::as_str) {
+        check_data_directory(Path::new(data))?;
+    }
+    parse(settings)
+}
+
 /// Merges the sources, expands placeholders and resolves paths. Rejects misplaced secrets, so that
 /// any value in the result can be printed.
-pub(crate) fn merge(sources: &Sources<'_>) -> Result<Value, BoxError> {
+fn merge(sources: &Sources<'_>) -> Result<Value, BoxError> {
     let mut table: Table =
         redact::parse_toml(sources.file).map_err(|e| format!("invalid configuration: {e}"))?;
     let overrides = overrides(sources)?;
@@ -193,7 +220,7 @@ fn reject_secret(key: &str, text: &str, base: &Path) -> Result<(), String> {
 }
 
 /// Validates merged settings, and drops the parts of a shared file that are for other nodes.
-pub(crate) fn parse(settings: Value) -> Result<NodeConfig, BoxError> {
+fn parse(settings: Value) -> Result<NodeConfig, BoxError> {
     let mut config: NodeConfig = settings.try_into().map_err(|error: toml::de::Error| {
         format!("invalid configuration: {}", redact::without_value(&error.to_string()))
     })?;
@@ -211,7 +238,7 @@ pub(crate) fn parse(settings: Value) -> Result<NodeConfig, BoxError> {
 }
 
 /// Formats the settings for `--print-config`, without the credentials that URLs can contain.
-pub(crate) fn display(mut config: NodeConfig) -> Result<String, BoxError> {
+pub fn display(mut config: NodeConfig) -> Result<String, BoxError> {
     let hide_after_origin = |text: &mut String| {
         let Ok(url) = url::Url::parse(text) else { return };
         let origin = url.origin().ascii_serialization();

@@ -132,7 +132,7 @@ impl Layout {
     /// Writes the directory of one more node, and adds the node to the topology and the profile.
     pub(crate) fn add_node(&self, role: Role, spec: NodeSpec, ca: &Ca) -> Result<Node, BoxError> {
         let mut topology = self.topology()?;
-        let node = topology.add(role, spec, &mut crate::dev::ports::free_ports)?;
+        let node = topology.add(role, spec, &mut crate::ports::free_ports)?;
         topology.check()?;
         let mut profile = self.profile()?;
         let safe = |name: &str| {

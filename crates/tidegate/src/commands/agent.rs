@@ -3,12 +3,14 @@
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
 
 use tidegate_agent::{Config, Server};
+use tidegate_cli::{
+    BoxError,
+    commands::{GlobalOptions, output, report::UsageError},
+    profile::{self, Profile},
+};
 use tidegate_client::{AgentAddress, Client, Credentials, Retries};
 use tidegate_follower::Follower;
 use tokio::signal::unix::{SignalKind, signal};
-
-use super::{BoxError, GlobalOptions, output, report::UsageError};
-use crate::profile::{self, Profile};
 
 /// Enough for every client connection and the rest of the process.
 const OPEN_FILES: u64 = 2_048;

@@ -8,22 +8,24 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Args as _, Subcommand, ValueEnum};
+use clap::{Args as _, Subcommand};
 use http::Uri;
-use tidegate_authn::Secret;
+use tidegate_cli::{
+    BoxError,
+    commands::{
+        GlobalOptions, output,
+        report::UsageError,
+        upstream::{KEY_ID_VARIABLE, SECRET_VARIABLE, UpstreamKind, upstream_key},
+    },
+    profile,
+};
 use tidegate_client::Credentials;
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
 };
-use tidegate_gateway_protocol::{s3::Profile, signature::UpstreamKey};
 use tidegate_net::proxy_protocol::TrustedProxies;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{BoxError, GlobalOptions, output, report::UsageError};
-use crate::profile;
-
-const KEY_ID_VARIABLE: &str = "TIDEGATE_UPSTREAM_ACCESS_KEY_ID";
-const SECRET_VARIABLE: &str = "TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY";
 /// Enough for every client connection, its upstream connection, and the rest of the process.
 const OPEN_FILES: u64 = 16_384;
 
@@ -146,7 +148,7 @@ impl UpstreamArgs {
     fn config(&self) -> Result<UpstreamConfig, BoxError> {
         Ok(UpstreamConfig {
             url: self.address.clone().unwrap_or_default(),
-            kind: self.upstream_kind.map(Profile::from),
+            kind: self.upstream_kind.map(Into::into),
             region: self.upstream_region.clone(),
             ca: self.upstream_ca.clone(),
             key: upstream_key()?,
@@ -163,30 +165,6 @@ enum GatewayCommand {
     Adopt(Box<adopt::AdoptArgs>),
 }
 
-/// The values of `--upstream-kind`.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum UpstreamKind {
-    Moto,
-    Garage,
-    Seaweedfs,
-    Minio,
-    Rclone,
-    Other,
-}
-
-impl From<UpstreamKind> for Profile {
-    fn from(kind: UpstreamKind) -> Self {
-        match kind {
-            UpstreamKind::Moto => Self::Moto,
-            UpstreamKind::Garage => Self::Garage,
-            UpstreamKind::Seaweedfs => Self::SeaweedFs,
-            UpstreamKind::Minio => Self::Minio,
-            UpstreamKind::Rclone => Self::Rclone,
-            UpstreamKind::Other => Self::Conservative,
-        }
-    }
-}
-
 /// Runs `tidegate gateway` or one of its subcommands.
 pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     match args.command {
@@ -196,20 +174,6 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
         }
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,
         None => Box::pin(serve(&args, globals)).await,
-    }
-}
-
-/// Reads the upstream's key from the environment.
-pub(crate) fn upstream_key() -> Result<Option<UpstreamKey>, UsageError> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    match (variable(KEY_ID_VARIABLE), variable(SECRET_VARIABLE)) {
-        (Some(access_key_id), Some(secret)) => Ok(Some(UpstreamKey {
-            access_key_id,
-            secret: Secret::new(secret),
-            session_token: None,
-        })),
-        (None, None) => Ok(None),
-        _ => Err(UsageError(format!("set both {KEY_ID_VARIABLE} and {SECRET_VARIABLE}"))),
     }
 }
 

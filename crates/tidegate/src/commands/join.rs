@@ -9,7 +9,7 @@ use tidegate_net::tls::{GrpcConnector, NodeTls};
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, Node, RegisterNodeRequest};
 use tidegate_replica::NodeId;
 
-use super::BoxError;
+use tidegate_cli::BoxError;
 
 /// How long a node that has already joined tries to discover peers before starting without them.
 const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,18 +1,16 @@
 //! `tidegate node`: runs one node until it receives a shutdown signal.
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-    sync::Arc,
-};
+use std::{path::PathBuf, process::ExitCode, sync::Arc};
 
 use rustix::fs::Mode;
-use tidegate_cluster::config::NodeConfig;
+use tidegate_cli::{
+    BoxError,
+    commands::{GlobalOptions, output::print, settings, shutdown_signal},
+};
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure};
-use tidegate_store::check_data_directory;
 
-use super::{BoxError, GlobalOptions, init_telemetry, join::join, output::print, settings};
+use super::{init_telemetry, join::join};
 
 /// Arguments of `tidegate node`.
 #[derive(Debug, clap::Args)]
@@ -49,17 +47,6 @@ pub(crate) struct NodeArgs {
     revoke_node: Option<u64>,
 }
 
-/// Waits for SIGINT or SIGTERM.
-pub(crate) async fn shutdown_signal() -> Result<(), BoxError> {
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    tokio::select! {
-        biased;
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
-        _ = terminate.recv() => {}
-    }
-    Ok(())
-}
-
 /// Reloads the node's certificates on every SIGHUP. Never returns.
 async fn reload_on_hangup(node: &Node, mut hangups: tokio::signal::unix::Signal) {
     while hangups.recv().await.is_some() {
@@ -68,44 +55,13 @@ async fn reload_on_hangup(node: &Node, mut hangups: tokio::signal::unix::Signal)
     std::future::pending::<()>().await;
 }
 
-/// Loads the config file, then applies environment variables and the `set` overrides.
-fn load_config(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError> {
-    let text = match file {
-        Some(path) => std::fs::read_to_string(path)
-            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
-        None => String::new(),
-    };
-    let environment: Vec<(String, String)> = std::env::vars_os()
-        .map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
-        .collect();
-    let hostname = std::env::var("HOSTNAME").ok().filter(|name| !name.is_empty());
-    let hostname = hostname.or_else(|| std::fs::read_to_string("/proc/sys/kernel/hostname").ok());
-    let settings = settings::merge(&settings::Sources {
-        file: &text,
-        directory: file.and_then(Path::parent).unwrap_or(Path::new("")),
-        environment: &environment,
-        flags: set,
-        hostname: hostname.as_deref().map(str::trim),
-    })?;
-    // An incompatible build's settings may be invalid too, so report its data directory first.
-    if let Some(data) = settings.get("data").and_then(toml::Value::as_str) {
-        check_data_directory(Path::new(data))?;
-    }
-    settings::parse(settings)
-}
-
-/// Loads a node's config without starting the node.
-pub(crate) fn load_config_file(file: &Path) -> Result<NodeConfig, BoxError> {
-    load_config(Some(file), &[])
-}
-
 /// Runs the node.
 pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     // Registered first, because SIGHUP would otherwise terminate a node that is starting.
     let hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
     // The node's files contain secrets, so make them private to the user.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let mut config = load_config(args.config.as_deref(), &args.set)?;
+    let mut config = settings::load(args.config.as_deref(), &args.set)?;
     config.resync = args.resync;
     config.revoke_node = args.revoke_node;
     if args.print_config {
@@ -155,21 +111,5 @@ fn replace_process() -> std::io::Error {
     match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn obsolete_data_is_reported_before_obsolete_settings() {
-        let directory = tempfile::tempdir().unwrap();
-        std::fs::write(directory.path().join("db"), "data").unwrap();
-        let file = directory.path().join("node.toml");
-        let data = directory.path().display();
-        std::fs::write(&file, format!("data = '{data}'\n[raft]\napply_version_max = 10")).unwrap();
-        let error = load_config_file(&file).unwrap_err().to_string();
-        assert!(error.contains("no longer supported"), "{error}");
     }
 }

@@ -7,7 +7,7 @@ use std::{
     process::ExitCode,
 };
 
-use super::BoxError;
+use tidegate_cli::BoxError;
 
 /// Arguments of `tidegate sim`.
 #[derive(Debug, clap::Args)]

@@ -6,7 +6,7 @@ use tidegate_sim::timeline::Timeline;
 
 /// Prints the command that reproduces a seed.
 pub(super) fn print_replay_command(argv: &[String]) {
-    println!("reproduce with: cargo run --package tidegate-sim -- {}", argv.join(" "));
+    println!("reproduce with: cargo xtask sim {}", argv.join(" "));
 }
 
 /// Prints a reduced fault list that still triggers the failure.

@@ -42,7 +42,7 @@ const GRACE_PERIOD: Duration = Duration::from_mins(15);
 /// Arguments of `tidegate audit verify`.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     /// Sink directory, or s3://BUCKET/PREFIX
     ///
     /// S3 access uses the standard AWS environment variables.

@@ -109,7 +109,7 @@ fn restrict_http(builder: AmazonS3Builder) -> Result<AmazonS3Builder, BoxError> 
 
 /// A directory or `s3://BUCKET/PREFIX`.
 #[derive(Clone, Debug)]
-pub(crate) enum StorageLocation {
+pub enum StorageLocation {
     Directory(PathBuf),
     /// A prefix in a bucket. The endpoint and credentials come from the standard AWS environment
     /// variables.

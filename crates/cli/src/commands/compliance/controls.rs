@@ -31,7 +31,7 @@ const SETTINGS: [(&str, &str); 5] = [
 
 /// Subcommands of `tidegate compliance controls`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ControlsCommand {
+pub enum ControlsCommand {
     /// Show the account's controls, and since when each has applied
     Show {
         /// Also list the latest changes
@@ -57,7 +57,7 @@ pub(crate) enum ControlsCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct UpdateArgs {
+pub struct UpdateArgs {
     /// Tighten every control to a standard; other options override it
     #[arg(long, value_parser = ["pci-dss"])]
     preset: Option<String>,

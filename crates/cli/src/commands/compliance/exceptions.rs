@@ -19,7 +19,7 @@ use crate::commands::{
 
 /// Subcommands of `tidegate compliance exception`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ExceptionCommand {
+pub enum ExceptionCommand {
     /// Exempt a user from a control, with you as the approver
     ///
     /// You cannot approve an exception for yourself, or for the creator of your user or your
@@ -41,7 +41,7 @@ pub(crate) enum ExceptionCommand {
     group(ArgGroup::new("subject").required(true)),
     group(ArgGroup::new("expiry").required(true))
 )]
-pub(crate) struct CreateArgs {
+pub struct CreateArgs {
     /// Control to exempt the user from
     #[arg(value_parser = Control::ALL.map(Control::name))]
     control: String,

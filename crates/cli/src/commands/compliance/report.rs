@@ -17,7 +17,7 @@ const IDENTITIES_MAX: usize = 10;
 
 /// Arguments of `tidegate compliance report`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ReportArgs {
+pub struct ReportArgs {
     /// The standard to evaluate
     #[arg(long, value_parser = [pci_dss::ID])]
     standard: String,

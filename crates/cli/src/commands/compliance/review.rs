@@ -18,7 +18,7 @@ use crate::commands::{BoxError, GlobalOptions, connect, output::print, report::U
 
 /// Subcommands of `tidegate compliance review`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ReviewCommand {
+pub enum ReviewCommand {
     /// Start a review
     Start {
         /// Label for the review
@@ -99,7 +99,7 @@ pub(crate) enum ReviewCommand {
 
 /// Arguments of `keep` and `revoke`.
 #[derive(Debug, Args)]
-pub(crate) struct DecideArgs {
+pub struct DecideArgs {
     #[command(flatten)]
     selection: Selection,
     /// Reason for the decision
@@ -109,7 +109,7 @@ pub(crate) struct DecideArgs {
 
 /// The settings that a review and a schedule share.
 #[derive(Debug, Args)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// Identities to review
     #[arg(long, value_enum, default_value = "all")]
     scope: Scope,

@@ -14,7 +14,7 @@ use self::usage::{PrincipalFilter, Usage};
 use crate::{
     BoxError,
     commands::{GlobalOptions, audit::parse_time, output},
-    dev::layout::DevLayout,
+    profile::ACCESS_LOG_FILE,
 };
 
 /// Maximum length of a log line. The largest record is a `DeleteObjects` request for 1,000 keys.
@@ -72,7 +72,7 @@ pub(super) fn run(args: GenerateArgs, globals: &GlobalOptions) -> Result<ExitCod
 
 /// Returns the access log of the development cluster that wrote `profile`.
 fn development_log(profile: &Path) -> Result<PathBuf, String> {
-    let path = DevLayout::new(profile.parent().unwrap_or(profile)).access_log_path();
+    let path = profile.parent().unwrap_or(profile).join(ACCESS_LOG_FILE);
     if path.exists() {
         return Ok(path);
     }

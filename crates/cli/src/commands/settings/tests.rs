@@ -103,3 +103,14 @@ fn reports_invalid_settings() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn obsolete_data_is_reported_before_obsolete_settings() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("db"), "data").unwrap();
+    let file = directory.path().join("node.toml");
+    let data = directory.path().display();
+    std::fs::write(&file, format!("data = '{data}'\n[raft]\napply_version_max = 10")).unwrap();
+    let error = load(Some(&file), &[]).unwrap_err().to_string();
+    assert!(error.contains("no longer supported"), "{error}");
+}

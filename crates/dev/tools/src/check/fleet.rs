@@ -4,13 +4,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use tidegate_client::{Client, Retries};
-use tidegate_history::log::{ReadConsistency, State, WriteId};
-
-use crate::{
+use tidegate_cli::{
     BoxError,
     profile::{self, Profile, endpoints},
 };
+use tidegate_client::{Client, Retries};
+use tidegate_history::log::{ReadConsistency, State, WriteId};
 
 /// Timeout for one attempt of a call.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);

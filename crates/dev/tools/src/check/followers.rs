@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use tidegate_cli::{
+    BoxError,
+    profile::{self, Profile},
+};
 use tidegate_follower::Follower;
 use tidegate_history::servers;
 
 use super::fleet::ATTEMPT_TIMEOUT;
-use crate::{
-    BoxError,
-    profile::{self, Profile},
-};
 
 /// The followers' staleness limit. Long faults exceed it.
 const MAX_STALENESS: Duration = Duration::from_secs(10);

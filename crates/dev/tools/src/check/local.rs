@@ -9,12 +9,12 @@ use std::{
 };
 
 use tempfile::TempDir;
-
-use crate::{
+use tidegate_cli::{
     BoxError,
-    dev::layout::{DevLayout, NetworkOptions, REGIONS},
     profile::{self, Profile},
 };
+
+use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
 
 /// Maximum time for a node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use rustix::process::{Pid, Signal, kill_process};
+use tidegate_cli::BoxError;
 use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
 
 use super::{local::LocalCluster, workload::WorkloadState};
-use crate::BoxError;
 
 /// Maximum number of attempts to configure a link on a node.
 const SET_LINK_ATTEMPTS: u32 = 40;

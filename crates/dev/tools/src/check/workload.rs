@@ -14,6 +14,7 @@ use std::{
 
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use tidegate_cli::BoxError;
 use tidegate_client::{CallError, Client, Credentials, request_id};
 use tidegate_history::log::{EventKind, ReadConsistency, State, WriteId};
 use tidegate_proto::{
@@ -30,7 +31,6 @@ use super::{
     operations::{self, DesiredState, ReadOptions, ReadResult, Register, RegisterKind},
     recorder::Recorder,
 };
-use crate::BoxError;
 
 /// Number of grant registers that all sessions write.
 const GRANT_COUNT: usize = 4;

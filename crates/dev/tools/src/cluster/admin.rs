@@ -15,8 +15,9 @@ use tokio::{
     sync::{Mutex, watch},
 };
 
-use super::{DevCluster, DevError, faults::FaultError, gateway::DevGateways};
-use crate::{
+use super::{DevCluster, DevError, gateway::DevGateways};
+use tidegate_cli::{
+    faults::FaultError,
     http::{self, HttpRequest, HttpResponse},
     profile::{AdminEndpoint, Profile},
 };

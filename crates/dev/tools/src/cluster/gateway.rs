@@ -10,6 +10,11 @@ use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tidegate_cli::{
+    BoxError,
+    ports::free_ports,
+    profile::{self, Endpoint},
+};
 use tidegate_client::Credentials;
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, Server, TlsIdentity,
@@ -19,11 +24,7 @@ use tidegate_gateway_protocol::{s3::Profile as UpstreamKind, services::Services}
 use tidegate_node::Node;
 
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
-use super::{READY_TIMEOUT, layout::DevLayout, pki::DevCa, ports::free_ports};
-use crate::{
-    BoxError,
-    profile::{self, Endpoint},
-};
+use super::{READY_TIMEOUT, layout::DevLayout, pki::DevCa};
 
 /// The name of the federated user that the gateways sign as.
 const IDENTITY: &str = "tidegate-gateway";

@@ -9,17 +9,19 @@ use std::{
 
 use rand::Rng;
 use rcgen::KeyPair;
-
+use tidegate_cli::{
+    BoxError,
+    files::{WriteFileError, write_private},
+    ports::free_ports,
+    profile::{ACCESS_LOG_FILE, AdminEndpoint, Endpoint, Profile},
+    redact,
+};
 use tidegate_cluster::config::{
     BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig, NodeConfig,
     PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls, console::ConsoleConfig,
 };
 
-use super::{
-    pki::{DevCa, PkiError, write_private},
-    ports::free_ports,
-};
-use crate::profile::{AdminEndpoint, Endpoint, Profile};
+use super::pki::{DevCa, PkiError};
 
 /// The regions and their nodes. The first region hosts the directory and all account Raft groups.
 pub(crate) const REGIONS: [(&str, &[u64]); 3] =
@@ -38,12 +40,14 @@ pub(crate) const OPERATOR_EMAIL: &str = "operator@dev.tidegate";
 pub(crate) enum LayoutError {
     #[error(transparent)]
     Pki(#[from] PkiError),
+    #[error(transparent)]
+    Write(#[from] WriteFileError),
     #[error("failed to access `{path}`")]
     Io { path: String, source: io::Error },
     #[error("failed to serialize a config")]
     Toml(#[from] toml::ser::Error),
     #[error("invalid config `{path}`")]
-    Config { path: String, source: crate::BoxError },
+    Config { path: String, source: BoxError },
     /// A node's data directory has an incompatible format.
     #[error(transparent)]
     Format(#[from] tidegate_store::StoreError),
@@ -177,7 +181,7 @@ impl DevLayout {
 
     /// Returns the path of the gateways' access log.
     pub(crate) fn access_log_path(&self) -> PathBuf {
-        self.dir.join("access.jsonl")
+        self.dir.join(ACCESS_LOG_FILE)
     }
 
     /// Stores the gateway URLs of `current` in the profile, and removes all others.
@@ -225,8 +229,8 @@ impl DevLayout {
     pub(crate) fn config(&self, number: u64) -> Result<NodeConfig, LayoutError> {
         let path = self.config_path(number);
         let text = fs::read_to_string(&path).map_err(io_error(&path))?;
-        let parse = || -> Result<NodeConfig, crate::BoxError> {
-            let config: NodeConfig = crate::redact::parse_toml(&text)?;
+        let parse = || -> Result<NodeConfig, BoxError> {
+            let config: NodeConfig = redact::parse_toml(&text)?;
             config.check()?;
             Ok(config)
         };

@@ -3,22 +3,20 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use tidegate_cli::BoxError;
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure, StartError};
 use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
-pub(crate) mod faults;
 pub(crate) mod gateway;
 pub(crate) mod layout;
 mod pki;
-pub(crate) mod ports;
 pub(crate) mod seed;
 
 use gateway::{DevGateways, GatewayOptions};
 use layout::{DevLayout, LayoutError, NetworkOptions};
-pub(crate) use pki::write_private;
 use seed::Seed;
 
 /// How long the cluster may take to become ready.
@@ -45,9 +43,9 @@ pub(crate) enum DevError {
     #[error("{0}")]
     ResetUnsupported(&'static str),
     #[error("the gateway failed to start")]
-    Gateway(#[source] crate::BoxError),
+    Gateway(#[source] BoxError),
     #[error("failed to reset moto, so the cluster was not reset either")]
-    ResetUpstream(#[source] crate::BoxError),
+    ResetUpstream(#[source] BoxError),
 }
 
 fn seed_error(e: impl core::fmt::Display) -> DevError {

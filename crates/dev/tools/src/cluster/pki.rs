@@ -1,47 +1,29 @@
 //! A development cluster's certificate authority (CA) and node certificates.
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType, string::Ia5String,
 };
 use tidegate_authn::Secret;
+use tidegate_cli::files::{WriteFileError, write_private};
 
 /// Failure to create a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PkiError {
     #[error("failed to generate a certificate")]
     Certificate(#[from] rcgen::Error),
-    #[error("failed to write `{path}`")]
-    Write { path: String, source: io::Error },
+    #[error("failed to read `{path}`")]
+    Read { path: String, source: io::Error },
+    #[error(transparent)]
+    Write(#[from] WriteFileError),
 }
 
 /// A CA that signs node certificates.
 pub(crate) struct DevCa {
     issuer: Issuer<'static, KeyPair>,
     cluster: String,
-}
-
-/// Writes a file that only its owner may read.
-pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), PkiError> {
-    let write_error = |source| PkiError::Write { path: path.display().to_string(), source };
-    let mut options = fs::OpenOptions::new();
-    options.write(true).create(true).truncate(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(path).map_err(write_error)?;
-    // The mode only applies to a new file, so restrict an existing one before writing to it.
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::PermissionsExt;
-        file.set_permissions(fs::Permissions::from_mode(0o600)).map_err(write_error)?;
-    }
-    file.write_all(text.as_bytes()).map_err(write_error)
 }
 
 impl DevCa {
@@ -63,7 +45,7 @@ impl DevCa {
         let read = |name: &str| {
             let path = dir.join(name);
             fs::read_to_string(&path)
-                .map_err(|source| PkiError::Write { path: path.display().to_string(), source })
+                .map_err(|source| PkiError::Read { path: path.display().to_string(), source })
         };
         let key = KeyPair::from_pem(&read("ca.key")?)?;
         let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, key)?;
@@ -98,7 +80,7 @@ impl DevCa {
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         write_private(&dir.join("node.pem"), &certificate.pem())?;
-        write_private(&dir.join("node.key"), &key.serialize_pem())
+        Ok(write_private(&dir.join("node.key"), &key.serialize_pem())?)
     }
 
     /// Returns a server certificate for `names` and its private key, in PEM format. It has no node

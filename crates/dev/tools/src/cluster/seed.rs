@@ -164,7 +164,7 @@ impl Seed {
         let parsed: SeedFile = toml::from_str(text).map_err(|e: toml::de::Error| {
             invalid(
                 e.span().map_or(0, |s| s.start),
-                crate::redact::scrub(e.message(), &[e.message()]),
+                tidegate_cli::redact::scrub(e.message(), &[e.message()]),
             )
         })?;
         let seed = Self(parsed);

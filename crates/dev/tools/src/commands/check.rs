@@ -10,32 +10,33 @@ use std::{
 };
 
 use rand::Rng;
+use tidegate_cli::{
+    BoxError,
+    commands::{
+        CommandFuture, GlobalOptions,
+        output::{print, print_structured},
+        report::{UsageError, exit_code},
+        shutdown_signal,
+    },
+    profile,
+};
 use tidegate_history::checker::check;
 use tidegate_proto::cluster::v1::DescribeClusterRequest;
 
-use super::{
-    BoxError, GlobalOptions,
-    node::shutdown_signal,
-    output::{print, print_structured},
-    report::{UsageError, exit_code},
-};
-use crate::{
-    check::{
-        convergence,
-        fleet::{Fleet, InjectedViolation},
-        followers,
-        html::render,
-        local::LocalCluster,
-        nemesis::{Fault, FaultKind, Nemesis},
-        report::CheckReport,
-        workload::{Session, WorkloadState},
-    },
-    profile,
+use crate::check::{
+    convergence,
+    fleet::{Fleet, InjectedViolation},
+    followers,
+    html::render,
+    local::LocalCluster,
+    nemesis::{Fault, FaultKind, Nemesis},
+    report::CheckReport,
+    workload::{Session, WorkloadState},
 };
 
 /// Arguments of `tidegate check`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CheckArgs {
+pub struct CheckArgs {
     /// How long to run the workload
     #[arg(long, default_value = "1m")]
     duration: humantime::Duration,
@@ -147,57 +148,60 @@ async fn run_workload(
 }
 
 /// Runs the check. Exits with 5 if a guarantee was violated.
-pub(crate) async fn run(args: CheckArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let local = match args.local {
-        Some(count) => {
-            eprintln!("starting {count} nodes");
-            Some(LocalCluster::start_all(count).await?)
+pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let local = match args.local {
+            Some(count) => {
+                eprintln!("starting {count} nodes");
+                Some(LocalCluster::start_all(count).await?)
+            }
+            None => None,
+        };
+        let profile = match &local {
+            Some(local) => local.profile()?,
+            None => profile::read(&globals.profile)?,
+        };
+        let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
+        check_nemesis(&args, &fleet).await?;
+        let seed = args.seed.unwrap_or_else(|| rand::rng().random());
+        let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
+        let nodes =
+            fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
+        let followers = followers::start(&profile, &globals.at, &prefix, args.followers).await?;
+        let shared = Arc::new(WorkloadState::new(fleet, followers, prefix));
+        eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
+        let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
+        let mut faults = Vec::new();
+        let mut local = local;
+        let started_at = shared.recorder.now();
+        if prepared.is_ok() {
+            let pids: BTreeMap<u64, u32> = args.pids.iter().copied().collect();
+            let nemesis =
+                Nemesis::new(args.nemesis.clone(), local.take(), pids, Arc::clone(&shared), seed);
+            (faults, local) = run_workload(&args, seed, nemesis, &shared).await?;
         }
-        None => None,
-    };
-    let profile = match &local {
-        Some(local) => local.profile()?,
-        None => profile::read(&globals.profile)?,
-    };
-    let fleet = Fleet::connect(&profile, &globals.at, args.inject_bug).await?;
-    check_nemesis(&args, &fleet).await?;
-    let seed = args.seed.unwrap_or_else(|| rand::rng().random());
-    let prefix = format!("tidegate-check-{:08x}", rand::rng().random::<u32>());
-    let nodes = fleet.nodes.iter().map(|n| (n.number, n.name.clone(), n.region.clone())).collect();
-    let followers = followers::start(&profile, &globals.at, &prefix, args.followers).await?;
-    let shared = Arc::new(WorkloadState::new(fleet, followers, prefix));
-    eprintln!("running under IAM path `{}` with seed {seed}", shared.path());
-    let prepared = Session::new(0, seed, Arc::clone(&shared)).prepare().await;
-    let mut faults = Vec::new();
-    let mut local = local;
-    let started_at = shared.recorder.now();
-    if prepared.is_ok() {
-        let pids: BTreeMap<u64, u32> = args.pids.iter().copied().collect();
-        let nemesis =
-            Nemesis::new(args.nemesis.clone(), local.take(), pids, Arc::clone(&shared), seed);
-        (faults, local) = run_workload(&args, seed, nemesis, &shared).await?;
-    }
-    let duration = shared.recorder.now().saturating_sub(started_at).min(*args.duration);
-    for at in &shared.followers {
-        at.follower.shutdown().await;
-    }
-    let cleaner = profile::connect(&profile, &globals.at).await?;
-    let leftovers = convergence::clean_up(&cleaner, &shared).await;
-    prepared?;
-    drop(local);
-    let (log, calls) = shared.recorder.finish();
-    let analysis = check(&log);
-    let clients = args.clients;
-    let outcome =
-        CheckReport { seed, clients, duration, nodes, log, analysis, calls, faults, leftovers };
-    write_reports(&args, &outcome)?;
-    if !print_structured(globals.output, &outcome.to_json())? {
-        print(&outcome.to_text()?)?;
-    }
-    Ok(if outcome.has_violations() {
-        ExitCode::from(exit_code::CHECK_FAILED)
-    } else {
-        ExitCode::SUCCESS
+        let duration = shared.recorder.now().saturating_sub(started_at).min(*args.duration);
+        for at in &shared.followers {
+            at.follower.shutdown().await;
+        }
+        let cleaner = profile::connect(&profile, &globals.at).await?;
+        let leftovers = convergence::clean_up(&cleaner, &shared).await;
+        prepared?;
+        drop(local);
+        let (log, calls) = shared.recorder.finish();
+        let analysis = check(&log);
+        let clients = args.clients;
+        let outcome =
+            CheckReport { seed, clients, duration, nodes, log, analysis, calls, faults, leftovers };
+        write_reports(&args, &outcome)?;
+        if !print_structured(globals.output, &outcome.to_json())? {
+            print(&outcome.to_text()?)?;
+        }
+        Ok(if outcome.has_violations() {
+            ExitCode::from(exit_code::CHECK_FAILED)
+        } else {
+            ExitCode::SUCCESS
+        })
     })
 }
 

@@ -7,6 +7,11 @@ use std::{
 };
 
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
+use tidegate_cli::{
+    BoxError,
+    commands::{CommandFuture, human::format_proto_duration},
+    profile,
+};
 use tidegate_client::{Client, Credentials, reason};
 use tidegate_net::fault_injection::{Delay, Link};
 use tidegate_proto::{
@@ -25,15 +30,14 @@ use tidegate_proto::{
     },
 };
 
-use super::{BoxError, human::format_proto_duration};
-use crate::dev::{
+use crate::cluster::{
     DevCluster, StorageMode,
     layout::{NetworkOptions, REGIONS},
 };
 
 /// Arguments of `tidegate demo`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct DemoArgs {
+pub struct DemoArgs {
     /// Pause between steps, in milliseconds
     #[arg(long, default_value_t = 400)]
     pause: u64,
@@ -62,35 +66,37 @@ fn request_id() -> String {
 }
 
 /// Runs the demo.
-pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, BoxError> {
-    let dir = tempfile::tempdir()?;
-    print_line(
-        "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
-    );
-    let start = Instant::now();
-    let cluster =
-        DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
-    print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
-    for (region, nodes) in REGIONS {
-        let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
-        print_line(&format!("   {region:<16} {}", names.join(" ")));
-    }
-    let mut demo = Demo::prepare(cluster, Duration::from_millis(args.pause)).await?;
-    demo.grant().await?;
-    demo.partition().await?;
-    demo.revoke().await?;
-    demo.measurements();
-    demo.cluster.shutdown().await;
-    print_line(
-        "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
-    );
-    Ok(ExitCode::SUCCESS)
+pub fn run(args: DemoArgs) -> CommandFuture<'static> {
+    Box::pin(async move {
+        let dir = tempfile::tempdir()?;
+        print_line(
+            "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
+        );
+        let start = Instant::now();
+        let cluster =
+            DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
+        print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
+        for (region, nodes) in REGIONS {
+            let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
+            print_line(&format!("   {region:<16} {}", names.join(" ")));
+        }
+        let mut demo = Demo::prepare(cluster, Duration::from_millis(args.pause)).await?;
+        demo.grant().await?;
+        demo.partition().await?;
+        demo.revoke().await?;
+        demo.measurements();
+        demo.cluster.shutdown().await;
+        print_line(
+            "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
+        );
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 impl Demo {
     async fn prepare(cluster: DevCluster, pause: Duration) -> Result<Self, BoxError> {
-        let profile = crate::profile::read(&cluster.layout().profile_path())?;
-        let operator = crate::profile::connect(&profile, "n1").await?;
+        let profile = profile::read(&cluster.layout().profile_path())?;
+        let operator = profile::connect(&profile, "n1").await?;
         print_line("\n2. The operator creates an account, and its root user creates the user ada.");
         let message = CreateAccountRequest {
             name: "demo".to_owned(),
@@ -113,7 +119,7 @@ impl Demo {
         let token = account_response.metadata.unwrap_or_default().token;
         let mut clients = Vec::new();
         for endpoint in &profile.endpoints {
-            let client = crate::profile::connect(&profile, &endpoint.node)
+            let client = profile::connect(&profile, &endpoint.node)
                 .await?
                 .with_credentials(credentials.clone());
             client.observe_token(&token);

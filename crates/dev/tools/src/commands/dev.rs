@@ -3,18 +3,20 @@
 mod banner;
 mod control;
 mod detached;
-pub(crate) mod environment;
 mod gateway;
 
 use std::{net::IpAddr, path::PathBuf, process::ExitCode, sync::Arc};
 
 use rustix::fs::Mode;
+use tidegate_cli::{
+    BoxError,
+    commands::{CommandFuture, GlobalOptions, environment, shutdown_signal},
+    profile,
+};
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tokio::sync::{Mutex, watch};
 
-pub(super) use self::environment::shell_quote;
-use super::{BoxError, GlobalOptions, node::shutdown_signal};
-use crate::dev::{
+use crate::cluster::{
     DevCluster, StorageMode, admin,
     gateway::DevGateways,
     layout::{DevLayout, NetworkOptions},
@@ -24,7 +26,7 @@ use crate::dev::{
 /// Arguments of `tidegate dev`.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
-pub(crate) struct DevArgs {
+pub struct DevArgs {
     /// Data directory; an existing cluster in it is resumed
     #[arg(long, default_value = "data")]
     data: PathBuf,
@@ -100,39 +102,45 @@ enum DevCommand {
 }
 
 /// Runs `tidegate dev` or one of its subcommands.
-pub(crate) async fn run(args: DevArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    // The files contain keys, so make them private to the user.
-    rustix::process::umask(Mode::from_raw_mode(0o077));
-    match &args.command {
-        Some(DevCommand::Env(env_args)) => return environment::print(env_args, globals).await,
-        Some(DevCommand::Reset) => return control::reset(globals).await,
-        Some(DevCommand::Stop) => return control::stop(globals).await,
-        None => {}
-    }
-    let layout = DevLayout::new(&args.data);
-    layout.check_format()?;
-    if let Some(node) = &args.add_node {
-        let (number, region) =
-            node.split_once(':').ok_or("--add-node expects NUMBER:REGION, such as 6:us-east-1")?;
-        layout.add_node(number.parse()?, region)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let network =
-        NetworkOptions { base_port: args.base_port, listen: args.listen, host: args.host.clone() };
-    if args.write_configs_only {
-        if layout.exists() {
-            return Err(format!("`{}` already contains a cluster", args.data.display()).into());
+pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
+    Box::pin(async move {
+        // The files contain keys, so make them private to the user.
+        rustix::process::umask(Mode::from_raw_mode(0o077));
+        match &args.command {
+            Some(DevCommand::Env(env_args)) => return environment::print(env_args, globals).await,
+            Some(DevCommand::Reset) => return control::reset(globals).await,
+            Some(DevCommand::Stop) => return control::stop(globals).await,
+            None => {}
         }
-        layout.create(&network)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    if args.detach {
-        detached::start(&args.data)?;
-    } else {
-        eprint!("{}", banner::warning(args.listen));
-        Box::pin(serve(&args, &network)).await?;
-    }
-    Ok(ExitCode::SUCCESS)
+        let layout = DevLayout::new(&args.data);
+        layout.check_format()?;
+        if let Some(node) = &args.add_node {
+            let (number, region) = node
+                .split_once(':')
+                .ok_or("--add-node expects NUMBER:REGION, such as 6:us-east-1")?;
+            layout.add_node(number.parse()?, region)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let network = NetworkOptions {
+            base_port: args.base_port,
+            listen: args.listen,
+            host: args.host.clone(),
+        };
+        if args.write_configs_only {
+            if layout.exists() {
+                return Err(format!("`{}` already contains a cluster", args.data.display()).into());
+            }
+            layout.create(&network)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if args.detach {
+            detached::start(&args.data)?;
+        } else {
+            eprint!("{}", banner::warning(args.listen));
+            Box::pin(serve(&args, &network)).await?;
+        }
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// Runs the cluster until it is stopped.
@@ -150,7 +158,7 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     }
     cluster.set_propagation(args.propagation, args.propagation_seed);
     let path = cluster.layout().profile_path();
-    let mut profile = crate::profile::read(&path)?;
+    let mut profile = profile::read(&path)?;
     let gateways: Vec<_> =
         cluster.gateways().into_iter().flat_map(DevGateways::endpoints).collect();
     cluster.layout().update_gateways(&mut profile, &gateways)?;

@@ -14,7 +14,7 @@ use crate::commands::{BoxError, GlobalOptions, connect, report::UsageError};
 /// Conditions on items, all of which must hold.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
-pub(crate) struct Filters {
+pub struct Filters {
     /// Only items with this outcome
     #[arg(long, value_enum)]
     decision: Option<Decision>,
@@ -89,7 +89,7 @@ impl Filters {
 
 /// The items that a command changes.
 #[derive(Debug, Args)]
-pub(crate) struct Selection {
+pub struct Selection {
     /// Review ID
     review: String,
     /// Identities: user/NAME, role/NAME, an ARN or a unique ID

@@ -42,10 +42,7 @@ pub(super) async fn finish_write(
         let prefix = if globals.dry_run { "dry run, nothing changed: " } else { "" };
         print(&format!("{prefix}{summary}\n"))?;
     }
-    match globals.wait.as_ref().zip(metadata) {
-        Some((scope, metadata)) => client::wait(client, &metadata.token, scope, globals).await,
-        None => Ok(ExitCode::SUCCESS),
-    }
+    client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 
 /// Shortens the ARN of a user or role to its type and name, such as `user/ada`.

@@ -31,7 +31,7 @@ const MARGIN: Duration = Duration::from_hours(24);
 /// Arguments of `tidegate compliance review verify`.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     /// Output of `tidegate compliance review export`
     file: PathBuf,
     /// Verify offline, using an audit sink's directory or s3://BUCKET/PREFIX

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Value, json};
+use tidegate_cli::faults::{FaultError, FaultInjector, NodeHeldChange, describe_change};
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::{Clock, DescribeNodeResponse, Link, SetClockRequest};
 
 use super::AdminState;
-use crate::dev::faults::{FaultError, FaultInjector, NodeHeldChange, describe_change};
 
 /// The valid paths, listed in 404 responses.
 const PATHS: &str = "/, /reset, /stop, /propagation, /freeze, /thaw, /partition, /heal, /link, \

@@ -56,7 +56,7 @@ async fn check(program: &str, arguments: &[&str]) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://127.0.0.1:{}/", listener.local_addr().unwrap().port());
     tokio::spawn(serve(listener, acceptor(dir.path())));
-    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dev/pki/clients");
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cluster/pki/clients");
     let mut command = Command::new(program);
     command.current_dir(scripts).args(arguments).arg(url);
     if program == "curl" {

@@ -6,15 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tidegate_cli::{commands::environment::shell_quote, profile::Profile};
 use tidegate_cluster::propagation_delay::PropagationModel;
 
-use super::environment::shell_quote;
-use crate::{
-    dev::{
-        gateway::DevGateways,
-        layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
-    },
-    profile::Profile,
+use crate::cluster::{
+    gateway::DevGateways,
+    layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
 };
 
 /// Returns the security warnings printed before startup.

@@ -10,7 +10,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{
+use tidegate_cli::{
     BoxError,
     commands::{GlobalOptions, output},
     profile::{self, AdminEndpoint},

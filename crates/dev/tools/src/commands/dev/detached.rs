@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::BoxError;
+use tidegate_cli::BoxError;
 
 /// Log lines to show if the cluster fails to start.
 const LOG_TAIL_LINES: usize = 12;

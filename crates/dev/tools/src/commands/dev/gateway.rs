@@ -1,17 +1,17 @@
 //! The gateway options of `tidegate dev`.
 
 use http::Uri;
+use tidegate_cli::{
+    BoxError,
+    commands::{
+        report::UsageError,
+        upstream::{UpstreamKind, upstream_key},
+    },
+};
 use tidegate_gateway::UpstreamConfig;
 use tidegate_gateway_protocol::services::Services;
 
-use crate::{
-    BoxError,
-    commands::{
-        gateway::{UpstreamKind, upstream_key},
-        report::UsageError,
-    },
-    dev::gateway::GatewayOptions,
-};
+use crate::cluster::gateway::GatewayOptions;
 
 /// Arguments of `tidegate dev` that configure its gateways.
 #[derive(Debug, clap::Args)]

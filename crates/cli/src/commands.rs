@@ -1,0 +1,198 @@
+//! The commands, their shared options, and their output.
+
+mod audit;
+mod backup;
+mod call;
+pub mod client;
+mod compliance;
+mod credentials;
+mod doctor;
+mod document;
+pub mod environment;
+mod faults;
+mod health;
+pub mod human;
+pub mod init;
+mod login;
+mod metadata;
+pub mod output;
+mod plan;
+mod policy;
+mod quarantine;
+mod recover;
+pub mod report;
+mod service;
+pub mod settings;
+pub mod upstream;
+mod verbs;
+
+use std::{path::PathBuf, process::ExitCode};
+
+use clap::{ArgMatches, Subcommand};
+use futures::future::LocalBoxFuture;
+
+use crate::BoxError;
+
+/// A running command, which ends with the process's exit code. It is boxed so that its code is
+/// generated in the crate that defines it (ADR 37).
+pub type CommandFuture<'a> = LocalBoxFuture<'a, Result<ExitCode, BoxError>>;
+
+/// Options shared by all client commands.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Client options")]
+pub struct GlobalOptions {
+    /// Profile file with the endpoints, CA and access key
+    ///
+    /// `tidegate init` and `tidegate dev` write one.
+    #[arg(long, global = true, env = "TIDEGATE_PROFILE", default_value = "data/profile.toml")]
+    pub profile: PathBuf,
+    /// Node or region to connect to; any node if empty
+    #[arg(long, global = true, env = "TIDEGATE_AT", default_value = "")]
+    pub at: String,
+    /// Output format
+    ///
+    /// Data goes to stdout and progress to stderr.
+    #[arg(
+        long,
+        short,
+        global = true,
+        value_enum,
+        env = "TIDEGATE_OUTPUT",
+        default_value = "table"
+    )]
+    pub output: output::OutputFormat,
+    /// Read consistency: eventual, strong, bounded:2s or at-least-as-fresh:TOKEN
+    #[arg(long, global = true, default_value = "eventual", value_parser = call::parse_consistency)]
+    pub consistency: call::ConsistencyArg,
+    /// Wait until the change has reached: all (default), followers, quorum, region:NAME or nodes:n4
+    #[arg(
+        long,
+        global = true,
+        value_name = "SCOPE",
+        num_args = 0..=1,
+        default_missing_value = "all",
+        require_equals = true,
+        value_parser = call::parse_wait_scope,
+        conflicts_with = "dry_run"
+    )]
+    wait: Option<call::WaitScope>,
+    /// Request timeout, including retries; applies separately to --wait
+    #[arg(long, global = true, default_value = "30s")]
+    pub timeout: humantime::Duration,
+    /// Validate the change without applying it
+    #[arg(long, global = true)]
+    dry_run: bool,
+    /// Idempotency key; retries of the change take effect once
+    #[arg(long, global = true, value_name = "NAME")]
+    request_id: Option<String>,
+    /// Save returned credentials to a new profile instead of printing them
+    #[arg(long, global = true, value_name = "FILE")]
+    save_profile: Option<PathBuf>,
+    /// Maximum number of items to list
+    #[arg(long, global = true, default_value_t = 100_000)]
+    max_items: usize,
+    /// Log filter, in `RUST_LOG` syntax
+    #[arg(long, global = true, env = "TIDEGATE_LOG", default_value = "warn,openraft=off")]
+    pub log: String,
+}
+
+/// Top-level commands for operators and account administrators.
+#[derive(Debug, Subcommand)]
+pub enum AdminCommand {
+    /// Diagnose cluster problems and suggest fixes
+    ///
+    /// Checks each node's health and its view of its peers. Exits with 5 if a check fails.
+    Doctor(doctor::DoctorArgs),
+    /// Search, follow and verify the audit log
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
+    /// Enforce controls, review access and collect evidence for PCI DSS
+    #[command(subcommand)]
+    Compliance(compliance::ComplianceCommand),
+    /// Declare the actions, resource types and condition keys of your own services
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
+    /// Sign in with a browser
+    ///
+    /// Writes a profile that needs no access key to login.toml next to the current profile, or to
+    /// --save-profile.
+    Login(login::LoginArgs),
+    /// Reset a locked-out root user's password
+    ///
+    /// Requires the recovery key. The reset takes effect after 24 hours.
+    RecoverRoot(login::RecoverRootArgs),
+    /// Create and manage backups of a running cluster
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Create a new cluster from a backup
+    ///
+    /// The original cluster is not affected if it is still running.
+    Restore(backup::RestoreArgs),
+    /// Serve instance role credentials to local applications
+    #[command(subcommand)]
+    Metadata(metadata::MetadataCommand),
+    /// Check that a node is alive, ready or safe to stop
+    ///
+    /// Exits with 0 if the check passes. Otherwise prints the reasons and exits with 1.
+    Health(health::HealthArgs),
+}
+
+/// Runs an administrative command.
+pub fn run_admin(command: AdminCommand, globals: &GlobalOptions) -> CommandFuture<'_> {
+    match command {
+        AdminCommand::Doctor(args) => Box::pin(doctor::run(args, globals)),
+        AdminCommand::Audit(command) => Box::pin(audit::run(command, globals)),
+        AdminCommand::Compliance(command) => Box::pin(compliance::run(command, globals)),
+        AdminCommand::Service(command) => Box::pin(service::run(command, globals)),
+        AdminCommand::Login(args) => Box::pin(login::run(args, globals)),
+        AdminCommand::RecoverRoot(args) => Box::pin(login::recover_root(args, globals)),
+        AdminCommand::Backup(command) => Box::pin(backup::run(command, globals)),
+        AdminCommand::Restore(args) => Box::pin(backup::restore(args, globals)),
+        AdminCommand::Metadata(command) => Box::pin(metadata::run(command, globals)),
+        AdminCommand::Health(args) => Box::pin(health::run(args)),
+    }
+}
+
+/// Returns the commands that are generated from the API, with the offline `policy` commands added.
+pub fn generated_commands() -> Vec<clap::Command> {
+    let extend = |noun: clap::Command| {
+        if noun.get_name() == "policy" { policy::add_subcommands(noun) } else { noun }
+    };
+    verbs::commands().into_iter().map(extend).collect()
+}
+
+/// Runs one of the [`generated_commands`]. Returns `None` if `matches` selects another command.
+pub fn run_generated<'a>(
+    matches: &'a ArgMatches,
+    globals: &'a GlobalOptions,
+) -> Option<CommandFuture<'a>> {
+    Some(match verbs::selected(matches) {
+        Some((verb, args)) if faults::handles(verb) => Box::pin(faults::run(verb, args, globals)),
+        Some((verb, args)) if recover::handles(verb) => Box::pin(recover::run(verb, args, globals)),
+        Some((verb, args)) => Box::pin(call::run(verb, args, globals)),
+        None => Box::pin(policy::run(matches.subcommand_matches("policy")?, globals)),
+    })
+}
+
+async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {
+    let profile = crate::profile::read(&globals.profile)?;
+    let client = crate::profile::connect(&profile, &globals.at).await?;
+    Ok(client.with_retries(tidegate_client::Retries {
+        total_timeout: *globals.timeout,
+        ..tidegate_client::Retries::default()
+    }))
+}
+
+/// Waits for SIGINT or SIGTERM.
+pub async fn shutdown_signal() -> Result<(), BoxError> {
+    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
+    tokio::select! {
+        biased;
+        interrupted = tokio::signal::ctrl_c() => interrupted?,
+        _ = terminate.recv() => {}
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

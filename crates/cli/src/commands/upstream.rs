@@ -1,0 +1,50 @@
+//! The options for a gateway's upstream that `tidegate gateway` and `tidegate dev` share.
+
+use clap::ValueEnum;
+use tidegate_authn::Secret;
+use tidegate_gateway_protocol::{s3::Profile, signature::UpstreamKey};
+
+use super::report::UsageError;
+
+/// The environment variable with the upstream's access key ID.
+pub const KEY_ID_VARIABLE: &str = "TIDEGATE_UPSTREAM_ACCESS_KEY_ID";
+/// The environment variable with the upstream's secret access key.
+pub const SECRET_VARIABLE: &str = "TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY";
+
+/// The values of `--upstream-kind`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum UpstreamKind {
+    Moto,
+    Garage,
+    Seaweedfs,
+    Minio,
+    Rclone,
+    Other,
+}
+
+impl From<UpstreamKind> for Profile {
+    fn from(kind: UpstreamKind) -> Self {
+        match kind {
+            UpstreamKind::Moto => Self::Moto,
+            UpstreamKind::Garage => Self::Garage,
+            UpstreamKind::Seaweedfs => Self::SeaweedFs,
+            UpstreamKind::Minio => Self::Minio,
+            UpstreamKind::Rclone => Self::Rclone,
+            UpstreamKind::Other => Self::Conservative,
+        }
+    }
+}
+
+/// Reads the upstream's key from the environment.
+pub fn upstream_key() -> Result<Option<UpstreamKey>, UsageError> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    match (variable(KEY_ID_VARIABLE), variable(SECRET_VARIABLE)) {
+        (Some(access_key_id), Some(secret)) => Ok(Some(UpstreamKey {
+            access_key_id,
+            secret: Secret::new(secret),
+            session_token: None,
+        })),
+        (None, None) => Ok(None),
+        _ => Err(UsageError(format!("set both {KEY_ID_VARIABLE} and {SECRET_VARIABLE}"))),
+    }
+}

@@ -1,0 +1,28 @@
+//! File access with errors that name the file.
+
+use std::{
+    fs::{File, Permissions},
+    io::{self, Write as _},
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    path::{Path, PathBuf},
+};
+
+/// Failure to write a private file.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to write `{path}`")]
+pub struct WriteFileError {
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
+/// Writes a file that only its owner may read.
+pub fn write_private(path: &Path, text: &str) -> Result<(), WriteFileError> {
+    let write = || {
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        // The mode only applies to a new file, so restrict an existing one before writing to it.
+        file.set_permissions(Permissions::from_mode(0o600))?;
+        file.write_all(text.as_bytes())
+    };
+    write().map_err(|source| WriteFileError { path: path.into(), source })
+}

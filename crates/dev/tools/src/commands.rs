@@ -1,0 +1,5 @@
+//! The arguments and entry point of each command.
+
+pub mod check;
+pub mod demo;
+pub mod dev;

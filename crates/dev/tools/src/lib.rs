@@ -1,0 +1,8 @@
+//! The development tools: `tidegate dev`, `tidegate demo` and `tidegate check`.
+//!
+//! The first two run a five-node cluster in one process. The checker tests the consistency
+//! guarantees of an existing cluster, or of child processes with the same on-disk layout.
+
+mod check;
+mod cluster;
+pub mod commands;
