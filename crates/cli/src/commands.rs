@@ -31,6 +31,7 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::{ArgMatches, Subcommand};
 use futures::future::LocalBoxFuture;
 
+use self::report::UsageError;
 use crate::BoxError;
 
 /// A running command, which ends with the process's exit code. It is boxed so that its code is
@@ -94,6 +95,29 @@ pub struct GlobalOptions {
     /// Log filter, in `RUST_LOG` syntax
     #[arg(long, global = true, env = "TIDEGATE_LOG", default_value = "warn,openraft=off")]
     pub log: String,
+}
+
+/// The global options that apply to a read.
+const READ_OPTIONS: &[&str] = &["--consistency"];
+/// The global options that apply to a write.
+const WRITE_OPTIONS: &[&str] = &["--wait", "--dry-run", "--request-id"];
+
+impl GlobalOptions {
+    /// Rejects the options that only some commands implement, except for those in `supported`.
+    fn allow_only(&self, supported: &[&str]) -> Result<(), UsageError> {
+        for (is_set, option) in [
+            (self.consistency.0.is_some(), "--consistency"),
+            (self.wait.is_some(), "--wait"),
+            (self.dry_run, "--dry-run"),
+            (self.request_id.is_some(), "--request-id"),
+            (self.save_profile.is_some(), "--save-profile"),
+        ] {
+            if is_set && !supported.contains(&option) {
+                return Err(UsageError(format!("this command does not support {option}")));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Top-level commands for operators and account administrators.

@@ -1,7 +1,7 @@
 //! File access with errors that name the file.
 
 use std::{
-    fs::{File, Permissions},
+    fs::{self, File, Permissions},
     io::{self, Write as _},
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
@@ -13,6 +13,16 @@ use std::{
 pub struct WriteFileError {
     pub path: PathBuf,
     pub source: io::Error,
+}
+
+/// Reads a text file.
+pub(crate) fn read(path: &Path) -> Result<String, String> {
+    fs::read_to_string(path).map_err(|e| format!("failed to read `{}`: {e}", path.display()))
+}
+
+/// Creates or replaces a text file.
+pub fn write(path: &Path, text: &str) -> Result<(), String> {
+    fs::write(path, text).map_err(|e| format!("failed to write `{}`: {e}", path.display()))
 }
 
 /// Writes a file that only its owner may read.

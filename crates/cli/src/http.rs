@@ -33,7 +33,7 @@ pub struct HttpRequest {
 impl HttpRequest {
     /// Builds a test request for localhost. Header names must be lowercase.
     #[cfg(test)]
-    pub fn new(method: &str, path: &str, headers: &[(&'static str, &str)]) -> Self {
+    pub(crate) fn new(method: &str, path: &str, headers: &[(&'static str, &str)]) -> Self {
         let header = |(name, value): &(&'static str, &str)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap())
         };

@@ -46,6 +46,17 @@ pub struct Profile {
     pub delayed: Option<Endpoint>,
 }
 
+impl Profile {
+    /// Returns the access key, or `None` if the profile has none.
+    pub fn access_key(&self) -> Option<Credentials> {
+        (!self.access_key_id.is_empty()).then(|| Credentials {
+            access_key_id: self.access_key_id.clone(),
+            secret_access_key: self.secret_access_key.clone(),
+            session_token: self.session_token.clone(),
+        })
+    }
+}
+
 /// The admin endpoint of a development cluster.
 #[derive(Clone, Deserialize, Serialize)]
 #[expect(missing_debug_implementations, reason = "contains a secret")]
@@ -172,14 +183,9 @@ pub fn connect<'a>(
     Box::pin(async move {
         let credentials = match &profile.login {
             Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login)?,
-            None if profile.access_key_id.is_empty() => {
-                return Err(ProfileError::Login("access_key_id is not set".into()));
-            }
-            None => Credentials {
-                access_key_id: profile.access_key_id.clone(),
-                secret_access_key: profile.secret_access_key.clone(),
-                session_token: profile.session_token.clone(),
-            },
+            None => profile
+                .access_key()
+                .ok_or_else(|| ProfileError::Login("access_key_id is not set".into()))?,
         };
         connect_with(profile, target, credentials).await
     })

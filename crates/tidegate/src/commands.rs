@@ -155,7 +155,7 @@ async fn dispatch(
         Command::Dev(args) => dev::run(args, globals).await,
         Command::Gateway(args) => gateway::run(*args, globals).await,
         Command::Agent(args) => agent::run(args, globals).await,
-        Command::Demo(args) => demo::run(args).await,
+        Command::Demo(args) => demo::run(&args).await,
         Command::Check(args) => check::run(args, globals).await,
         Command::Admin(command) => cli::run_admin(command, globals).await,
         Command::Sim(args) => sim::run(args).await,

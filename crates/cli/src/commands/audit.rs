@@ -20,7 +20,6 @@ use super::{
     BoxError, GlobalOptions, connect,
     human::{new_table, render_table},
     output::{escape_control, print, print_structured, print_structured_item},
-    quarantine::reject_unsupported_options,
 };
 
 pub(super) use verify::find_signed_record;
@@ -328,7 +327,8 @@ async fn search(
                 eprintln!("{warning}");
             }
         }
-        found.covered_since = whole_seconds(page.covered_since.unwrap_or_default());
+        found.covered_since =
+            whole_seconds(page.covered_since.ok_or("the response has no search period")?);
         found.records.extend(page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
@@ -367,7 +367,7 @@ pub(crate) async fn run(
     command: AuditCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    reject_unsupported_options(globals, false, false)?;
+    globals.allow_only(&[])?;
     let new_request =
         |account_id, lookup_attributes, since: Option<SystemTime>| LookupEventsRequest {
             account_id,

@@ -4,7 +4,6 @@ mod fetch;
 pub(crate) mod location;
 
 use std::{
-    fs,
     io::BufReader,
     num::NonZeroUsize,
     path::{Path, PathBuf},
@@ -26,7 +25,7 @@ use super::{
     human::{new_table, render_table},
     output::{print, print_structured},
 };
-use crate::profile;
+use crate::{files, profile};
 
 /// File extension of backups.
 const SUFFIX: &str = "tidegate-backup";
@@ -188,11 +187,11 @@ async fn verify(
     sealing_key: Option<&Path>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let text = fs::read_to_string(key).map_err(io_error("read", key))?;
+    let text = files::read(key)?;
     let key = ClusterKey::from_hex(&text).map_err(|e| format!("`{}`: {e}", key.display()))?;
     let key = match sealing_key {
         Some(path) => key
-            .with_sealing_keys(&fs::read_to_string(path).map_err(io_error("read", path))?)
+            .with_sealing_keys(&files::read(path)?)
             .map_err(|e| format!("`{}`: {e}", path.display()))?,
         None => key,
     };

@@ -1,6 +1,6 @@
 //! Executes a generated command: builds the request, paginates, and prints the response.
 
-use std::{fs, io::Read, process::ExitCode, time::Duration};
+use std::{io, path::Path, process::ExitCode, time::Duration};
 
 use clap::ArgMatches;
 use prost::Message;
@@ -21,6 +21,7 @@ use super::{
     report::{UsageError, WriteError},
     verbs::{ArgKind, Verb},
 };
+use crate::files;
 
 const PAGE_SIZE: u32 = 1_000;
 
@@ -82,18 +83,13 @@ fn usage_error(message: impl Into<String>) -> BoxError {
 }
 
 fn read_input(path: &str) -> Result<String, BoxError> {
-    if path == "-" {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text)?;
-        return Ok(text);
-    }
-    fs::read_to_string(path).map_err(|e| format!("failed to read `{path}`: {e}").into())
+    Ok(if path == "-" { io::read_to_string(io::stdin())? } else { files::read(Path::new(path))? })
 }
 
 /// Rejects a secret that was passed in place of its file, without printing it.
 fn check_secret_file(field: &str, path: &str) -> Result<(), BoxError> {
     let is_secret = ["password", "secret", "seed"].iter().any(|word| field.contains(word));
-    if is_secret && path != "-" && !crate::redact::is_path(path, std::path::Path::new(".")) {
+    if is_secret && path != "-" && !crate::redact::is_path(path, Path::new(".")) {
         return Err(format!("no such file: pass the {field} in a file, or - for stdin").into());
     }
     Ok(())

@@ -20,15 +20,15 @@ use tidegate_proto::{
 };
 
 use super::{
-    BoxError, CommandFuture, GlobalOptions,
+    BoxError, CommandFuture, GlobalOptions, READ_OPTIONS,
     call::{WaitScope, parse_wait_scope},
     human::{self, format_duration, format_proto_duration, new_table, render_table},
     output::{
-        OutputFormat, message_to_json, print, print_structured, print_structured_item,
-        proto_to_json, to_dynamic,
+        OutputFormat, message_to_json, print, print_result, print_structured,
+        print_structured_item, proto_to_json, to_dynamic,
     },
     plan, quarantine,
-    report::{UsageError, at_agent, exit_code},
+    report::{UsageError, at_agent, decision_exit_code, exit_code},
 };
 
 /// Top-level client commands.
@@ -186,10 +186,9 @@ pub fn run(command: ClientCommand, globals: &GlobalOptions) -> CommandFuture<'_>
 }
 
 async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let command = match command {
-        ClientCommand::Quarantine(command) => return quarantine::run(command, globals).await,
-        command => command,
-    };
+    if let ClientCommand::Quarantine(command) = command {
+        return quarantine::run(command, globals).await;
+    }
     let is_authorization = matches!(
         command,
         ClientCommand::Authorize(_)
@@ -197,17 +196,7 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
             | ClientCommand::Explain(_)
             | ClientCommand::Plan(_)
     );
-    for (is_set, option) in [
-        (globals.consistency.0.is_some() && !is_authorization, "--consistency"),
-        (globals.wait.is_some(), "--wait"),
-        (globals.dry_run, "--dry-run"),
-        (globals.request_id.is_some(), "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_set {
-            return Err(UsageError(format!("this command does not support {option}")).into());
-        }
-    }
+    globals.allow_only(if is_authorization { READ_OPTIONS } else { &[] })?;
     let client = &connect(&command, globals).await?;
     match command {
         ClientCommand::Status => status(client, globals.output).await,
@@ -226,9 +215,7 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
                 "covered": result.covered, "reached": result.reached, "missing": result.missing,
                 "followers": followers,
             });
-            if !print_structured(globals.output, &json)? {
-                print(&format!("{}\n", summarize(&result)))?;
-            }
+            print_result(globals.output, &json, || format!("{}\n", summarize(&result)))?;
             Ok(propagation_exit_code(&result))
         }
         ClientCommand::Propagation(PropagationCommand::Watch) => {
@@ -359,10 +346,6 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
     })
 }
 
-fn decision_exit_code(allowed: bool) -> ExitCode {
-    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
-}
-
 async fn authorize(
     client: &Client,
     args: AuthorizeArgs,
@@ -373,10 +356,8 @@ async fn authorize(
         consistency: globals.consistency.0.clone(),
     };
     let response = client.send(&message).await?;
-    let (decision, metadata) = (
-        response.decision.clone().unwrap_or_default(),
-        response.consistency_metadata.clone().unwrap_or_default(),
-    );
+    let decision = response.decision.as_ref().ok_or("the response has no decision")?;
+    let metadata = response.consistency_metadata.clone().unwrap_or_default();
     let allowed = decision.effect() == Effect::Allow;
     if print_structured(
         globals.output,
@@ -420,7 +401,7 @@ async fn explain(
     )? {
         print(&response.text)?;
     }
-    let decision = response.decision.unwrap_or_default();
+    let decision = response.decision.ok_or("the response has no decision")?;
     if decision.error.is_some() {
         return Ok(ExitCode::FAILURE);
     }
@@ -461,8 +442,8 @@ fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
     if result.covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) }
 }
 
-/// Implements `--wait` for the change that `token` covers, if there was one. Exits with 3 if it does
-/// not propagate in time.
+/// Implements `--wait` for the change that `token` covers, if there was one. Exits with 3 if it
+/// does not propagate in time.
 pub(crate) async fn wait(
     client: &Client,
     token: Option<String>,

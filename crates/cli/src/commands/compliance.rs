@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use super::{BoxError, GlobalOptions};
+use super::{BoxError, GlobalOptions, output::proto_to_json};
 
 /// Subcommands of `tidegate compliance`.
 #[derive(Debug, Subcommand)]
@@ -43,4 +43,8 @@ pub(crate) async fn run(
         ComplianceCommand::Inactive => inactive::run(globals).await,
         ComplianceCommand::Report(args) => report::run(args, globals).await,
     }
+}
+
+fn to_json(name: &str, message: &impl prost::Message) -> Result<serde_json::Value, BoxError> {
+    proto_to_json(&format!("tidegate.compliance.v1.{name}"), message)
 }

@@ -8,7 +8,7 @@ use prost_reflect::Value;
 
 use super::{
     BoxError, GlobalOptions, call, human,
-    output::{self, message_to_json, print_structured},
+    output::{self, message_to_json, print_result, print_structured},
     report,
     verbs::Verb,
 };
@@ -71,9 +71,9 @@ async fn list_held_changes(globals: &GlobalOptions) -> Result<ExitCode, BoxError
         }
         changes.push(change);
     }
-    if !print_structured(globals.output, &serde_json::json!({ "changes": changes }))? {
-        output::print(&human::render_table(&table))?;
-    }
+    print_result(globals.output, &serde_json::json!({ "changes": changes }), || {
+        human::render_table(&table)
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -14,6 +14,7 @@ use super::{
     report::UsageError,
 };
 use crate::{
+    files,
     init::{
         Layout,
         ca::{Ca, NODE_DAYS},
@@ -104,8 +105,7 @@ impl NewCluster {
         let file = match &self.topology {
             Some(path) => {
                 let name = path.display();
-                let text = std::fs::read_to_string(path)
-                    .map_err(|e| format!("failed to read `{name}`: {e}"))?;
+                let text = files::read(path)?;
                 redact::parse_toml(&text).map_err(|e| format!("invalid topology `{name}`: {e}"))?
             }
             None => Description {

@@ -25,6 +25,7 @@ use crate::{
 /// How long to wait for the browser. Matches the AWS CLI.
 const LOGIN_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// Arguments of `tidegate login`.
 #[derive(Debug, clap::Args)]
 pub struct LoginArgs {
     /// Console URL [default: from the profile]
@@ -35,6 +36,7 @@ pub struct LoginArgs {
     remote: bool,
 }
 
+/// Arguments of `tidegate recover-root`.
 #[derive(Debug, clap::Args)]
 pub struct RecoverRootArgs {
     /// The 12-digit account ID

@@ -12,12 +12,12 @@ use std::{
 
 use clap::Subcommand;
 use parking_lot::Mutex;
-use rand::RngCore;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{BoxError, GlobalOptions, output, report::UsageError, shutdown_signal};
 use crate::{
-    http,
+    files, http,
+    login::random_hex,
     metadata::{
         CONTAINER_CREDENTIALS_PATH, CredentialSource, CredentialState, MachineInfo, MetadataHandler,
     },
@@ -122,13 +122,6 @@ fn mac_address() -> String {
     addresses.find(|text| text.len() == 17 && text != "00:00:00:00:00:00").unwrap_or_default()
 }
 
-/// Generates a random 256-bit token in hex.
-fn random_token() -> String {
-    let mut bytes = [0; 32];
-    rand::rng().fill_bytes(&mut bytes);
-    hex::encode(bytes)
-}
-
 /// Returns the node addresses and the path of the CA certificate.
 fn endpoints_and_ca(
     args: &ServeArgs,
@@ -146,8 +139,7 @@ fn endpoints_and_ca(
 fn read_secret(args: &ServeArgs) -> Result<String, BoxError> {
     let text = match (&args.instance_secret, &args.instance_secret_file) {
         (Some(Redacted(secret)), _) => secret.clone(),
-        (None, Some(path)) => fs::read_to_string(path)
-            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
+        (None, Some(path)) => files::read(path)?,
         (None, None) => {
             let message = "--instance-secret-file or TIDEGATE_INSTANCE_SECRET is required";
             return Err(UsageError(message.to_owned()).into());
@@ -210,9 +202,9 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
         .await
         .map_err(|e| format!("failed to listen on `{}`: {e}", args.listen))?;
     let address = listener.local_addr()?;
-    let container = args.container_token_file.as_ref().map(|path| (path, random_token()));
+    let container = args.container_token_file.as_ref().map(|path| (path, random_hex()));
     if let Some((path, token)) = &container {
-        crate::files::write_private(path, token)?;
+        files::write_private(path, token)?;
     }
     let machine = MachineInfo {
         availability_zone: args.availability_zone.clone(),
@@ -229,8 +221,7 @@ async fn serve(args: ServeArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     let start = Instant::now();
     let handler = move |request: http::HttpRequest| {
         let state = state.borrow().clone();
-        let response =
-            endpoints.lock().handle(&request, &state, start.elapsed(), &mut random_token);
+        let response = endpoints.lock().handle(&request, &state, start.elapsed(), &mut random_hex);
         async move { response }
     };
     print_instructions(&args, address);

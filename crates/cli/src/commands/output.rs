@@ -77,6 +77,15 @@ pub fn print_structured(format: OutputFormat, value: &Value) -> Result<bool, Box
     Ok(true)
 }
 
+/// Prints `value` as JSON or YAML, or the result of `text` if the format is `table`.
+pub(crate) fn print_result(
+    format: OutputFormat,
+    value: &Value,
+    text: impl FnOnce() -> String,
+) -> Result<(), BoxError> {
+    if print_structured(format, value)? { Ok(()) } else { print(&text()) }
+}
+
 /// Prints one item of a stream as a JSON line or YAML document. Returns `false` without printing if
 /// the format is `table`.
 pub(crate) fn print_structured_item(format: OutputFormat, value: &Value) -> Result<bool, BoxError> {

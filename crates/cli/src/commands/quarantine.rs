@@ -78,32 +78,13 @@ fn parse_target(text: &str) -> Whom {
     }
 }
 
-pub(super) fn reject_unsupported_options(
-    globals: &GlobalOptions,
-    allow_wait: bool,
-    allow_request_id: bool,
-) -> Result<(), BoxError> {
-    for (is_set, option) in [
-        (globals.consistency.0.is_some(), "--consistency"),
-        (globals.wait.is_some() && !allow_wait, "--wait"),
-        (globals.dry_run, "--dry-run"),
-        (globals.request_id.is_some() && !allow_request_id, "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_set {
-            return Err(UsageError(format!("this command does not support {option}")).into());
-        }
-    }
-    Ok(())
-}
-
 /// Runs a `tidegate quarantine` subcommand.
 pub(crate) async fn run(
     command: QuarantineCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let is_write = matches!(command, QuarantineCommand::Add(_) | QuarantineCommand::Lift { .. });
-    reject_unsupported_options(globals, is_write, is_write)?;
+    globals.allow_only(if is_write { &["--wait", "--request-id"] } else { &[] })?;
     let client = &super::connect(globals).await?;
     match command {
         QuarantineCommand::Add(args) => add(client, args, globals).await,

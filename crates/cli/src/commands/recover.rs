@@ -2,7 +2,6 @@
 //! with `--yes`.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -22,11 +21,14 @@ use tidegate_proto::membership::v1::{
 use super::{
     BoxError, GlobalOptions, call, connect,
     human::{new_table, render_table},
-    output::{message_to_json, print, print_structured, to_dynamic},
+    output::{message_to_json, print_result, to_dynamic},
     report::UsageError,
     verbs::Verb,
 };
-use crate::profile::{self, Profile};
+use crate::{
+    files,
+    profile::{self, Profile},
+};
 
 /// How long nodes accept a signed recovery plan.
 const SIGNATURE_VALIDITY: Duration = Duration::from_hours(1);
@@ -88,7 +90,7 @@ fn to_text(response: &Value, has_recovery_key: bool) -> String {
 
 pub(super) fn read_key(path: &Path) -> Result<RecoveryKey, BoxError> {
     let name = path.display();
-    let text = fs::read_to_string(path).map_err(|e| format!("failed to read `{name}`: {e}"))?;
+    let text = files::read(path)?;
     RecoveryKey::from_pem(&text).map_err(|e| format!("invalid recovery key `{name}`: {e}").into())
 }
 
@@ -200,9 +202,7 @@ pub(crate) async fn run(
         call::execute(&connect(globals).await?, verb, matches, globals).await?
     };
     let response = message_to_json(&response)?;
-    if !print_structured(globals.output, &response)? {
-        print(&to_text(&response, path.is_some()))?;
-    }
+    print_result(globals.output, &response, || to_text(&response, path.is_some()))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -26,6 +26,11 @@ pub mod exit_code {
     pub const USAGE: u8 = 64;
 }
 
+/// Returns the exit code for an authorization decision.
+pub(crate) fn decision_exit_code(allowed: bool) -> ExitCode {
+    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
+}
+
 /// Invalid command-line arguments.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]

@@ -12,11 +12,10 @@ use tidegate_policy::catalog::ServiceDefinition;
 use tidegate_proto::{common::v1::ResponseMetadata, definition::v1 as pb};
 
 use super::{
-    BoxError, GlobalOptions, client, connect,
+    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, client, connect,
     document::pretty_print,
     human::{new_table, render_table},
     output::{print, print_structured, proto_to_json},
-    report::UsageError,
 };
 
 /// Subcommands of `tidegate service`.
@@ -59,7 +58,7 @@ pub(crate) async fn run(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let is_read = matches!(command, ServiceCommand::Get { .. } | ServiceCommand::List);
-    check_read_write_options(is_read, globals)?;
+    globals.allow_only(if is_read { READ_OPTIONS } else { WRITE_OPTIONS })?;
     let request_id = globals.request_id.clone().unwrap_or_default();
     let (validate_only, consistency) = (globals.dry_run, globals.consistency.0.clone());
     match command {
@@ -85,7 +84,8 @@ pub(crate) async fn run(
             let response = connect(globals).await?.send(&request).await?;
             let json = to_json("GetServiceDefinitionResponse", &response)?;
             if !print_structured(globals.output, &json)? {
-                let document = response.definition.unwrap_or_default().document;
+                let document =
+                    response.definition.ok_or("the response has no definition")?.document;
                 print(&format!("{}\n", pretty_print(document.trim())))?;
             }
             Ok(ExitCode::SUCCESS)
@@ -100,25 +100,6 @@ pub(crate) async fn run(
             Ok(ExitCode::SUCCESS)
         }
     }
-}
-
-/// Rejects the global options that do not apply to a read, or to a write.
-pub(super) fn check_read_write_options(
-    is_read: bool,
-    globals: &GlobalOptions,
-) -> Result<(), UsageError> {
-    for (is_unsupported, option) in [
-        (globals.consistency.0.is_some() && !is_read, "--consistency"),
-        (globals.wait.is_some() && is_read, "--wait"),
-        (globals.dry_run && is_read, "--dry-run"),
-        (globals.request_id.is_some() && is_read, "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_unsupported {
-            return Err(UsageError(format!("this command does not support {option}")));
-        }
-    }
-    Ok(())
 }
 
 fn to_json(name: &str, response: &impl prost::Message) -> Result<Value, BoxError> {

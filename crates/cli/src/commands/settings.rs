@@ -10,7 +10,10 @@ use tidegate_store::check_data_directory;
 use toml::{Table, Value};
 
 use super::{BoxError, report::UsageError};
-use crate::redact::{self, REDACTED};
+use crate::{
+    files,
+    redact::{self, REDACTED},
+};
 
 /// Prefix of a node's environment variables. A double underscore separates sections, as in
 /// `TIDEGATE_NODE_LISTEN__GRPC`.
@@ -141,8 +144,7 @@ fn derive_node(table: &mut Table, hostname: Option<&str>) -> Result<(), String> 
 /// Loads the config file, then applies environment variables and the `set` overrides.
 pub fn load(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError> {
     let text = match file {
-        Some(path) => std::fs::read_to_string(path)
-            .map_err(|e| format!("failed to read `{}`: {e}", path.display()))?,
+        Some(path) => files::read(path)?,
         None => String::new(),
     };
     let environment: Vec<(String, String)> = std::env::vars_os()
@@ -158,7 +160,7 @@ pub fn load(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, BoxError>
         hostname: hostname.as_deref().map(str::trim),
     })?;
     // An incompatible build's settings may be invalid too, so report its data directory first.
-    if let Some(data) = settings.get("data").and_then(toml::Value::as_str) {
+    if let Some(data) = settings.get("data").and_then(Value::as_str) {
         check_data_directory(Path::new(data))?;
     }
     parse(settings)

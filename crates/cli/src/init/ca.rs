@@ -12,11 +12,8 @@ use rcgen::{
 };
 use x509_parser::{parse_x509_certificate, pem::Pem};
 
-use super::{
-    files::read,
-    topology::{Node, Topology},
-};
-use crate::BoxError;
+use super::topology::{Node, Topology};
+use crate::{BoxError, files::read};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const CA_DAYS: u32 = 3_650;

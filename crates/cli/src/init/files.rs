@@ -59,10 +59,6 @@ fn create(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
-pub(super) fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|e| format!("failed to read `{}`: {e}", path.display()))
-}
-
 /// Replaces a file atomically.
 pub(super) fn replace(path: &Path, text: &str) -> Result<(), BoxError> {
     let write = || -> io::Result<()> {

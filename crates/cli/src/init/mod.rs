@@ -21,10 +21,10 @@ use rcgen::KeyPair;
 
 use self::{
     ca::Ca,
-    files::{NewFiles, read, replace},
+    files::{NewFiles, replace},
     topology::{Node, NodeSpec, Role, Topology},
 };
-use crate::{BoxError, profile::Profile, redact};
+use crate::{BoxError, files::read, profile::Profile, redact};
 
 const TOPOLOGY: &str = "admin/topology.toml";
 const TARGETS: &str = "admin/targets.json";

@@ -109,6 +109,9 @@ impl CredentialSource {
                 duration_seconds: seconds,
             });
             match WorkloadServiceClient::new(channel).get_role_credentials(request).await {
+                Ok(response) if response.get_ref().credentials.is_none() => {
+                    "the response has no credentials".clone_into(&mut last_error);
+                }
                 Ok(response) => {
                     self.nodes.rotate_left(n);
                     return Ok(response.into_inner());

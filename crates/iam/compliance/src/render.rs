@@ -9,7 +9,8 @@ mod tests;
 use prost_types::Timestamp;
 use tidegate_base::UnixMillis;
 use tidegate_proto::compliance::v1::{
-    ComplianceFinding, ComplianceReport, FindingException, FindingRecord, FindingStatus,
+    ComplianceFinding, ComplianceReport, ControlValues, FindingException, FindingRecord,
+    FindingStatus,
 };
 
 pub use self::{
@@ -25,6 +26,21 @@ pub const DISCLAIMER: &str = "This report is evidence for an assessor, not a cer
 /// The statuses, most urgent first.
 pub const STATUSES: [FindingStatus; 4] =
     [FindingStatus::Fail, FindingStatus::Unknown, FindingStatus::Pass, FindingStatus::OutOfScope];
+
+/// Formats the days of inactivity, the days of warning, the maximum key age, the MFA requirement
+/// and the root reason requirement, in that order.
+pub fn control_values(values: Option<ControlValues>) -> [String; 5] {
+    let values = values.unwrap_or_default();
+    let days = |days: u32| if days == 0 { "off".to_owned() } else { days.to_string() };
+    let flag = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
+    [
+        days(values.inactive_days),
+        days(values.inactive_warning_days),
+        days(values.key_age_days_max),
+        flag(values.require_mfa),
+        flag(values.require_root_reason),
+    ]
+}
 
 /// Returns a finding's status. One that this build does not recognize is unknown.
 pub fn status(finding: &ComplianceFinding) -> FindingStatus {

@@ -2,7 +2,7 @@
 
 use url::form_urlencoded;
 
-use crate::{context::PageContext, kind::Kind, menu, node::PermissionHint};
+use crate::{context::PageContext, kind::Kind, menu};
 
 /// Returns false if the page at `url` is certain to deny the user, or to miss its entity.
 pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
@@ -30,15 +30,15 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
         "/versions" => may("iam:GetPolicyVersion", &field("name")),
         "/resource" => may("tidegate:GetResource", "*"),
         "/services" => may("tidegate:ListServiceDefinitions", "*"),
-        "/service" => may_ever(ctx, "tidegate:GetServiceDefinition"),
-        "/users/new" => may_ever(ctx, "iam:CreateUser"),
-        "/roles/new" => may_ever(ctx, "iam:CreateRole"),
+        "/service" => ctx.is_offered("tidegate:GetServiceDefinition"),
+        "/users/new" => ctx.is_offered("iam:CreateUser"),
+        "/roles/new" => ctx.is_offered("iam:CreateRole"),
         "/simulator" => {
             let principal = field("principal");
             match principal.split_once('/').map(|(kind, name)| (Kind::parse(kind), name)) {
                 Some((Some(kind), name)) => may_on("tidegate:Explain", kind, name),
                 _ if principal.starts_with("arn:") => may("tidegate:Explain", &principal),
-                _ if principal.is_empty() => may_ever(ctx, "tidegate:Explain"),
+                _ if principal.is_empty() => ctx.is_offered("tidegate:Explain"),
                 _ => may("tidegate:Explain", "*"),
             }
         }
@@ -49,8 +49,4 @@ pub(crate) fn can_open(ctx: &PageContext<'_>, url: &str) -> bool {
 /// Returns `url` if the user can open it. Otherwise returns an empty string, which means no link.
 pub(crate) fn link_if_open(ctx: &PageContext<'_>, url: String) -> String {
     if can_open(ctx, &url) { url } else { String::new() }
-}
-
-fn may_ever(ctx: &PageContext<'_>, action: &str) -> bool {
-    ctx.node.permission_hint(action, None) != PermissionHint::Denied
 }

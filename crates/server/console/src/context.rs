@@ -36,7 +36,8 @@ pub(crate) struct PageContext<'a> {
     ids: AtomicUsize,
 }
 
-fn decode_error() -> ConsoleError {
+/// Returns the error for a response that is malformed or lacks a required part.
+pub(crate) fn decode_error() -> ConsoleError {
     ConsoleError::new("InternalFailure", "Failed to decode the node’s response.")
 }
 
@@ -89,6 +90,11 @@ impl<'a> PageContext<'a> {
 
     pub(crate) fn is_allowed(&self, action: &str, arn: &str) -> bool {
         self.node.permission_hint(action, Some(arn)) == PermissionHint::Allowed
+    }
+
+    /// Returns whether the user may be allowed `action` on some resource.
+    pub(crate) fn is_offered(&self, action: &str) -> bool {
+        self.node.permission_hint(action, None) != PermissionHint::Denied
     }
 
     /// Fails early if a read is certain to be denied. Making the call would log a denial that the

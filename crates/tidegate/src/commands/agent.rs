@@ -52,14 +52,7 @@ fn parse_mode(text: &str) -> Result<u32, &'static str> {
 }
 
 fn credentials(profile: &Profile) -> Result<Credentials, BoxError> {
-    if profile.access_key_id.is_empty() {
-        return Err("the agent needs a profile with an access key".into());
-    }
-    Ok(Credentials {
-        access_key_id: profile.access_key_id.clone(),
-        secret_access_key: profile.secret_access_key.clone(),
-        session_token: profile.session_token.clone(),
-    })
+    Ok(profile.access_key().ok_or("the agent needs a profile with an access key")?)
 }
 
 fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower, BoxError> {

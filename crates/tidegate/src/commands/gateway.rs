@@ -19,7 +19,6 @@ use tidegate_cli::{
     },
     profile,
 };
-use tidegate_client::Credentials;
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
 };
@@ -203,9 +202,8 @@ fn is_service_link(name: &str) -> bool {
 
 fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
     let profile = profile::read(&globals.profile)?;
-    if profile.access_key_id.is_empty() {
-        return Err("the gateway needs a profile with an access key".into());
-    }
+    let credentials =
+        profile.access_key().ok_or("the gateway needs a profile with an access key")?;
     let mut endpoints = Vec::new();
     for target in globals.at.split(',') {
         endpoints.extend(profile::endpoints(&profile, target)?);
@@ -215,11 +213,7 @@ fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
         aws_endpoints: with_aws.map(|node| (node.address.clone(), node.aws.clone())).collect(),
         addresses: endpoints.iter().map(|endpoint| endpoint.address.clone()).collect(),
         ca: profile.ca.clone(),
-        credentials: Credentials {
-            access_key_id: profile.access_key_id.clone(),
-            secret_access_key: profile.secret_access_key.clone(),
-            session_token: profile.session_token.clone(),
-        },
+        credentials,
     })
 }
 

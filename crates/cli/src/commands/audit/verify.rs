@@ -26,7 +26,7 @@ use crate::{
     commands::{
         GlobalOptions,
         backup::location::StorageLocation,
-        output::{escape_control, print, print_structured},
+        output::{escape_control, print_result},
         report::{UsageError, exit_code},
     },
     profile::{self, Profile},
@@ -337,9 +337,9 @@ pub(crate) async fn find_signed_record(
 
 impl VerifyReport {
     fn emit(&self, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-        if !print_structured(globals.output, &serde_json::to_value(self)?)? {
-            print(&escape_control(&self.to_text()))?;
-        }
+        print_result(globals.output, &serde_json::to_value(self)?, || {
+            escape_control(&self.to_text())
+        })?;
         Ok(if self.findings.is_empty() {
             ExitCode::SUCCESS
         } else {

@@ -8,19 +8,21 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::Value;
+use tidegate_compliance::render::control_values;
 use tidegate_proto::{common::v1::Consistency, compliance::v1 as pb};
 
 use crate::commands::{
-    BoxError, GlobalOptions,
+    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS,
     call::parse_consistency,
+    compliance::to_json,
     connect,
     human::{new_table, render_table},
-    output::{OutputFormat, escape_control, print, print_structured, proto_to_json},
+    output::{OutputFormat, escape_control, print, print_structured},
     report::UsageError,
-    service::{check_read_write_options, finish_write},
+    service::finish_write,
 };
 
-/// The option and the control behind each element of [`cells`].
+/// The option and the control behind each element of [`control_values`].
 const SETTINGS: [(&str, &str); 5] = [
     ("inactive-days", "inactivity"),
     ("inactive-warning-days", ""),
@@ -56,6 +58,7 @@ pub enum ControlsCommand {
     },
 }
 
+/// Arguments of `set` and `minimum`.
 #[derive(Debug, clap::Args)]
 pub struct UpdateArgs {
     /// Tighten every control to a standard; other options override it
@@ -113,13 +116,13 @@ pub(crate) async fn run(
 }
 
 async fn show(with_history: bool, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    check_read_write_options(true, globals)?;
+    globals.allow_only(READ_OPTIONS)?;
     let request = pb::GetControlsRequest { consistency: globals.consistency.0.clone() };
     let response = connect(globals).await?.send(&request).await?;
     if print_structured(globals.output, &to_json("GetControlsResponse", &response)?)? {
         return Ok(ExitCode::SUCCESS);
     }
-    let columns = [response.effective, response.account, response.minimum].map(cells);
+    let columns = [response.effective, response.account, response.minimum].map(control_values);
     let mut table = new_table(&["setting", "effective", "account", "minimum", "since"]);
     for (row, (setting, control)) in SETTINGS.into_iter().enumerate() {
         let state = response.states.iter().find(|state| state.control == control);
@@ -148,12 +151,12 @@ async fn show(with_history: bool, globals: &GlobalOptions) -> Result<ExitCode, B
 }
 
 async fn show_minimum(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    check_read_write_options(true, globals)?;
+    globals.allow_only(READ_OPTIONS)?;
     let request = pb::GetControlMinimumRequest { consistency: globals.consistency.0.clone() };
     let response = connect(globals).await?.send(&request).await?;
     if !print_structured(globals.output, &to_json("GetControlMinimumResponse", &response)?)? {
         let mut table = new_table(&["setting", "minimum"]);
-        for ((setting, _), value) in SETTINGS.into_iter().zip(cells(response.minimum)) {
+        for ((setting, _), value) in SETTINGS.into_iter().zip(control_values(response.minimum)) {
             table.add_row([setting.to_owned(), value]);
         }
         print(&render_table(&table))?;
@@ -170,10 +173,10 @@ fn preview_consistency() -> Result<Option<Consistency>, BoxError> {
 }
 
 async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    check_read_write_options(false, globals)?;
+    globals.allow_only(WRITE_OPTIONS)?;
     let (client, consistency) = (connect(globals).await?, preview_consistency()?);
     let request = pb::PreviewControlsRequest { update: args.update(), consistency };
-    let preview = client.send(&request).await?.preview.unwrap_or_default();
+    let preview = client.send(&request).await?.preview.ok_or("the response has no preview")?;
     show_preview(&preview, globals)?;
     check_lockouts(&preview, "")?;
     confirm(args, globals)?;
@@ -192,10 +195,10 @@ async fn set_minimum(
     force: bool,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    check_read_write_options(false, globals)?;
+    globals.allow_only(WRITE_OPTIONS)?;
     let (client, consistency) = (connect(globals).await?, preview_consistency()?);
     let request = pb::PreviewControlMinimumRequest { update: args.update(), consistency };
-    let preview = client.send(&request).await?.preview.unwrap_or_default();
+    let preview = client.send(&request).await?.preview.ok_or("the response has no preview")?;
     show_preview(&preview, globals)?;
     if !force {
         check_lockouts(&preview, ", or add --force")?;
@@ -282,32 +285,15 @@ fn render_preview(preview: &pb::ControlPreview) -> String {
     text
 }
 
-/// Formats the values in the order of [`SETTINGS`].
-fn cells(values: Option<pb::ControlValues>) -> [String; 5] {
-    let values = values.unwrap_or_default();
-    let days = |days: u32| if days == 0 { "off".to_owned() } else { days.to_string() };
-    let flag = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
-    [
-        days(values.inactive_days),
-        days(values.inactive_warning_days),
-        days(values.key_age_days_max),
-        flag(values.require_mfa),
-        flag(values.require_root_reason),
-    ]
-}
-
 fn changes(before: Option<pb::ControlValues>, after: Option<pb::ControlValues>) -> Vec<String> {
-    let pairs = SETTINGS.into_iter().zip(cells(before).into_iter().zip(cells(after)));
+    let pairs =
+        SETTINGS.into_iter().zip(control_values(before).into_iter().zip(control_values(after)));
     let changed = pairs.filter(|(_, (old, new))| old != new);
     changed.map(|((setting, _), (old, new))| format!("{setting}: {old} -> {new}")).collect()
 }
 
 pub(super) fn format_time(time: Option<prost_types::Timestamp>) -> String {
     time.map_or("-".to_owned(), |time| prost_types::Timestamp { nanos: 0, ..time }.to_string())
-}
-
-pub(super) fn to_json(name: &str, message: &impl prost::Message) -> Result<Value, BoxError> {
-    proto_to_json(&format!("tidegate.compliance.v1.{name}"), message)
 }
 
 fn with_preview(mut json: Value, preview: &pb::ControlPreview) -> Result<Value, BoxError> {

@@ -9,12 +9,12 @@ use clap::{ArgGroup, Subcommand};
 use tidegate_model::compliance::Control;
 use tidegate_proto::compliance::v1 as pb;
 
-use super::controls::{format_time, to_json};
+use super::{controls::format_time, to_json};
 use crate::commands::{
-    BoxError, GlobalOptions, connect,
+    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
     human::{new_table, render_table},
-    output::{escape_control, print, print_structured},
-    service::{check_read_write_options, finish_write},
+    output::{escape_control, print_result},
+    service::finish_write,
 };
 
 /// Subcommands of `tidegate compliance exception`.
@@ -36,6 +36,7 @@ pub enum ExceptionCommand {
     },
 }
 
+/// Arguments of `tidegate compliance exception create`.
 #[derive(Debug, clap::Args)]
 #[command(
     group(ArgGroup::new("subject").required(true)),
@@ -73,7 +74,8 @@ pub(crate) async fn run(
     command: ExceptionCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    check_read_write_options(matches!(command, ExceptionCommand::List), globals)?;
+    let is_read = matches!(command, ExceptionCommand::List);
+    globals.allow_only(if is_read { READ_OPTIONS } else { WRITE_OPTIONS })?;
     let request_id = globals.request_id.clone().unwrap_or_default();
     let (client, validate_only) = (connect(globals).await?, globals.dry_run);
     match command {
@@ -107,9 +109,7 @@ pub(crate) async fn run(
             let consistency = globals.consistency.0.clone();
             let response = client.send(&pb::ListControlExceptionsRequest { consistency }).await?;
             let json = to_json("ListControlExceptionsResponse", &response)?;
-            if !print_structured(globals.output, &json)? {
-                print(&to_table(&response.exceptions))?;
-            }
+            print_result(globals.output, &json, || to_table(&response.exceptions))?;
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -6,10 +6,11 @@ use prost_reflect::Value;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::commands::{
-    BoxError, GlobalOptions, connect,
+    BoxError, GlobalOptions, READ_OPTIONS,
+    compliance::to_json,
+    connect,
     human::print_list,
-    output::{print, print_structured, proto_to_json, to_dynamic},
-    report::UsageError,
+    output::{print, print_structured, to_dynamic},
 };
 
 const COLUMNS: [&str; 6] =
@@ -17,16 +18,7 @@ const COLUMNS: [&str; 6] =
 const PAGE_SIZE: u32 = 1_000;
 
 pub(super) async fn run(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    for (is_set, option) in [
-        (globals.wait.is_some(), "--wait"),
-        (globals.dry_run, "--dry-run"),
-        (globals.request_id.is_some(), "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_set {
-            return Err(UsageError(format!("this command does not support {option}")).into());
-        }
-    }
+    globals.allow_only(READ_OPTIONS)?;
     let client = connect(globals).await?;
     let mut request = pb::ListInactiveIdentitiesRequest {
         page_size: PAGE_SIZE,
@@ -40,7 +32,7 @@ pub(super) async fn run(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
         all.identities.extend(page.identities);
         all.next_page_token = page.next_page_token;
     }
-    let json = proto_to_json("tidegate.compliance.v1.ListInactiveIdentitiesResponse", &all)?;
+    let json = to_json("ListInactiveIdentitiesResponse", &all)?;
     if !print_structured(globals.output, &json)? {
         print_text(&all)?;
     }

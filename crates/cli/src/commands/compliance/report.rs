@@ -6,9 +6,9 @@ use tidegate_compliance::{pci_dss, render};
 use tidegate_proto::compliance::v1::{ComplianceReport, FindingStatus, GetComplianceReportRequest};
 
 use crate::commands::{
-    BoxError, GlobalOptions, connect,
+    BoxError, GlobalOptions, READ_OPTIONS, connect,
     human::{new_table, render_table},
-    output::{OutputFormat, escape_control, print, print_structured, proto_to_json},
+    output::{OutputFormat, escape_control, print, print_result},
     report::{UsageError, exit_code},
 };
 
@@ -40,16 +40,11 @@ enum Format {
 }
 
 pub(super) async fn run(args: ReportArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    for (is_unsupported, option) in [
-        (globals.wait.is_some(), "--wait"),
-        (globals.dry_run, "--dry-run"),
-        (globals.request_id.is_some(), "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-        (args.format.is_some() && globals.output != OutputFormat::Table, "--output with --format"),
-    ] {
-        if is_unsupported {
-            return Err(UsageError(format!("this command does not support {option}")).into());
-        }
+    globals.allow_only(READ_OPTIONS)?;
+    if args.format.is_some() && globals.output != OutputFormat::Table {
+        return Err(
+            UsageError("this command does not support --output with --format".into()).into()
+        );
     }
     let request = GetComplianceReportRequest {
         standard: args.standard,
@@ -63,10 +58,8 @@ pub(super) async fn run(args: ReportArgs, globals: &GlobalOptions) -> Result<Exi
         Some(Format::Csv) => print(&render::csv(report))?,
         Some(Format::Ocsf) => print(&render::ocsf(report))?,
         None => {
-            let name = "tidegate.compliance.v1.GetComplianceReportResponse";
-            if !print_structured(globals.output, &proto_to_json(name, &response)?)? {
-                print(&to_text(report))?;
-            }
+            let json = super::to_json("GetComplianceReportResponse", &response)?;
+            print_result(globals.output, &json, || to_text(report))?;
         }
     }
     if args.format.is_some() {

@@ -14,7 +14,10 @@ use self::{
     items::{Action, Filters, Selection},
     render::{emit, finish_write},
 };
-use crate::commands::{BoxError, GlobalOptions, connect, output::print, report::UsageError};
+use crate::commands::{
+    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, compliance::to_json, connect,
+    output::print, report::UsageError,
+};
 
 /// Subcommands of `tidegate compliance review`.
 #[derive(Debug, Subcommand)]
@@ -143,21 +146,12 @@ impl Scope {
 
 fn check_options(command: &ReviewCommand, globals: &GlobalOptions) -> Result<(), UsageError> {
     use ReviewCommand::{Assign, Export, Items, Keep, List, Revoke, Show, Verify};
-    let is_read = matches!(command, List | Show { .. } | Items { .. } | Export { .. } | Verify(_));
-    // These send several requests, and repeating them is harmless.
-    let is_bulk = matches!(command, Assign { .. } | Keep(_) | Revoke(_));
-    for (is_unsupported, option) in [
-        (globals.consistency.0.is_some() && !is_read, "--consistency"),
-        (globals.wait.is_some() && is_read, "--wait"),
-        (globals.dry_run && is_read, "--dry-run"),
-        (globals.request_id.is_some() && (is_read || is_bulk), "--request-id"),
-        (globals.save_profile.is_some(), "--save-profile"),
-    ] {
-        if is_unsupported {
-            return Err(UsageError(format!("this command does not support {option}")));
-        }
-    }
-    Ok(())
+    globals.allow_only(match command {
+        List | Show { .. } | Items { .. } | Export { .. } | Verify(_) => READ_OPTIONS,
+        // These send several requests, and repeating them is harmless.
+        Assign { .. } | Keep(_) | Revoke(_) => &["--wait", "--dry-run"],
+        _ => WRITE_OPTIONS,
+    })
 }
 
 pub(crate) async fn run(
@@ -210,7 +204,7 @@ async fn get(
 ) -> Result<pb::AccessReview, BoxError> {
     let consistency = globals.consistency.0.clone();
     let request = pb::GetAccessReviewRequest { review_id: review.to_owned(), consistency };
-    Ok(client.send(&request).await?.review.unwrap_or_default())
+    Ok(client.send(&request).await?.review.ok_or("the response has no review")?)
 }
 
 async fn start(
@@ -228,7 +222,7 @@ async fn start(
     };
     let client = connect(globals).await?;
     let response = client.send(&request).await?;
-    let json = render::to_json("StartAccessReviewResponse", &response)?;
+    let json = to_json("StartAccessReviewResponse", &response)?;
     let summary = format!("started review {}", response.review.unwrap_or_default().review_id);
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
@@ -248,7 +242,7 @@ async fn schedule(
     };
     let client = connect(globals).await?;
     let response = client.send(&request).await?;
-    let json = render::to_json("PutAccessReviewScheduleResponse", &response)?;
+    let json = to_json("PutAccessReviewScheduleResponse", &response)?;
     let summary = match interval_days {
         0 => "removed the schedule".to_owned(),
         days => format!("a review starts every {days} days"),
@@ -275,7 +269,7 @@ async fn sign_off(
         validate_only: globals.dry_run,
     };
     let response = client.send(&request).await?;
-    let json = render::to_json("SignOffAccessReviewResponse", &response)?;
+    let json = to_json("SignOffAccessReviewResponse", &response)?;
     let review = response.review.unwrap_or_default();
     let counts = review.counts.unwrap_or_default();
     let summary = format!(
@@ -299,7 +293,7 @@ async fn cancel(
     };
     let client = connect(globals).await?;
     let response = client.send(&request).await?;
-    let json = render::to_json("CancelAccessReviewResponse", &response)?;
+    let json = to_json("CancelAccessReviewResponse", &response)?;
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
 

@@ -1,11 +1,7 @@
 //! Decision output shared by the offline policy commands.
 
-use std::process::ExitCode;
-
 use serde_json::{Value, json};
 use tidegate_policy::{Decision, Effect, Request, StatementRef};
-
-use super::super::report::exit_code;
 
 /// Returns the name that the AWS policy simulator uses for `effect`.
 pub(super) fn effect_name(effect_name: Effect) -> &'static str {
@@ -14,10 +10,6 @@ pub(super) fn effect_name(effect_name: Effect) -> &'static str {
         Effect::ImplicitDeny => "implicitDeny",
         Effect::ExplicitDeny => "explicitDeny",
     }
-}
-
-pub(super) fn exit_code(allowed: bool) -> ExitCode {
-    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
 }
 
 /// Converts a statement reference to JSON.

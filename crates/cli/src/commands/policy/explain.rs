@@ -22,8 +22,9 @@ use super::{
     super::{
         BoxError,
         output::{OutputFormat, print, print_structured},
+        report::decision_exit_code,
     },
-    decision::{decision_json, effect_name, exit_code, statement_json},
+    decision::{decision_json, effect_name, statement_json},
     files,
     scenario::ScenarioArgs,
 };
@@ -56,7 +57,7 @@ pub(crate) fn run(
         let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         print(&render(&explanation.lines(), use_color))?;
     }
-    Ok(exit_code(explanation.decision.is_allowed()))
+    Ok(decision_exit_code(explanation.decision.is_allowed()))
 }
 
 /// Renders the lines, optionally with ANSI colors.

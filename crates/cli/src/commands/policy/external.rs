@@ -16,7 +16,7 @@ use tidegate_policy_analysis::reachability::{
 use super::{
     super::{
         BoxError, human,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, print_result},
         report::UsageError,
     },
     account::{AccountContextArgs, compile_policy},
@@ -108,9 +108,7 @@ pub(super) async fn run(
             analyze(&resource.arn, policy);
         }
     }
-    if !print_structured(format, &to_json(&result))? {
-        print(&to_text(&result))?;
-    }
+    print_result(format, &to_json(&result), || to_text(&result))?;
     let exposure = match args.fail_on {
         FailOn::Never => None,
         FailOn::Public => Some(Exposure::Public),

@@ -145,8 +145,7 @@ pub(crate) fn run(
         }
     }
     if let Some(path) = &args.junit {
-        fs::write(path, report::junit(&results, args.fail_on.into()))
-            .map_err(|e| format!("failed to write `{}`: {e}", path.display()))?;
+        crate::files::write(path, &report::junit(&results, args.fail_on.into()))?;
     }
     if !print_structured(globals.output, &report::to_json(&results))? {
         print(&report::to_text(&results))?;

@@ -19,9 +19,9 @@ use tidegate_policy_analysis::cases;
 use super::{
     super::{
         BoxError, human,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, print_result},
+        report::decision_exit_code,
     },
-    decision::exit_code,
     files,
     scenario::ScenarioArgs,
 };
@@ -89,11 +89,9 @@ pub(crate) fn run(
             eprintln!("{note}");
         }
     }
-    if !print_structured(format, &serde_json::to_value(&response)?)? {
-        print(&to_table(&response))?;
-    }
+    print_result(format, &serde_json::to_value(&response)?, || to_table(&response))?;
     let allowed = |result: &EvaluationResult| result.eval_decision == EvalDecision::Allowed;
-    Ok(exit_code(response.evaluation_results.iter().all(allowed)))
+    Ok(decision_exit_code(response.evaluation_results.iter().all(allowed)))
 }
 
 fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
@@ -243,8 +241,8 @@ pub(crate) fn context_keys(
             }
         }
     }
-    if !print_structured(format, &json!({ "ContextKeyNames": all }))? {
-        print(&all.iter().fold(String::new(), |text, key| text + key + "\n"))?;
-    }
+    print_result(format, &json!({ "ContextKeyNames": all }), || {
+        all.iter().fold(String::new(), |text, key| text + key + "\n")
+    })?;
     Ok(ExitCode::SUCCESS)
 }

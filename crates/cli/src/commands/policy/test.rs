@@ -1,7 +1,6 @@
 //! `tidegate policy test`: runs test case files against the policy engine.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -11,7 +10,7 @@ use tidegate_policy_analysis::cases::{self, Report};
 use super::{
     super::{
         BoxError,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, print_result},
     },
     files,
 };
@@ -44,12 +43,9 @@ pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCod
         reports.push(cases::run(&path.display().to_string(), &text, &files::loader(dir))?);
     }
     if let Some(path) = &args.junit {
-        fs::write(path, cases::junit(&reports))
-            .map_err(|e| format!("failed to write `{}`: {e}", path.display()))?;
+        crate::files::write(path, &cases::junit(&reports))?;
     }
-    if !print_structured(format, &serde_json::to_value(&reports)?)? {
-        print(&to_text(&reports, args.all))?;
-    }
+    print_result(format, &serde_json::to_value(&reports)?, || to_text(&reports, args.all))?;
     let passed = reports.iter().all(Report::passed);
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

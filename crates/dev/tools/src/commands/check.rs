@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::PathBuf,
     process::ExitCode,
     sync::{Arc, atomic::Ordering},
@@ -18,7 +17,7 @@ use tidegate_cli::{
         report::{UsageError, exit_code},
         shutdown_signal,
     },
-    profile,
+    files, profile,
 };
 use tidegate_history::checker::check;
 use tidegate_proto::cluster::v1::DescribeClusterRequest;
@@ -207,10 +206,9 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
 
 fn write_reports(args: &CheckArgs, outcome: &CheckReport) -> Result<(), BoxError> {
     let write_file = |path: &Option<PathBuf>, text: String| match path {
-        Some(path) => fs::write(path, text)
-            .map_err(|e| BoxError::from(format!("failed to write `{}`: {e}", path.display()))),
+        Some(path) => files::write(path, &text),
         None => Ok(()),
     };
     write_file(&args.report, serde_json::to_string_pretty(&outcome.to_json())? + "\n")?;
-    write_file(&args.html, render(outcome)?)
+    Ok(write_file(&args.html, render(outcome)?)?)
 }

@@ -66,31 +66,33 @@ fn request_id() -> String {
 }
 
 /// Runs the demo.
-pub fn run(args: DemoArgs) -> CommandFuture<'static> {
-    Box::pin(async move {
-        let dir = tempfile::tempdir()?;
-        print_line(
-            "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
-        );
-        let start = Instant::now();
-        let cluster =
-            DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
-        print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
-        for (region, nodes) in REGIONS {
-            let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
-            print_line(&format!("   {region:<16} {}", names.join(" ")));
-        }
-        let mut demo = Demo::prepare(cluster, Duration::from_millis(args.pause)).await?;
-        demo.grant().await?;
-        demo.partition().await?;
-        demo.revoke().await?;
-        demo.measurements();
-        demo.cluster.shutdown().await;
-        print_line(
-            "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
-        );
-        Ok(ExitCode::SUCCESS)
-    })
+pub fn run(args: &DemoArgs) -> CommandFuture<'_> {
+    Box::pin(play(args))
+}
+
+async fn play(args: &DemoArgs) -> Result<ExitCode, BoxError> {
+    let dir = tempfile::tempdir()?;
+    print_line(
+        "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
+    );
+    let start = Instant::now();
+    let cluster =
+        DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
+    print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
+    for (region, nodes) in REGIONS {
+        let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
+        print_line(&format!("   {region:<16} {}", names.join(" ")));
+    }
+    let mut demo = Demo::prepare(cluster, Duration::from_millis(args.pause)).await?;
+    demo.grant().await?;
+    demo.partition().await?;
+    demo.revoke().await?;
+    demo.measurements();
+    demo.cluster.shutdown().await;
+    print_line(
+        "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
+    );
+    Ok(ExitCode::SUCCESS)
 }
 
 impl Demo {

@@ -1,11 +1,12 @@
 //! The account's controls, and the preview that precedes a change to them.
 
+use tidegate_compliance::render::control_values;
 use tidegate_proto::compliance::v1 as pb;
 
 use super::exceptions::{self, SERVICE, date};
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
     humanize::{count, short_name},
@@ -17,7 +18,8 @@ use crate::{
 };
 
 const PATH: &str = "/compliance/controls";
-/// The form field, which is also the CLI option, the label and the control of each setting.
+/// The form field, which is also the CLI option, the label and the control of each element of
+/// [`control_values`].
 const SETTINGS: [(&str, &str, &str); 5] = [
     ("inactive-days", "Days until unused users and keys are disabled", "inactivity"),
     ("inactive-warning-days", "Days of warning before that", ""),
@@ -26,26 +28,13 @@ const SETTINGS: [(&str, &str, &str); 5] = [
     ("require-root-reason", "Require a reason for root sign-in", "root-reason"),
 ];
 
-/// Formats the values in the order of [`SETTINGS`].
-fn cells(values: Option<pb::ControlValues>) -> [String; 5] {
-    let values = values.unwrap_or_default();
-    let days = |days: u32| if days == 0 { "off".to_owned() } else { days.to_string() };
-    let flag = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
-    [
-        days(values.inactive_days),
-        days(values.inactive_warning_days),
-        days(values.key_age_days_max),
-        flag(values.require_mfa),
-        flag(values.require_root_reason),
-    ]
-}
-
 /// Returns the label and a description of each setting that differs.
 fn changes(
     before: Option<pb::ControlValues>,
     after: Option<pb::ControlValues>,
 ) -> impl Iterator<Item = (&'static str, String)> {
-    let pairs = SETTINGS.into_iter().zip(cells(before).into_iter().zip(cells(after)));
+    let pairs =
+        SETTINGS.into_iter().zip(control_values(before).into_iter().zip(control_values(after)));
     let changed = pairs.filter(|(_, (old, new))| old != new);
     changed.map(|((_, label, _), (old, new))| (label, format!("{old} → {new}")))
 }
@@ -75,7 +64,8 @@ fn settings(ctx: &PageContext<'_>, controls: &pb::GetControlsResponse) -> Html {
             "Leave a field empty to keep its value, or enter 0 to turn it off. You will see who is \
              affected before anything changes.",
         );
-    let values = cells(controls.effective).into_iter().zip(cells(controls.minimum));
+    let values =
+        control_values(controls.effective).into_iter().zip(control_values(controls.minimum));
     for ((name, label, control), (value, minimum)) in SETTINGS.into_iter().zip(values) {
         let state = controls.states.iter().find(|state| state.control == control);
         let since = state.and_then(|state| state.since).map(|time| format!("since {}", date(time)));
@@ -164,7 +154,7 @@ pub(crate) async fn preview(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErr
         pb::PreviewControlsRequest { update: Some(posted_update(ctx)?), consistency: None };
     let response: pb::PreviewControlsResponse =
         ctx.grpc(&format!("{SERVICE}/PreviewControls"), &request).await?;
-    let preview = response.preview.unwrap_or_default();
+    let preview = response.preview.ok_or_else(decode_error)?;
     let mut summary = Section::new("Changes");
     summary.rows.extend(changes(preview.before, preview.after).map(|(l, text)| Row::new(l, text)));
     if summary.rows.is_empty() {

@@ -13,7 +13,7 @@ use crate::{
     humanize,
     kind::Kind,
     layout::{DetailPage, Page},
-    node::{ConsoleError, PermissionHint},
+    node::ConsoleError,
     request::link,
     section::{Link, Row, Section},
     xml::Xml,
@@ -309,7 +309,7 @@ async fn trusting_roles(ctx: &PageContext<'_>, arn: &str) -> Html {
         let may_view = ctx.require("iam:GetRole", &role_arn).is_ok();
         section.rows.push(if may_view { row.linked(Kind::Role.page_url(&role.name)) } else { row });
     }
-    if ctx.node.permission_hint("iam:CreateRole", None) != PermissionHint::Denied {
+    if ctx.is_offered("iam:CreateRole") {
         section.actions.push(Link::new("Create role", new_role_url(arn)).into_html());
     }
     if let Some(next) = roles.get(ROLES_MAX) {

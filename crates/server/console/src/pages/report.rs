@@ -6,7 +6,7 @@ use tidegate_proto::compliance::v1::{self as pb, FindingStatus};
 
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     html::Html,
     layout::{DetailPage, Page},
     node::ConsoleError,
@@ -54,7 +54,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let request =
         pb::GetComplianceReportRequest { standard: pci_dss::ID.to_owned(), ..Default::default() };
     let response: pb::GetComplianceReportResponse = ctx.grpc(GET, &request).await?;
-    let report = response.report.unwrap_or_default();
+    let report = response.report.ok_or_else(decode_error)?;
     let download = |extension: &str, content_type, body| {
         let name = format!("{}-{}.{extension}", pci_dss::ID, report.account_id);
         Page::download(name, content_type, body)

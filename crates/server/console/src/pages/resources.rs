@@ -9,7 +9,7 @@ use tidegate_service::ANONYMOUS;
 use crate::{
     access, code,
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     html::Html,
     humanize::from_proto_timestamp,
     layout::{DetailPage, Page},
@@ -31,7 +31,7 @@ pub(super) async fn get(ctx: &PageContext<'_>, arn: &str) -> Result<Resource, Co
     let request = GetResourceRequest { arn: arn.to_owned(), consistency: None };
     let response: GetResourceResponse =
         ctx.grpc("/tidegate.resource.v1.ResourceService/GetResource", &request).await?;
-    Ok(response.resource.unwrap_or_default())
+    response.resource.ok_or_else(decode_error)
 }
 
 /// Returns the type and the name of a resource.

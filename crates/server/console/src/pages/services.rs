@@ -5,7 +5,7 @@ use tidegate_proto::definition::v1 as pb;
 
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     html::Html,
     layout::{DetailPage, Page},
     node::ConsoleError,
@@ -53,7 +53,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let prefix = ctx.query("name").to_owned();
     let request = pb::GetServiceDefinitionRequest { prefix, consistency: None };
     let response: pb::GetServiceDefinitionResponse = ctx.grpc(GET, &request).await?;
-    let definition = parse(&response.definition.unwrap_or_default())?;
+    let definition = parse(&response.definition.ok_or_else(decode_error)?)?;
     let prefix = definition.prefix();
     let mut actions = Section::new("Actions");
     actions.rows.extend(definition.actions().map(|(name, level, description)| {

@@ -19,7 +19,7 @@ use crate::{
     humanize::{join_names, short_name},
     kind::{Kind, page_url_for_arn},
     layout::Page,
-    node::{ConsoleError, ExplainedDecision, Member, PermissionHint},
+    node::{ConsoleError, ExplainedDecision, Member},
     replication::region_of,
     request::link,
     xml::Xml,
@@ -104,7 +104,7 @@ async fn get(
     input: &[(&str, &str)],
 ) -> Result<Xml, ConsoleError> {
     let action = format!("iam:{operation}");
-    if ctx.node.permission_hint(&action, None) == PermissionHint::Denied {
+    if !ctx.is_offered(&action) {
         return Err(ConsoleError::missing_permission(&action));
     }
     ctx.iam(operation, input).await

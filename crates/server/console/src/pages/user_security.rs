@@ -4,6 +4,7 @@ use tidegate_model::compliance::{REQUIRE_MFA_TAG, tag_requires_mfa};
 use tidegate_policy::PrincipalKind;
 use tidegate_proto::iam::v1 as pb;
 
+use super::sign_in_settings::SERVICE;
 use crate::{
     command::Command,
     context::PageContext,
@@ -17,8 +18,6 @@ use crate::{
     section::{Link, Row, Section},
     xml::Xml,
 };
-
-const SERVICE: &str = "/tidegate.iam.v1.SignInService";
 
 /// Lists the sessions of a user or role. An empty `name` means the signed-in user.
 pub(crate) async fn sessions(ctx: &PageContext<'_>, kind: Kind, name: &str, arn: &str) -> Html {
@@ -303,20 +302,12 @@ pub(crate) async fn handle_form(
             ctx.grpc::<pb::RevokeSessionsResponse>(&path, &request).await?.metadata
         }
         "UnlockUser" => {
-            ctx.grpc::<pb::UnlockUserResponse>(
-                &path,
-                &pb::UnlockUserRequest { user_name, ..Default::default() },
-            )
-            .await?
-            .metadata
+            let request = pb::UnlockUserRequest { user_name, ..Default::default() };
+            ctx.grpc::<pb::UnlockUserResponse>(&path, &request).await?.metadata
         }
         _ => {
-            ctx.grpc::<pb::CancelRootRecoveryResponse>(
-                &path,
-                &pb::CancelRootRecoveryRequest::default(),
-            )
-            .await?
-            .metadata
+            let request = pb::CancelRootRecoveryRequest::default();
+            ctx.grpc::<pb::CancelRootRecoveryResponse>(&path, &request).await?.metadata
         }
     };
     Ok(Outcome::back(ctx, &metadata.unwrap_or_default().token))

@@ -9,13 +9,10 @@ use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use crate::commands::{
     BoxError, GlobalOptions, client,
+    compliance::to_json,
     human::{new_table, render_table},
-    output::{escape_control, print, print_structured, proto_to_json},
+    output::{escape_control, print, print_result, print_structured},
 };
-
-pub(super) fn to_json(name: &str, message: &impl prost::Message) -> Result<Value, BoxError> {
-    proto_to_json(&format!("tidegate.compliance.v1.{name}"), message)
-}
 
 /// Prints a message in the requested format. `text` is its human-readable form.
 pub(super) fn emit(
@@ -24,9 +21,7 @@ pub(super) fn emit(
     text: &str,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    if !print_structured(globals.output, &to_json(name, message)?)? {
-        print(&escape_control(text))?;
-    }
+    print_result(globals.output, &to_json(name, message)?, || escape_control(text))?;
     Ok(ExitCode::SUCCESS)
 }
 

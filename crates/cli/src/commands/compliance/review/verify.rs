@@ -20,7 +20,7 @@ use crate::commands::{
     audit::find_signed_record,
     backup::location::StorageLocation,
     connect,
-    output::{escape_control, print, print_structured},
+    output::{escape_control, print, print_result, print_structured},
     report::exit_code,
 };
 
@@ -148,8 +148,6 @@ pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<Exi
 
 fn reject(problem: &str, digest: &str, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let report = json!({ "valid": false, "digest": digest, "problem": problem });
-    if !print_structured(globals.output, &report)? {
-        print(&format!("NOT VALID: {problem}\n"))?;
-    }
+    print_result(globals.output, &report, || format!("NOT VALID: {problem}\n"))?;
     Ok(ExitCode::from(exit_code::CHECK_FAILED))
 }

@@ -5,7 +5,7 @@ use tidegate_proto::iam::v1 as pb;
 use super::access::{ACCESS_ROLE, SERVICE, offer_switch};
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
     humanize::with_separators,
@@ -21,7 +21,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         pb::GetAccountRequest { account_id: ctx.query("name").to_owned(), consistency: None };
     let response: pb::GetAccountResponse =
         ctx.grpc(&format!("{SERVICE}/GetAccount"), &request).await?;
-    let account = response.account.unwrap_or_default();
+    let account = response.account.ok_or_else(decode_error)?;
     let arn = format!("arn:{}:iam::{}:root", account.partition, account.id);
     let mut summary = Section::new("Summary");
     summary.rows = vec![

@@ -2,7 +2,7 @@
 
 use askama::Template;
 
-use crate::{context::PageContext, html::Html, node::PermissionHint, section::Section};
+use crate::{context::PageContext, html::Html, section::Section};
 
 /// Maximum number of values in a [`list`].
 const LIST_MAX: usize = 8;
@@ -133,11 +133,6 @@ pub(super) fn list(ctx: &PageContext<'_>, kind: &'static str, label: &str) -> Ht
     Html::render(&List { name: kind, controls: controls.collect(), can_grow: count < LIST_MAX })
 }
 
-/// Returns false if the user is denied `action` whatever the form contains.
-pub(super) fn is_offered(ctx: &PageContext<'_>, action: &str) -> bool {
-    ctx.node.permission_hint(action, None) != PermissionHint::Denied
-}
-
 pub(super) fn section(title: &str, controls: impl IntoIterator<Item = Html>) -> Html {
     let mut section = Section::new(title);
     section.body = controls.into_iter().collect();
@@ -151,7 +146,7 @@ pub(super) fn section_requiring(
     title: &str,
     controls: impl IntoIterator<Item = Html>,
 ) -> Html {
-    if is_offered(ctx, action) {
+    if ctx.is_offered(action) {
         return section(title, controls);
     }
     Section::new(title).into_html_or(&format!("Requires {action}."))

@@ -2,10 +2,7 @@
 
 use tidegate_policy::aws_managed;
 
-use super::{
-    controls::{is_offered, list_values},
-    steps::Step,
-};
+use super::{controls::list_values, steps::Step};
 use crate::{
     context::PageContext, humanize::short_name, kind::Kind, managed_policies::policy_arn,
     node::ConsoleError,
@@ -108,7 +105,7 @@ pub(super) async fn memberships(
     let mut steps = Vec::new();
     for group in list_values(ctx, "group") {
         let mut arn = None;
-        if is_offered(ctx, "iam:GetGroup") {
+        if ctx.is_offered("iam:GetGroup") {
             match ctx.iam("GetGroup", &[("GroupName", group), ("MaxItems", "1")]).await {
                 Ok(found) => arn = Some(found.child("Group").get("Arn").to_owned()),
                 Err(error) if matches!(error.status(), 400 | 404) => {

@@ -5,7 +5,7 @@ use tidegate_policy::{LintLevel, PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::lint_text_with;
 
 use super::{
-    controls::{self, Control, FormPage, Input, is_offered, section, section_requiring, snippet},
+    controls::{self, Control, FormPage, Input, section, section_requiring, snippet},
     permissions,
     steps::{self, Step},
     trust::{DEFAULT_AUDIENCE, GITHUB_HOST, INSTANCE_SERVICE, Scope, Trust},
@@ -71,11 +71,11 @@ fn build_policy(ctx: &PageContext<'_>, trust: Trust) -> Result<(String, String),
 }
 
 fn cancel_url(ctx: &PageContext<'_>) -> &'static str {
-    if is_offered(ctx, "iam:ListRoles") { "/roles" } else { "/" }
+    if ctx.is_offered("iam:ListRoles") { "/roles" } else { "/" }
 }
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    if !is_offered(ctx, "iam:CreateRole") {
+    if !ctx.is_offered("iam:CreateRole") {
         return Err(ConsoleError::missing_permission("iam:CreateRole"));
     }
     let trust = selected(ctx)?;
@@ -146,7 +146,7 @@ async fn trust_section(ctx: &PageContext<'_>, trust: Trust) -> Html {
             section.notes.push("Machines that get credentials from the metadata service.".into());
             let label = "Create an instance profile with the same name";
             let create = Control::checkbox("create_missing", label, true);
-            is_offered(ctx, "iam:CreateInstanceProfile").then_some(create).into_iter().collect()
+            ctx.is_offered("iam:CreateInstanceProfile").then_some(create).into_iter().collect()
         }
         Trust::Custom => {
             let example = build_policy(ctx, Trust::ThisAccount).unwrap_or_default().0;

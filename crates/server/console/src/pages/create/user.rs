@@ -3,7 +3,7 @@
 use tidegate_model::compliance::REQUIRE_MFA_TAG;
 
 use super::{
-    controls::{self, Control, FormPage, Input, is_offered, section, section_requiring},
+    controls::{self, Control, FormPage, Input, section, section_requiring},
     password::{Password, with_mfa_tag},
     permissions, steps,
 };
@@ -37,7 +37,7 @@ const STARTER_POLICIES: [(&str, &str, &str, &str); 2] = [
 ];
 
 pub(crate) fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
-    if !is_offered(ctx, "iam:CreateUser") {
+    if !ctx.is_offered("iam:CreateUser") {
         return Err(ConsoleError::missing_permission("iam:CreateUser"));
     }
     let name = Control::text("UserName", "Name").required().into_html(ctx);
@@ -59,7 +59,7 @@ pub(crate) fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ],
         submit: ("Create user", "SetUpUser"),
         can_go_back: false,
-        cancel_url: if is_offered(ctx, "iam:ListUsers") { "/users" } else { "/" },
+        cancel_url: if ctx.is_offered("iam:ListUsers") { "/users" } else { "/" },
         commands: commands(ctx),
     };
     Ok(Page::new("Create user", &form))
@@ -73,7 +73,7 @@ fn sign_in_controls(ctx: &PageContext<'_>) -> Vec<Html> {
             .hint("Leave this empty to generate one."),
         Control::checkbox("PasswordResetRequired", "Require a new password at first sign-in", true),
     ];
-    all.extend(is_offered(ctx, "iam:TagUser").then(|| {
+    all.extend(ctx.is_offered("iam:TagUser").then(|| {
         Control::checkbox("require_mfa", "Require MFA", false)
             .hint("The user sets up an MFA device at first sign-in, and needs it from then on.")
     }));

@@ -10,12 +10,12 @@ use super::{
 };
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
     humanize::{count, short_name, with_separators},
     layout::Page,
-    node::{ConsoleError, PermissionHint},
+    node::ConsoleError,
     outcome::Outcome,
     request::link,
     section::Link,
@@ -74,7 +74,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let id = ctx.query("id");
     let request = pb::GetAccessReviewRequest { review_id: id.to_owned(), consistency: None };
     let response: pb::GetAccessReviewResponse = api::call(ctx, "GetAccessReview", &request).await?;
-    let review = response.review.unwrap_or_default();
+    let review = response.review.ok_or_else(decode_error)?;
     let has_items = review.state() != ReviewState::Canceled;
     let results = if has_items { results(ctx, &review).await? } else { Results::default() };
     let campaign = Campaign {
@@ -143,10 +143,7 @@ async fn results<'a>(
     let filter = filter::parse(ctx)?;
     let listed = api::list_items(ctx, &filter, ROWS_MAX, ctx.query("after")).await?;
     let matching = listed.matching.unwrap_or_default();
-    let may = |action| {
-        review.state() == ReviewState::Open
-            && ctx.node.permission_hint(action, None) != PermissionHint::Denied
-    };
+    let may = |action| review.state() == ReviewState::Open && ctx.is_offered(action);
     let actions = RowActions {
         can_decide: may("tidegate:DecideAccessReviewItems"),
         can_assign: may("tidegate:AssignAccessReviewItems"),
