@@ -327,8 +327,8 @@ async fn search(
                 eprintln!("{warning}");
             }
         }
-        found.covered_since =
-            whole_seconds(page.covered_since.ok_or("the response has no search period")?);
+        let covered_since = page.covered_since.ok_or("the response has no search period")?;
+        found.covered_since = whole_seconds(covered_since);
         found.records.extend(page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {

@@ -257,10 +257,8 @@ async fn whoami(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
 
 async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let response = client.send(&GetReplicationStatusRequest {}).await?;
-    if print_structured(
-        format,
-        &proto_to_json("tidegate.propagation.v1.GetReplicationStatusResponse", &response)?,
-    )? {
+    let json = proto_to_json("tidegate.propagation.v1.GetReplicationStatusResponse", &response)?;
+    if print_structured(format, &json)? {
         return Ok(ExitCode::SUCCESS);
     }
     let mut groups = new_table(&["group", "home", "leader", "position", "max staleness"]);
@@ -359,10 +357,8 @@ async fn authorize(
     let decision = response.decision.as_ref().ok_or("the response has no decision")?;
     let metadata = response.consistency_metadata.clone().unwrap_or_default();
     let allowed = decision.effect() == Effect::Allow;
-    if print_structured(
-        globals.output,
-        &proto_to_json("tidegate.decision.v1.AuthorizeResponse", &response)?,
-    )? {
+    let json = proto_to_json("tidegate.decision.v1.AuthorizeResponse", &response)?;
+    if print_structured(globals.output, &json)? {
         return Ok(decision_exit_code(allowed));
     }
     let mut text = if allowed { "allowed" } else { decision.message.as_str() }.to_owned();
@@ -395,10 +391,8 @@ async fn explain(
         consistency: globals.consistency.0.clone(),
     };
     let response = client.send(&message).await?;
-    if !print_structured(
-        globals.output,
-        &proto_to_json("tidegate.decision.v1.ExplainResponse", &response)?,
-    )? {
+    let json = proto_to_json("tidegate.decision.v1.ExplainResponse", &response)?;
+    if !print_structured(globals.output, &json)? {
         print(&response.text)?;
     }
     let decision = response.decision.ok_or("the response has no decision")?;

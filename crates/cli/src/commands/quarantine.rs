@@ -137,10 +137,8 @@ async fn add(
         if let Some(Event::Finished(end)) = &update.event {
             covered = end.covered;
         }
-        if !print_structured_item(
-            globals.output,
-            &proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?,
-        )? {
+        let json = proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?;
+        if !print_structured_item(globals.output, &json)? {
             print(&format_event(update))?;
         }
     }
@@ -242,10 +240,8 @@ async fn lift(
     let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
     let response = client.send(&request).await.map_err(to_error)?;
     let token = response.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
-    if !print_structured(
-        globals.output,
-        &proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?,
-    )? {
+    let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
+    if !print_structured(globals.output, &json)? {
         print("lifted; takes effect on each node as it propagates\n")?;
     }
     wait(client, Some(token), globals).await

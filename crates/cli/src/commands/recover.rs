@@ -68,16 +68,11 @@ fn to_text(response: &Value, has_recovery_key: bool) -> String {
     let lost: Vec<String> = list("lost").iter().map(|n| format!("n{}", format_value(n))).collect();
     if !lost.is_empty() {
         let evicted = if executed { "Evicted" } else { "To be evicted" };
-        text.push_str(evicted);
-        text.push_str(": ");
-        text.push_str(&lost.join(" "));
-        text.push('\n');
+        text.extend([evicted, ": ", &lost.join(" "), "\n"]);
     }
     text += if executed { "Possible data loss:\n" } else { "Possible permanent data loss:\n" };
     for loss in list("losses") {
-        text.push_str("- ");
-        text.push_str(&format_value(&loss));
-        text.push('\n');
+        text.extend(["- ", &format_value(&loss), "\n"]);
     }
     if !executed {
         text += "Nothing was changed. First restart every node that you can, then rerun with --yes";

@@ -13,7 +13,7 @@ use tidegate_cli::{
     profile,
 };
 use tidegate_client::{Client, Credentials, reason};
-use tidegate_net::fault_injection::{Delay, Link};
+use tidegate_net::fault_injection::{Delay, Link, Region};
 use tidegate_proto::{
     common::v1::Consistency,
     decision::v1::{
@@ -22,7 +22,6 @@ use tidegate_proto::{
     },
     iam::v1::{
         AttachUserPolicyRequest, CreateAccountRequest, CreateUserRequest, DetachUserPolicyRequest,
-        account_service_client::AccountServiceClient, iam_service_client::IamServiceClient,
     },
     propagation::v1::{
         NodeArrival, WaitForPropagationRequest,
@@ -57,14 +56,6 @@ struct Demo {
     measurements: Vec<(String, NodeArrival)>,
 }
 
-fn print_line(text: &str) {
-    println!("{text}");
-}
-
-fn request_id() -> String {
-    format!("{:032x}", rand::random::<u128>())
-}
-
 /// Runs the demo.
 pub fn run(args: &DemoArgs) -> CommandFuture<'_> {
     Box::pin(play(args))
@@ -72,16 +63,16 @@ pub fn run(args: &DemoArgs) -> CommandFuture<'_> {
 
 async fn play(args: &DemoArgs) -> Result<ExitCode, BoxError> {
     let dir = tempfile::tempdir()?;
-    print_line(
+    println!(
         "\n1. Starting a cluster: five nodes in three regions, connected by gRPC with mutual TLS.",
     );
     let start = Instant::now();
     let cluster =
         DevCluster::start(dir.path(), &NetworkOptions::any_port(), StorageMode::Disk).await?;
-    print_line(&format!("   Ready after {} ms.", start.elapsed().as_millis()));
+    println!("   Ready after {} ms.", start.elapsed().as_millis());
     for (region, nodes) in REGIONS {
         let names: Vec<String> = nodes.iter().map(|n| format!("n{n}")).collect();
-        print_line(&format!("   {region:<16} {}", names.join(" ")));
+        println!("   {region:<16} {}", names.join(" "));
     }
     let mut demo = Demo::prepare(cluster, Duration::from_millis(args.pause)).await?;
     demo.grant().await?;
@@ -89,9 +80,7 @@ async fn play(args: &DemoArgs) -> Result<ExitCode, BoxError> {
     demo.revoke().await?;
     demo.measurements();
     demo.cluster.shutdown().await;
-    print_line(
-        "\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n",
-    );
+    println!("\nDone. Run `tidegate dev` to start your own cluster and inject faults yourself.\n");
     Ok(ExitCode::SUCCESS)
 }
 
@@ -99,18 +88,13 @@ impl Demo {
     async fn prepare(cluster: DevCluster, pause: Duration) -> Result<Self, BoxError> {
         let profile = profile::read(&cluster.layout().profile_path())?;
         let operator = profile::connect(&profile, "n1").await?;
-        print_line("\n2. The operator creates an account, and its root user creates the user ada.");
+        println!("\n2. The operator creates an account, and its root user creates the user ada.");
         let message = CreateAccountRequest {
             name: "demo".to_owned(),
             email: "root@demo.example".to_owned(),
-            request_id: request_id(),
             ..CreateAccountRequest::default()
         };
-        let request = operator.sign("/tidegate.iam.v1.AccountService/CreateAccount", message)?;
-        let account_response = AccountServiceClient::new(operator.channel())
-            .create_account(request)
-            .await?
-            .into_inner();
+        let account_response = operator.send(&message).await?;
         let key = account_response.root_access_key.unwrap_or_default();
         let credentials = Credentials {
             access_key_id: key.access_key.unwrap_or_default().access_key_id,
@@ -128,16 +112,11 @@ impl Demo {
             clients.push((endpoint.node.clone(), endpoint.region.clone(), client));
         }
         let home = clients.first().map(|(_, _, c)| c.clone()).ok_or("the cluster has no nodes")?;
-        let message = CreateUserRequest {
-            user_name: "ada".to_owned(),
-            request_id: request_id(),
-            ..CreateUserRequest::default()
-        };
-        let request = home.sign("/tidegate.iam.v1.IamService/CreateUser", message)?;
-        let created =
-            IamServiceClient::new(home.channel()).create_user(request).await?.into_inner();
+        let message =
+            CreateUserRequest { user_name: "ada".to_owned(), ..CreateUserRequest::default() };
+        let created = home.send(&message).await?;
         let user = created.user.unwrap_or_default().arn;
-        print_line(&format!("   account {account}\n   {user}"));
+        println!("   account {account}\n   {user}");
         let demo = Self { cluster, home, clients, user, pause, measurements: Vec::new() };
         demo.wait(&created.metadata.unwrap_or_default().token).await?;
         Ok(demo)
@@ -156,10 +135,10 @@ impl Demo {
     }
 
     fn set_link(&self, a: usize, b: usize, link: &Link) -> Result<(), BoxError> {
-        let name = |n: usize| REGIONS.get(n).map(|(r, _)| *r).unwrap_or_default();
+        let region = |n: usize| Region::new(REGIONS.get(n).map_or("", |(name, _)| name));
         for node in self.cluster.nodes() {
-            node.links().set(name(a).parse_region()?, name(b).parse_region()?, link.clone())?;
-            node.links().set(name(b).parse_region()?, name(a).parse_region()?, link.clone())?;
+            node.links().set(region(a)?, region(b)?, link.clone())?;
+            node.links().set(region(b)?, region(a)?, link.clone())?;
         }
         Ok(())
     }
@@ -198,7 +177,7 @@ impl Demo {
     async fn print_decisions(&self, action: &str) -> Result<(), BoxError> {
         for (node, region, client) in &self.clients {
             let response = self.authorize(client, action, None).await?;
-            print_line(&Self::format_decision(node, region, &response));
+            println!("{}", Self::format_decision(node, region, &response));
         }
         Ok(())
     }
@@ -212,11 +191,11 @@ impl Demo {
                 let (node, region, client) = node_entry;
                 let response = self.authorize(client, "s3:GetObject", None).await?;
                 if response.decision.as_ref().is_some_and(|a| a.effect() == expected) {
-                    print_line(&format!(
+                    println!(
                         "{}   {:>4} ms later",
                         Self::format_decision(node, region, &response),
                         since.elapsed().as_millis()
-                    ));
+                    );
                 } else {
                     pending.push(node_entry);
                 }
@@ -267,14 +246,9 @@ impl Demo {
         let message = AttachUserPolicyRequest {
             user_name: "ada".to_owned(),
             policy_arn: POLICY.to_owned(),
-            request_id: request_id(),
-            validate_only: false,
+            ..AttachUserPolicyRequest::default()
         };
-        let request = self.home.sign("/tidegate.iam.v1.IamService/AttachUserPolicy", message)?;
-        let response = IamServiceClient::new(self.home.channel())
-            .attach_user_policy(request)
-            .await?
-            .into_inner();
+        let response = self.home.send(&message).await?;
         Ok(response.metadata.unwrap_or_default().token)
     }
 
@@ -282,55 +256,48 @@ impl Demo {
         let message = DetachUserPolicyRequest {
             user_name: "ada".to_owned(),
             policy_arn: POLICY.to_owned(),
-            request_id: request_id(),
-            validate_only: false,
+            ..DetachUserPolicyRequest::default()
         };
-        let request = self.home.sign("/tidegate.iam.v1.IamService/DetachUserPolicy", message)?;
-        let response = IamServiceClient::new(self.home.channel())
-            .detach_user_policy(request)
-            .await?
-            .into_inner();
+        let response = self.home.send(&message).await?;
         Ok(response.metadata.unwrap_or_default().token)
     }
 
     async fn grant(&mut self) -> Result<(), BoxError> {
         self.set_delays()?;
-        print_line(
+        println!(
             "\n3. Adding one-way delays of 40, 80 and 120 ms between regions. Is ada allowed \
              s3:GetObject?",
         );
         // Wait for the earlier round-trip samples to age out, since estimates use recent ones.
         tokio::time::sleep(self.pause.max(Duration::from_millis(3_500))).await;
         self.print_decisions("s3:GetObject").await?;
-        print_line(
+        println!(
             "\n4. Attaching AmazonS3ReadOnlyAccess in the home region. The decision changes \
              region by region:",
         );
         let token = self.attach().await?;
         let since = Instant::now();
         // Use a separate session so that only this client has the token and waits.
-        let last =
-            self.clients.last().map(|(_, _, c)| c.session()).ok_or("the cluster has no nodes")?;
+        let (node, region, last) = self.clients.last().ok_or("the cluster has no nodes")?;
+        let last = last.session();
         last.observe_token(&token);
         let fresh = self.authorize_with_token(&last);
         let (flipped, fresh, waited) =
             tokio::join!(self.wait_for_effect(Effect::Allow, since), fresh, self.wait(&token));
         flipped?;
         let (response, elapsed) = fresh?;
-        print_line(
+        println!(
             "\n5. With the change's consistency token, an at-least-as-fresh request waits for \
              the change:",
         );
-        let node_entry =
-            self.clients.last().map(|(n, r, _)| (n.clone(), r.clone())).unwrap_or_default();
-        print_line(&format!(
+        println!(
             "{}   waited {} ms",
-            Self::format_decision(&node_entry.0, &node_entry.1, &response),
+            Self::format_decision(node, region, &response),
             elapsed.as_millis()
-        ));
+        );
         self.record_arrivals("attach", waited?.1);
         let put = self.authorize(&self.home, "s3:PutObject", None).await?;
-        print_line(&format!("   And s3:PutObject? {}", put.decision.unwrap_or_default().message));
+        println!("   And s3:PutObject? {}", put.decision.unwrap_or_default().message);
         Ok(())
     }
 
@@ -346,16 +313,14 @@ impl Demo {
 
     async fn partition(&mut self) -> Result<(), BoxError> {
         tokio::time::sleep(self.pause).await;
-        print_line(
-            "\n6. Partitioning ap-southeast-2, then detaching the policy in the home region:",
-        );
+        println!("\n6. Partitioning ap-southeast-2, then detaching the policy in the home region:");
         let cut = Link { partitioned: true, ..Link::default() };
         self.set_link(0, 2, &cut)?;
         self.set_link(1, 2, &cut)?;
         let token = self.detach().await?;
         tokio::time::sleep(Duration::from_millis(700)).await;
         self.print_decisions("s3:GetObject").await?;
-        print_line(
+        println!(
             "   n5 still allows it, but reports its staleness. A caller can require at most 500 \
              ms:",
         );
@@ -373,10 +338,10 @@ impl Demo {
         match self.authorize(&remote, "s3:GetObject", Some(bounded)).await {
             Ok(_) => return Err("a stale node served a bounded read".into()),
             Err(status) => {
-                print_line(&format!("   n5: {} - {}", reason(&status).0, status.message()));
+                println!("   n5: {} - {}", reason(&status).0, status.message());
             }
         }
-        print_line("\n7. Healing the partition:");
+        println!("\n7. Healing the partition:");
         self.set_delays()?;
         let since = Instant::now();
         let (flipped, waited) =
@@ -388,7 +353,7 @@ impl Demo {
 
     async fn revoke(&mut self) -> Result<(), BoxError> {
         tokio::time::sleep(self.pause).await;
-        print_line(
+        println!(
             "\n8. Attaching and detaching the policy again, waiting for each change to propagate.",
         );
         let token = self.attach().await?;
@@ -397,14 +362,14 @@ impl Demo {
         let token = self.detach().await?;
         let (covered, arrivals) = self.wait(&token).await?;
         self.record_arrivals("revoke", arrivals);
-        print_line(&format!(
+        println!(
             "   Revoked everywhere: {covered}. Confirmed by the cluster, with no need to sleep."
-        ));
+        );
         self.print_decisions("s3:GetObject").await
     }
 
     fn measurements(&self) {
-        print_line(
+        println!(
             "\n9. Latency on the home region's clock (one-way 40 ms to us-east-1, 120 ms to \
              ap-southeast-2):",
         );
@@ -426,16 +391,5 @@ impl Demo {
             ]);
         }
         println!("{table}");
-    }
-}
-
-/// Parses the layout's region name constants.
-trait ParseRegion {
-    fn parse_region(&self) -> Result<tidegate_net::fault_injection::Region, BoxError>;
-}
-
-impl ParseRegion for str {
-    fn parse_region(&self) -> Result<tidegate_net::fault_injection::Region, BoxError> {
-        Ok(tidegate_net::fault_injection::Region::new(self)?)
     }
 }
