@@ -3,12 +3,14 @@
 use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
 
 use tidegate_agent::{Config, Server};
+use tidegate_cli::{
+    BoxError,
+    commands::{GlobalOptions, output, report::UsageError},
+    profile::{self, Profile},
+};
 use tidegate_client::{AgentAddress, Client, Credentials, Retries};
 use tidegate_follower::Follower;
 use tokio::signal::unix::{SignalKind, signal};
-
-use super::{BoxError, GlobalOptions, output, report::UsageError};
-use crate::profile::{self, Profile};
 
 /// Enough for every client connection and the rest of the process.
 const OPEN_FILES: u64 = 2_048;
@@ -50,14 +52,7 @@ fn parse_mode(text: &str) -> Result<u32, &'static str> {
 }
 
 fn credentials(profile: &Profile) -> Result<Credentials, BoxError> {
-    if profile.access_key_id.is_empty() {
-        return Err("the agent needs a profile with an access key".into());
-    }
-    Ok(Credentials {
-        access_key_id: profile.access_key_id.clone(),
-        secret_access_key: profile.secret_access_key.clone(),
-        session_token: profile.session_token.clone(),
-    })
+    Ok(profile.access_key().ok_or("the agent needs a profile with an access key")?)
 }
 
 fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower, BoxError> {

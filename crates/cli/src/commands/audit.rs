@@ -1,0 +1,418 @@
+//! `tidegate audit`: searches, follows and explains audit log events.
+
+mod verify;
+
+use std::{
+    collections::BTreeSet,
+    fmt::Write as _,
+    process::ExitCode,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+use tidegate_client::CallError;
+use tidegate_proto::audit::v1::{
+    Event, FollowEventsRequest, Gap, LookupAttribute, LookupEventsRequest, LookupEventsResponse,
+};
+
+use super::{
+    BoxError, GlobalOptions, connect,
+    human::{new_table, render_table},
+    output::{escape_control, print, print_structured, print_structured_item},
+};
+
+pub(super) use verify::find_signed_record;
+
+const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", "outcome", "id"];
+
+/// Subcommands of `tidegate audit`.
+#[derive(Debug, Subcommand)]
+pub enum AuditCommand {
+    /// Search events, newest first
+    ///
+    /// With -o json, the output has the format of a `CloudTrail` log file.
+    Search {
+        #[command(flatten)]
+        filters: EventFilters,
+        /// Start time: 2d, 90min, 2026-12-18 or 2026-12-18T10:00:00Z
+        ///
+        /// Defaults to the oldest event in the search index.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        since: Option<SystemTime>,
+        /// End time, in the same formats as --since
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        until: Option<SystemTime>,
+        /// Maximum number of events
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+    },
+    /// Print events as they arrive
+    Follow(EventFilters),
+    /// Show an event and the policy statements that decided it
+    Show {
+        /// Event ID
+        event_id: String,
+        /// Account to query (operators only)
+        #[arg(long, default_value = "")]
+        account: String,
+        /// Start time, for events that are older than the search index
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        since: Option<SystemTime>,
+    },
+    /// Verify a sink's log files against the nodes' digests
+    ///
+    /// Exits with 5 if a file was modified, deleted or added.
+    Verify(verify::VerifyArgs),
+}
+
+/// Event filters. An event must match all of them.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::doc_markdown, reason = "doc comments are help text")]
+pub struct EventFilters {
+    /// Filter by caller
+    ///
+    /// The name or ARN of a user, role or session, a source identity, or root.
+    #[arg(long)]
+    principal: Option<String>,
+    /// Filter by operation, such as AttachUserPolicy, or Alarm for alarms
+    #[arg(long)]
+    event: Option<String>,
+    /// Filter by resource name or ARN (repeatable)
+    #[arg(long)]
+    resource: Vec<String>,
+    /// Filter by client IP address
+    #[arg(long, value_name = "ADDRESS")]
+    source: Option<std::net::IpAddr>,
+    /// Filter by access key ID
+    #[arg(long)]
+    key: Option<String>,
+    /// Filter by session name or session access key ID
+    #[arg(long)]
+    session: Option<String>,
+    /// Filter by error code, such as NoSuchEntity
+    #[arg(long, value_name = "CODE", conflicts_with = "denied")]
+    error: Option<String>,
+    /// Show only denied requests
+    #[arg(long)]
+    denied: bool,
+    /// Show only write requests
+    #[arg(long)]
+    changes: bool,
+    /// Show recorded authorization decisions instead of API calls
+    #[arg(long)]
+    decisions: bool,
+    /// Account to query (operators only)
+    #[arg(long, default_value = "")]
+    account: String,
+}
+
+fn attribute(key: &str, value: &str) -> LookupAttribute {
+    LookupAttribute { attribute_key: key.to_owned(), attribute_value: value.to_owned() }
+}
+
+/// Strips the type prefix that the table prints, so that `user/ada` matches `ada`.
+fn bare_name(name: &str) -> &str {
+    name.rsplit('/').next().filter(|_| !name.starts_with("arn:")).unwrap_or(name)
+}
+
+impl EventFilters {
+    fn attributes(&self) -> Vec<LookupAttribute> {
+        let source = self.source.map(|address| address.to_string());
+        let named = [
+            ("Principal", self.principal.as_deref().map(bare_name)),
+            ("EventName", self.event.as_deref().and_then(|name| name.rsplit(':').next())),
+            ("SourceIPAddress", source.as_deref()),
+            ("AccessKeyId", self.key.as_deref()),
+            ("Session", self.session.as_deref()),
+            ("ErrorCode", self.error.as_deref().or(self.denied.then_some("AccessDenied"))),
+            ("ReadOnly", self.changes.then_some("false")),
+            ("Category", self.decisions.then_some("Data")),
+        ];
+        let resources = self.resource.iter().map(|name| attribute("ResourceName", bare_name(name)));
+        resources
+            .chain(named.into_iter().filter_map(|(key, value)| Some(attribute(key, value?))))
+            .collect()
+    }
+}
+
+/// Parses a date, or a duration relative to now.
+pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
+    if let Ok(ago) = humantime::parse_duration(text) {
+        return Ok(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH));
+    }
+    let time = tidegate_base::UnixMillis::parse(text).filter(|_| text.contains('-'));
+    let time =
+        time.ok_or("expected a duration such as 2d, or a date such as 2026-12-18T10:00:00Z")?;
+    Ok(UNIX_EPOCH + Duration::from_millis(time.0))
+}
+
+/// Returns the field at `pointer`, escaped for a single terminal line.
+fn text_at(record: &Value, pointer: &str) -> String {
+    match record.pointer(pointer) {
+        None | Some(Value::Null) => String::new(),
+        Some(Value::String(text)) => escape_control(text).replace('\n', "\\n"),
+        Some(other) => escape_control(&other.to_string()),
+    }
+}
+
+fn items_at<'v>(record: &'v Value, pointer: &str) -> &'v [Value] {
+    record.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn first_text(record: &Value, pointers: &[&str]) -> String {
+    pointers
+        .iter()
+        .map(|pointer| text_at(record, pointer))
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
+}
+
+fn caller(record: &Value) -> String {
+    first_text(
+        record,
+        &[
+            "/userIdentity/arn",
+            "/userIdentity/principalId",
+            "/userIdentity/accessKeyId",
+            "/userIdentity/invokedBy",
+        ],
+    )
+}
+
+fn row(record: &Value) -> [String; 7] {
+    let short = |arn: String| {
+        arn.strip_prefix("arn:")
+            .and_then(|rest| rest.splitn(5, ':').last())
+            .unwrap_or(&arn)
+            .to_owned()
+    };
+    let resources: Vec<String> = items_at(record, "/resources")
+        .iter()
+        .map(|resource| short(text_at(resource, "/ARN")))
+        .collect();
+    let mut outcome = first_text(record, &["/errorCode", "/additionalEventData/rule"]);
+    if record.pointer("/requestParameters/auditOnly").is_some() {
+        outcome.push_str(" (audit only)");
+    }
+    [
+        text_at(record, "/eventTime"),
+        short(caller(record)),
+        text_at(record, "/eventName"),
+        resources.join(" ") + &text_at(record, "/additionalEventData/message"),
+        text_at(record, "/sourceIPAddress"),
+        if outcome.is_empty() { "ok".to_owned() } else { outcome },
+        text_at(record, "/eventID"),
+    ]
+}
+
+fn describe_event(record: &Value) -> Result<String, BoxError> {
+    let mut out = format!("{} by {}\n", text_at(record, "/eventName"), caller(record));
+    let fields = [
+        ("time", "/eventTime"),
+        ("id", "/requestID"),
+        ("source", "/sourceIPAddress"),
+        ("client", "/userAgent"),
+        ("key", "/userIdentity/accessKeyId"),
+        ("session", "/userIdentity/sessionContext/attributes"),
+        ("request", "/requestParameters"),
+        ("response", "/responseElements"),
+        ("error", "/errorCode"),
+        ("message", "/errorMessage"),
+        ("count", "/additionalEventData/count"),
+        ("alarm", "/additionalEventData/message"),
+        ("cause", "/additionalEventData/cause"),
+        ("node", "/additionalEventData/node"),
+        ("token", "/additionalEventData/token"),
+    ];
+    for (name, value) in fields.map(|(name, pointer)| (name, text_at(record, pointer))) {
+        if !value.is_empty() {
+            writeln!(out, "  {name:8} {value}")?;
+        }
+    }
+    for decision in items_at(record, "/additionalEventData/decisions") {
+        let (effect, statements) =
+            (text_at(decision, "/effect"), items_at(decision, "/statements"));
+        let verdict = if effect == "Allow" { "allowed" } else { "denied" };
+        writeln!(
+            out,
+            "\n{} on {} was {verdict}",
+            text_at(decision, "/action"),
+            text_at(decision, "/resource")
+        )?;
+        for statement in statements {
+            writeln!(out, "  by {}", text_at(statement, ""))?;
+        }
+        if effect == "ImplicitDeny" {
+            writeln!(out, "  because no {} allows it", text_at(decision, "/policyType"))?;
+        } else if statements.is_empty() && text_at(record, "/userIdentity/type") == "Root" {
+            writeln!(out, "  because the root user needs no policy")?;
+        }
+    }
+    Ok(out)
+}
+
+fn whole_seconds(time: prost_types::Timestamp) -> String {
+    prost_types::Timestamp { nanos: 0, ..time }.to_string()
+}
+
+fn describe_gap(Gap { node, region, since }: &Gap) -> String {
+    let since = since.map(|time| format!(" since {}", whole_seconds(time))).unwrap_or_default();
+    format!(
+        "events from {node} ({region}){since} may be missing: the queried node has not heard from \
+         it"
+    )
+}
+
+fn parse_record(event: &Event) -> Result<Value, BoxError> {
+    let record = serde_json::from_str(&event.record)?;
+    if event.node_revoked {
+        eprintln!(
+            "event {} may be forged: it was signed by revoked node {}",
+            text_at(&record, "/eventID"),
+            event.node
+        );
+    }
+    Ok(record)
+}
+
+/// The records that a search found, and what it may have missed.
+#[derive(Default)]
+struct Found {
+    records: Vec<Value>,
+    /// The start of the period that was searched.
+    covered_since: String,
+    /// True if a warning said that events may be missing.
+    is_incomplete: bool,
+}
+
+impl Found {
+    /// Describes an empty result without claiming more than the search has established.
+    fn describe_empty(&self) -> String {
+        let since = &self.covered_since;
+        if self.is_incomplete {
+            format!("unknown: found no events since {since}, but the search was incomplete\n")
+        } else {
+            format!("no matching events since {since}\n")
+        }
+    }
+}
+
+/// Returns the warnings about what a page may have missed.
+fn warnings(request: &LookupEventsRequest, page: &LookupEventsResponse) -> Vec<String> {
+    let period = request.start_time.zip(page.covered_since);
+    let shortened = period.filter(|(asked, covered)| covered.seconds > asked.seconds);
+    let shortened = shortened.map(|(_, covered)| {
+        format!("events before {} are unknown: the audit log starts there", whole_seconds(covered))
+    });
+    let caveats = page.caveats.iter().map(|caveat| escape_control(caveat));
+    page.gaps.iter().map(describe_gap).chain(shortened).chain(caveats).collect()
+}
+
+async fn search(
+    mut request: LookupEventsRequest,
+    limit: usize,
+    globals: &GlobalOptions,
+) -> Result<Found, BoxError> {
+    let (client, mut found) = (connect(globals).await?, Found::default());
+    let mut printed = BTreeSet::new();
+    loop {
+        request.page_size = u32::try_from((limit - found.records.len()).min(1_000))?;
+        let page = client.send(&request).await?;
+        for warning in warnings(&request, &page) {
+            found.is_incomplete = true;
+            if printed.insert(warning.clone()) {
+                eprintln!("{warning}");
+            }
+        }
+        let covered_since = page.covered_since.ok_or("the response has no search period")?;
+        found.covered_since = whole_seconds(covered_since);
+        found.records.extend(page.events.iter().map(parse_record).collect::<Result<Vec<_>, _>>()?);
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            return Ok(found);
+        }
+        if found.records.len() >= limit {
+            eprintln!("showing the newest {limit} events; use --limit to see more");
+            return Ok(found);
+        }
+    }
+}
+
+async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), BoxError> {
+    let request = FollowEventsRequest {
+        lookup_attributes: filters.attributes(),
+        account_id: filters.account,
+    };
+    let mut stream = connect(globals).await?.follow_events(request).await?;
+    eprintln!("following the audit log; press Ctrl-C to stop");
+    while let Some(response) = stream.message().await.map_err(CallError::from_status)? {
+        let caveats = response.caveats.iter().map(|caveat| escape_control(caveat));
+        for warning in response.gaps.iter().map(describe_gap).chain(caveats) {
+            eprintln!("{warning}");
+        }
+        if let Some(record) = response.event.as_ref().map(parse_record).transpose()?
+            && !print_structured_item(globals.output, &record)?
+        {
+            print(&(row(&record).join("  ") + "\n"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs a `tidegate audit` subcommand.
+pub(crate) async fn run(
+    command: AuditCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    globals.allow_only(&[])?;
+    let new_request =
+        |account_id, lookup_attributes, since: Option<SystemTime>| LookupEventsRequest {
+            account_id,
+            lookup_attributes,
+            start_time: since.map(Into::into),
+            ..Default::default()
+        };
+    match command {
+        AuditCommand::Verify(args) => return verify::run(args, globals).await,
+        AuditCommand::Follow(filters) => follow(filters, globals).await?,
+        AuditCommand::Search { filters, since, until, limit } => {
+            let mut request = new_request(filters.account.clone(), filters.attributes(), since);
+            request.end_time = until.map(Into::into);
+            let found =
+                search(request, globals.max_items.clamp(1, limit as usize), globals).await?;
+            let records = &found.records;
+            if !print_structured(globals.output, &json!({ "Records": records }))? {
+                let mut rows = new_table(&COLUMNS);
+                rows.add_rows(records.iter().map(row));
+                print(&if records.is_empty() {
+                    found.describe_empty()
+                } else {
+                    render_table(&rows)
+                })?;
+            }
+        }
+        AuditCommand::Show { event_id, account, since } => {
+            let records = search(
+                new_request(account, vec![attribute("EventId", &event_id)], since),
+                50,
+                globals,
+            )
+            .await?
+            .records;
+            if records.is_empty() {
+                return Err(format!(
+                    "event {event_id} not found in this account: use the full ID, \
+                     allow a few seconds for a new event, or pass --since for an old one"
+                )
+                .into());
+            }
+            for record in records {
+                if !print_structured(globals.output, &record)? {
+                    print(&describe_event(&record)?)?;
+                }
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,369 @@
+//! Executes a generated command: builds the request, paginates, and prints the response.
+
+use std::{io, path::Path, process::ExitCode, time::Duration};
+
+use clap::ArgMatches;
+use prost::Message;
+use prost_reflect::{
+    DynamicMessage, Kind as FieldKind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
+};
+use tidegate_client::{Client, request_id};
+use tidegate_proto::{
+    common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
+    propagation::v1::{Followers, Nodes, Scope, scope::Scope as ScopeKind},
+};
+
+use super::{
+    BoxError, GlobalOptions,
+    client::wait,
+    connect, credentials, human,
+    output::{self, message_to_json, print_structured},
+    report::{UsageError, WriteError},
+    verbs::{ArgKind, Verb},
+};
+use crate::files;
+
+const PAGE_SIZE: u32 = 1_000;
+
+pub(crate) fn wire_duration(d: Duration) -> prost_types::Duration {
+    let seconds = i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
+    prost_types::Duration { seconds, nanos: i32::try_from(d.subsec_nanos()).unwrap_or(0) }
+}
+
+/// Parsed `--consistency` value. `None` means eventual.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConsistencyArg(pub Option<Consistency>);
+
+/// Parsed `--wait` scope. `None` means all nodes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WaitScope(pub(crate) Option<Scope>);
+
+/// Parses the value of `--consistency`.
+pub(crate) fn parse_consistency(text: &str) -> Result<ConsistencyArg, BoxError> {
+    let mode = match text.split_once(':') {
+        None if text == "eventual" => return Ok(ConsistencyArg(None)),
+        None if text == "strong" => Mode::Strong(true),
+        Some(("at-least-as-fresh", consistency_token)) => Mode::AtLeastAsFresh(AtLeastAsFresh {
+            tokens: consistency_token.split(',').map(str::to_owned).collect(),
+        }),
+        Some(("bounded", age)) => Mode::Bounded(wire_duration(humantime::parse_duration(age)?)),
+        _ => return Err("expected eventual, strong, bounded:2s or at-least-as-fresh:TOKEN".into()),
+    };
+    Ok(ConsistencyArg(Some(Consistency { mode: Some(mode) })))
+}
+
+/// Parses the value of `--wait`.
+pub(crate) fn parse_wait_scope(text: &str) -> Result<WaitScope, BoxError> {
+    let scope = match text.split_once(':') {
+        None if text == "all" => return Ok(WaitScope(None)),
+        None if text == "quorum" => ScopeKind::QuorumOfEachRegion(true),
+        None if text == "followers" => ScopeKind::Followers(Followers::default()),
+        Some(("followers", account)) => ScopeKind::Followers(Followers {
+            account_id: account.to_owned(),
+            follower_ids: Vec::new(),
+        }),
+        Some(("region", region)) => ScopeKind::Region(region.to_owned()),
+        Some(("nodes", nodes)) => {
+            let number = |n: &str| {
+                n.trim_start_matches('n')
+                    .parse::<u64>()
+                    .map_err(|_| format!("invalid node name `{n}`"))
+            };
+            ScopeKind::Nodes(Nodes {
+                nodes: nodes.split(',').map(number).collect::<Result<_, _>>()?,
+            })
+        }
+        _ => return Err("expected all, followers, quorum, region:NAME or nodes:n4,n5".into()),
+    };
+    Ok(WaitScope(Some(Scope { scope: Some(scope) })))
+}
+
+fn usage_error(message: impl Into<String>) -> BoxError {
+    UsageError(message.into()).into()
+}
+
+fn read_input(path: &str) -> Result<String, BoxError> {
+    Ok(if path == "-" { io::read_to_string(io::stdin())? } else { files::read(Path::new(path))? })
+}
+
+/// Rejects a secret that was passed in place of its file, without printing it.
+fn check_secret_file(field: &str, path: &str) -> Result<(), BoxError> {
+    let is_secret = ["password", "secret", "seed"].iter().any(|word| field.contains(word));
+    if is_secret && path != "-" && !crate::redact::is_path(path, Path::new(".")) {
+        return Err(format!("no such file: pass the {field} in a file, or - for stdin").into());
+    }
+    Ok(())
+}
+
+fn method(verb: &Verb) -> Result<MethodDescriptor, BoxError> {
+    let (service, name) = verb.method.split_once('/').ok_or("command has no RPC method")?;
+    let service = output::descriptor_pool()?
+        .get_service_by_name(service)
+        .ok_or("service not found in the protobuf descriptors")?;
+    let found = service.methods().find(|m| m.name() == name);
+    found.ok_or_else(|| {
+        format!("method {} not found in the protobuf descriptors", verb.method).into()
+    })
+}
+
+/// Parses a command-line argument as a protobuf field value.
+fn parse_value(kind: &FieldKind, name: &str, text: &str) -> Result<Value, BoxError> {
+    let invalid = |expected: &str| {
+        usage_error(format!("invalid value `{text}` for {name}: expected a {expected}"))
+    };
+    Ok(match kind {
+        FieldKind::String => Value::String(text.to_owned()),
+        FieldKind::Uint32 => Value::U32(text.parse().map_err(|_| invalid("number"))?),
+        FieldKind::Uint64 => {
+            Value::U64(text.trim_start_matches('n').parse().map_err(|_| invalid("number"))?)
+        }
+        FieldKind::Double => Value::F64(text.parse().map_err(|_| invalid("number"))?),
+        FieldKind::Bool => Value::Bool(text == "true"),
+        FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Duration" => {
+            let time =
+                humantime::parse_duration(text).map_err(|_| invalid("duration such as 40ms"))?;
+            let bytes = wire_duration(time).encode_to_vec();
+            Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
+        }
+        FieldKind::Message(descriptor) if descriptor.full_name() == "google.protobuf.Timestamp" => {
+            let millis = tidegate_base::parse_date(text)
+                .ok_or_else(|| invalid("date such as 2030-03-31 or 2030-03-31T17:00Z"))?;
+            let time = prost_types::Timestamp { seconds: millis / 1000, nanos: 0 };
+            let bytes = time.encode_to_vec();
+            Value::Message(DynamicMessage::decode(descriptor.clone(), bytes.as_slice())?)
+        }
+        other => return Err(format!("{name} has unsupported type {other:?}").into()),
+    })
+}
+
+fn set_field(
+    message: &mut DynamicMessage,
+    path: &str,
+    name: &str,
+    text: &str,
+) -> Result<(), BoxError> {
+    if let Some((head, rest)) = path.split_once('.') {
+        let inner = message.get_field_by_name_mut(head).and_then(Value::as_message_mut);
+        return set_field(
+            inner.ok_or("field not found in the protobuf descriptors")?,
+            rest,
+            name,
+            text,
+        );
+    }
+    let field = message
+        .descriptor()
+        .get_field_by_name(path)
+        .ok_or("field not found in the protobuf descriptors")?;
+    if field.is_list() {
+        let items = text.split(',').map(|item| parse_value(&field.kind(), name, item.trim()));
+        message.set_field(&field, Value::List(items.collect::<Result<_, _>>()?));
+        return Ok(());
+    }
+    message.set_field(&field, parse_value(&field.kind(), name, text)?);
+    Ok(())
+}
+
+fn parse_tags<'a>(
+    descriptor: &MessageDescriptor,
+    args: impl Iterator<Item = &'a String>,
+) -> Result<Value, BoxError> {
+    let mut tags = Vec::new();
+    for text in args {
+        let (key, value) = text
+            .split_once('=')
+            .ok_or_else(|| usage_error(format!("invalid tag `{text}`: expected KEY=VALUE")))?;
+        let mut tag = DynamicMessage::new(descriptor.clone());
+        tag.set_field_by_name("key", Value::String(key.to_owned()));
+        tag.set_field_by_name("value", Value::String(value.to_owned()));
+        tags.push(Value::Message(tag));
+    }
+    Ok(Value::List(tags))
+}
+
+/// Builds the request from the command-line arguments.
+fn build_request(
+    verb: &Verb,
+    descriptor: &MessageDescriptor,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<DynamicMessage, BoxError> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for field in verb.fields {
+        match field.kind {
+            ArgKind::Flag | ArgKind::RequiredFlag => {
+                if matches.get_flag(field.name) {
+                    set_field(&mut message, field.path, field.name, "true")?;
+                }
+            }
+            ArgKind::Tags => {
+                let tags_field = descriptor
+                    .get_field_by_name(field.path)
+                    .ok_or("field not found in the protobuf descriptors")?;
+                let FieldKind::Message(tag) = tags_field.kind() else {
+                    return Err("tags field is not a message type".into());
+                };
+                message.set_field(
+                    &tags_field,
+                    parse_tags(&tag, matches.get_many::<String>(field.name).into_iter().flatten())?,
+                );
+            }
+            ArgKind::LocalFile => {}
+            ArgKind::File | ArgKind::FileOption | ArgKind::OptionalFileOption => {
+                if let Some(path) = matches.get_one::<String>(field.name) {
+                    check_secret_file(field.path, path)?;
+                    set_field(&mut message, field.path, field.name, &read_input(path)?)?;
+                }
+            }
+            ArgKind::Required | ArgKind::Optional | ArgKind::Option | ArgKind::RequiredOption => {
+                if let Some(text) = matches.get_one::<String>(field.name) {
+                    set_field(&mut message, field.path, field.name, text)?;
+                }
+            }
+        }
+    }
+    let require_field = |field: &str, option: &str| match descriptor.get_field_by_name(field) {
+        Some(_) => Ok(()),
+        None => {
+            Err(usage_error(format!("`{} {}` does not support {option}", verb.noun, verb.name)))
+        }
+    };
+    if globals.request_id.is_some() {
+        require_field("request_id", "--request-id")?;
+    }
+    if globals.wait.is_some() {
+        require_field("request_id", "--wait because it is read-only")?;
+    }
+    if descriptor.get_field_by_name("request_id").is_some() {
+        let name = globals.request_id.clone().unwrap_or_else(request_id);
+        message.set_field_by_name("request_id", Value::String(name));
+    }
+    if globals.dry_run {
+        require_field("validate_only", "--dry-run")?;
+        message.set_field_by_name("validate_only", Value::Bool(true));
+    }
+    if let Some(consistency) = &globals.consistency.0 {
+        require_field("consistency", "--consistency")?;
+        let consistency = output::to_dynamic("tidegate.common.v1.Consistency", consistency)?;
+        message.set_field_by_name("consistency", Value::Message(consistency));
+    }
+    Ok(message)
+}
+
+/// Returns the request's idempotency key, if it is a write.
+fn request_id_of(request: &DynamicMessage) -> Option<String> {
+    Some(request.get_field_by_name("request_id")?.as_str()?.to_owned())
+}
+
+/// Sends one request and decodes the response.
+async fn send(
+    client: &Client,
+    method: &MethodDescriptor,
+    request: &DynamicMessage,
+) -> Result<DynamicMessage, BoxError> {
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    match client.call_bytes(&path, request.encode_to_vec().into()).await {
+        Ok(response) => Ok(DynamicMessage::decode(method.output(), response)?),
+        Err(source) => Err(match request_id_of(request) {
+            Some(request_id) => WriteError { source, request_id }.into(),
+            None => source.into(),
+        }),
+    }
+}
+
+/// Fetches pages until the list ends or the limit is reached. Returns the last page with all items
+/// merged into it.
+async fn fetch_pages(
+    client: &Client,
+    method: &MethodDescriptor,
+    mut request: DynamicMessage,
+    list: &str,
+    max_items: usize,
+) -> Result<DynamicMessage, BoxError> {
+    let mut all: Vec<Value> = Vec::new();
+    loop {
+        let remaining = u32::try_from(max_items.saturating_sub(all.len())).unwrap_or(u32::MAX);
+        if request.descriptor().get_field_by_name("page_size").is_some() {
+            request.set_field_by_name("page_size", Value::U32(PAGE_SIZE.min(remaining)));
+        }
+        let mut response = send(client, method, &request).await?;
+        if let Some(Value::List(items)) = response.get_field_by_name(list).as_deref() {
+            all.extend(items.iter().cloned());
+        }
+        let next = response
+            .get_field_by_name("next_page_token")
+            .and_then(|t| t.as_str().map(str::to_owned))
+            .unwrap_or_default();
+        if next.is_empty() || all.len() >= max_items {
+            all.truncate(max_items);
+            response.set_field_by_name(list, Value::List(all));
+            return Ok(response);
+        }
+        request.set_field_by_name("page_token", Value::String(next));
+    }
+}
+
+/// Executes a command on one node and returns the response without printing it.
+pub(crate) async fn execute(
+    client: &Client,
+    verb: &Verb,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<DynamicMessage, BoxError> {
+    let method = method(verb)?;
+    let request = build_request(verb, &method.input(), matches, globals)?;
+    if verb.list.0.is_empty() {
+        send(client, &method, &request).await
+    } else {
+        fetch_pages(client, &method, request, verb.list.0, globals.max_items).await
+    }
+}
+
+/// Returns a command's request without sending it.
+pub(crate) fn request<M: Message + Default>(
+    verb: &Verb,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<M, BoxError> {
+    Ok(build_request(verb, &method(verb)?.input(), matches, globals)?.transcode_to()?)
+}
+
+/// Returns the consistency token of a write response.
+fn consistency_token(response: &DynamicMessage) -> Option<String> {
+    let metadata = response.get_field_by_name("metadata")?;
+    let consistency_token = metadata.as_message()?.get_field_by_name("token")?.as_str()?.to_owned();
+    Some(consistency_token).filter(|t| !t.is_empty())
+}
+
+/// Executes a command and prints the response. With `--wait`, then waits for it to propagate.
+pub(crate) async fn run(
+    verb: &Verb,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let client = &connect(globals).await?;
+    if globals.save_profile.is_some() && !credentials::returns_credentials(verb.method) {
+        let message = format!(
+            "`{} {}` does not return credentials, so --save-profile does not apply",
+            verb.noun, verb.name
+        );
+        return Err(usage_error(message));
+    }
+    if let Some(path) = &globals.save_profile {
+        credentials::ensure_not_exists(path)?;
+    }
+    let mut response = execute(client, verb, matches, globals).await?;
+    if let Some(path) = &globals.save_profile {
+        credentials::save(&mut response, &globals.profile, path)?;
+    } else {
+        credentials::warn_if_secret_lost(&response);
+    }
+    if !print_structured(globals.output, &message_to_json(&response)?)? {
+        let (list, columns) = verb.list;
+        match response.get_field_by_name(list).as_deref() {
+            Some(Value::List(items)) => human::print_list(items, columns)?,
+            _ => human::print_fields(&response)?,
+        }
+    }
+    wait(client, consistency_token(&response), globals).await
+}

@@ -1,0 +1,145 @@
+//! `tidegate doctor`: checks each node's health and its view of its peers, and suggests fixes.
+
+use std::{
+    process::ExitCode,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use tidegate_client::Client;
+use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
+use tidegate_proto::{
+    cluster::v1::{
+        DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, ListLinksRequest,
+    },
+    propagation::v1::GetReplicationStatusRequest,
+};
+
+use super::{
+    BoxError, GlobalOptions,
+    human::{new_table, render_table},
+    output::{print, print_structured},
+    report::exit_code,
+};
+use crate::profile;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between the two samples that show whether log positions advance.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Arguments of `tidegate doctor`.
+#[derive(Debug, clap::Args)]
+pub struct DoctorArgs {
+    /// Also show checks that passed
+    #[arg(long)]
+    all: bool,
+}
+
+fn unix_millis(time: Option<&prost_types::Timestamp>) -> Option<i64> {
+    time.map(|t| t.seconds.saturating_mul(1_000) + i64::from(t.nanos) / 1_000_000)
+}
+
+fn now_millis() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Fetches a node's description of itself and of the cluster.
+async fn sample_node(
+    client: &Client,
+    name: &str,
+) -> Result<(Sample, DescribeClusterResponse), BoxError> {
+    let cluster = client.send(&DescribeClusterRequest {}).await?;
+    let status = client.send(&GetReplicationStatusRequest {}).await?;
+    let (started, sent_ms) = (Instant::now(), now_millis());
+    let node = client.send(&DescribeNodeRequest {}).await?;
+    let round_trip = started.elapsed();
+    let half_trip_ms = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
+    let links = client.send(&ListLinksRequest {}).await.map(|a| a.links).unwrap_or_default();
+    let info = NodeInfo {
+        // The offset is accurate to half the round trip, which is reported with it.
+        offset_ms: unix_millis(node.now.as_ref()).map(|now| now - (sent_ms + half_trip_ms)),
+        offset_error: round_trip / 2,
+        certificate_expires_ms: unix_millis(node.certificate_expires.as_ref()),
+        ca_expires_ms: unix_millis(node.ca_expires.as_ref()),
+        links: links.iter().map(|l| format!("{} to {}", l.from_region, l.to_region)).collect(),
+        node,
+    };
+    let sample = Sample { name: name.to_owned(), info, status };
+    Ok((sample, cluster))
+}
+
+fn to_json(findings: &[Finding]) -> serde_json::Value {
+    let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
+    let finding = |f: &Finding| {
+        serde_json::json!({
+            "level": f.level.as_str(),
+            "check": f.check,
+            "subject": f.subject,
+            "message": f.message,
+            "advice": f.advice,
+        })
+    };
+    serde_json::json!({
+        "health": worst.as_str(),
+        "findings": findings.iter().map(finding).collect::<Vec<_>>(),
+    })
+}
+
+/// Runs the checks. Exits with 5 if any check fails.
+pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
+    let profile = profile::read(&globals.profile)?;
+    let (mut samples, mut unreachable, mut cluster) = (Vec::new(), Vec::new(), None);
+    let mut clients = Vec::new();
+    // Query concurrently so that the timeouts of unreachable nodes do not add up.
+    let profile = &profile;
+    let query = profile::endpoints(profile, &globals.at)?.into_iter().map(|endpoint| async move {
+        let query = async {
+            let client = profile::connect(profile, &endpoint.node).await?;
+            let (sample, description) = sample_node(&client, &endpoint.node).await?;
+            Ok::<_, BoxError>((client, sample, description))
+        };
+        let result = tokio::time::timeout(RESPONSE_TIMEOUT, query).await;
+        (endpoint, result)
+    });
+    for (endpoint, result) in futures::future::join_all(query).await {
+        match result {
+            Ok(Ok((client, sample, description))) => {
+                clients.push((endpoint, client));
+                samples.push(sample);
+                cluster = cluster.or(Some(description));
+            }
+            Ok(Err(error)) => unreachable.push((endpoint.node.clone(), error.to_string())),
+            Err(_) => {
+                unreachable.push((
+                    endpoint.node.clone(),
+                    format!("no response within {RESPONSE_TIMEOUT:?}"),
+                ));
+            }
+        }
+    }
+    // Sample the positions again to distinguish a lagging node from a stalled one.
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
+    let mut later_samples = Vec::new();
+    for (endpoint, client) in &clients {
+        if let Ok(status) = client.send(&GetReplicationStatusRequest {}).await {
+            later_samples.push((endpoint.node.clone(), status));
+        }
+    }
+    let findings = diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
+    let failed = findings.iter().any(|f| f.level == Level::Fail);
+    if !print_structured(globals.output, &to_json(&findings))? {
+        let mut findings_table = new_table(&["", "check", "subject", "details", "suggested fix"]);
+        for f in findings.iter().filter(|f| args.all || f.level != Level::Ok) {
+            findings_table.add_row([f.level.as_str(), f.check, &f.subject, &f.message, f.advice]);
+        }
+        let count = |level| findings.iter().filter(|f| f.level == level).count();
+        let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
+        let rows = if args.all || warn + failed > 0 {
+            render_table(&findings_table)
+        } else {
+            String::new()
+        };
+        print(&format!("{rows}{ok} passed, {warn} warnings, {failed} failed\n"))?;
+    }
+    Ok(if failed { ExitCode::from(exit_code::CHECK_FAILED) } else { ExitCode::SUCCESS })
+}

@@ -1,0 +1,167 @@
+//! `tidegate dev env`: prints the environment variables that point standard AWS clients and
+//! Tidegate's client libraries at the cluster.
+
+use std::{path::Path, process::ExitCode, time::Duration};
+
+use tidegate_cluster::propagation_delay::PropagationModel;
+use tidegate_proto::cluster::v1::DescribeNodeRequest;
+
+use crate::{
+    commands::{CommandFuture, GlobalOptions, output},
+    profile::{self, Endpoint, Profile},
+};
+
+/// Timeout for querying a node's propagation model.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Arguments of `tidegate dev env`.
+#[derive(Debug, clap::Args)]
+pub struct EnvArgs {
+    /// Read consistency for the client's IAM and STS requests
+    ///
+    /// `eventual` matches AWS. `read-your-writes` applies to the chosen node.
+    #[arg(
+        long,
+        default_value = "eventual",
+        value_parser = ["eventual", "read-your-writes", "strong"]
+    )]
+    reads: String,
+    /// Use the gateway's plain HTTP port, for clients that cannot be given a CA
+    #[arg(long, conflicts_with = "reads")]
+    http: bool,
+}
+
+/// Quotes `value` for a POSIX shell.
+pub fn shell_quote(value: &str) -> String {
+    format!("'{}'", value.replace('\'', r"'\''"))
+}
+
+/// Returns the gRPC URLs of all nodes in failover order: `first`, its region, then the rest.
+fn grpc_endpoints(profile: &Profile, first: &Endpoint) -> String {
+    let mut endpoints: Vec<&Endpoint> = profile.endpoints.iter().collect();
+    endpoints.sort_by_key(|e| (e.node != first.node, e.region != first.region));
+    endpoints.iter().map(|e| e.address.as_str()).collect::<Vec<_>>().join(",")
+}
+
+/// Returns the `export` and `unset` lines for a shell to evaluate.
+fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvArgs) -> String {
+    let reads = &args.reads;
+    let path = if reads == "eventual" { String::new() } else { format!("/{reads}") };
+    let url = if args.http { endpoint.gateway_http.clone() } else { endpoint.aws.clone() + &path };
+    let default_url =
+        if args.http || endpoint.gateway.is_empty() { &url } else { &endpoint.gateway };
+    let admin = profile.admin.as_ref();
+    let variables = [
+        // The per-service URLs take precedence, so users can point the generic one at another
+        // server.
+        ("AWS_ENDPOINT_URL", default_url.clone()),
+        ("AWS_ENDPOINT_URL_ACCESSANALYZER", url.clone()),
+        ("AWS_ENDPOINT_URL_CLOUDTRAIL", url.clone()),
+        ("AWS_ENDPOINT_URL_IAM", url.clone()),
+        // SDKs prefix the account ID to this host, which cannot work with an IP address.
+        ("AWS_ENDPOINT_URL_S3_CONTROL", endpoint.gateway_http.replace("127.0.0.1", "localhost")),
+        ("AWS_ENDPOINT_URL_STS", url),
+        ("AWS_ENDPOINT_URL_SIGNIN", endpoint.console.clone()),
+        ("AWS_CA_BUNDLE", ca.display().to_string()),
+        ("NODE_EXTRA_CA_CERTS", ca.display().to_string()),
+        ("AWS_ACCESS_KEY_ID", profile.access_key_id.clone()),
+        ("AWS_SECRET_ACCESS_KEY", profile.secret_access_key.clone()),
+        ("AWS_SESSION_TOKEN", profile.session_token.clone().unwrap_or_default()),
+        ("AWS_REGION", endpoint.region.clone()),
+        ("AWS_DEFAULT_REGION", endpoint.region.clone()),
+        ("TIDEGATE_ENDPOINTS", grpc_endpoints(profile, endpoint)),
+        ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
+        ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
+    ];
+    let mut script = String::from("unset AWS_PROFILE\n");
+    for (name, value) in variables {
+        if value.is_empty() {
+            script.extend(["unset ", name, "\n"]);
+        } else {
+            script.extend(["export ", name, "=", &shell_quote(&value), "\n"]);
+        }
+    }
+    script
+}
+
+/// Returns the node's propagation model if it delays changes, or `None` if it does not or the node
+/// is down.
+async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
+    let describe = async {
+        let client = profile::connect(profile, &endpoint.node).await.ok()?;
+        client.send(&DescribeNodeRequest {}).await.ok()
+    };
+    let model = tokio::time::timeout(DESCRIBE_TIMEOUT, describe).await.ok()??.propagation_model;
+    model.parse::<PropagationModel>().is_ok_and(PropagationModel::has_delay).then_some(model)
+}
+
+/// Prints the environment for the node selected by `--at`.
+///
+/// The default is the first node, which is in the home region. If a propagation model is set, the
+/// default is the delayed node, because tests would never see a delay in the home region.
+pub fn print<'a>(args: &'a EnvArgs, globals: &'a GlobalOptions) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let profile = profile::read(&globals.profile)?;
+        let mut chosen = profile::endpoints(&profile, &globals.at)?
+            .into_iter()
+            .find(|e| !e.aws.is_empty())
+            .ok_or("no endpoint in the profile has an `aws` address")?;
+        if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
+            && let Some(model) = delay_model(&profile, delayed).await
+        {
+            eprintln!(
+                "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
+             `--at {}` for the home region.",
+                delayed.node, delayed.region, chosen.node
+            );
+            chosen = delayed;
+        }
+        if args.http && chosen.gateway_http.is_empty() {
+            return Err("--http needs a gateway: start the cluster with --upstream".into());
+        }
+        // An empty path unsets the variables, which leaves the system's CAs.
+        let ca = profile.ca.clone().unwrap_or_default();
+        let ca = ca.canonicalize().unwrap_or(ca);
+        output::print(&shell_exports(&profile, chosen, &ca, args))?;
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exports_set_variables_and_unsets_empty_ones() {
+        let endpoint = Endpoint {
+            region: "eu-central-1".into(),
+            node: "n1".into(),
+            aws: "https://127.0.0.1:7701".into(),
+            gateway_http: "http://127.0.0.1:7491".into(),
+            ..Endpoint::default()
+        };
+        let profile = Profile {
+            access_key_id: "AKIA1".into(),
+            secret_access_key: "it's".into(),
+            session_token: None,
+            ca: Some("ca.pem".into()),
+            recovery_key: None,
+            endpoints: vec![endpoint.clone()],
+            admin: None,
+            delayed: None,
+            login: None,
+        };
+        let args = EnvArgs { reads: "read-your-writes".into(), http: false };
+        let script = shell_exports(&profile, &endpoint, Path::new("/d/ca.pem"), &args);
+        for line in [
+            "export AWS_ENDPOINT_URL='https://127.0.0.1:7701/read-your-writes'",
+            "export AWS_ENDPOINT_URL_ACCESSANALYZER='https://127.0.0.1:7701/read-your-writes'",
+            "export AWS_ENDPOINT_URL_S3_CONTROL='http://localhost:7491'",
+            r"export AWS_SECRET_ACCESS_KEY='it'\''s'",
+            "export AWS_REGION='eu-central-1'",
+            "unset AWS_SESSION_TOKEN",
+        ] {
+            assert!(script.lines().any(|l| l == line), "{line} is missing from:\n{script}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The offline `tidegate policy` commands: `check`, `lint`, `explain`, `simulate`, `context-keys`,
+//! `compare`, `who-can`, `what-can`, `external`, `generate` and `test`. They work on local files
+//! and need no cluster or credentials, except with `--registry` or `--online`.
+
+mod account;
+mod check;
+mod compare;
+mod decision;
+mod explain;
+mod external;
+mod files;
+mod generate;
+mod lint;
+mod registry;
+mod scenario;
+mod services;
+mod simulate;
+mod test;
+mod what_can;
+mod who_can;
+
+use std::process::ExitCode;
+
+use clap::{ArgMatches, FromArgMatches, Subcommand};
+use tidegate_policy::{PolicyKind, catalog::ServiceDefinitions};
+
+use self::{registry::Registry, services::ServiceArgs};
+use super::{BoxError, GlobalOptions, report::UsageError};
+
+/// Offline subcommands of `tidegate policy`.
+#[derive(Debug, Subcommand)]
+enum PolicyCommand {
+    /// Check the syntax of policy files (offline)
+    ///
+    /// Exits with 1 if a policy is malformed.
+    Check(check::PolicyCheckArgs),
+    /// Find and fix problems in policies (offline)
+    ///
+    /// Accepts files, directories or a whole account. Exits with 1 if a policy fails.
+    Lint(WithServices<lint::LintArgs>),
+    /// Explain why policy files allow or deny a request (offline)
+    ///
+    /// Exits with 0 if allowed and 2 if denied.
+    Explain(WithServices<explain::ExplainArgs>),
+    /// Evaluate actions and resources against policy files (offline)
+    ///
+    /// Evaluates every combination, like the AWS policy simulator. Exits with 2 if any is denied.
+    Simulate(WithServices<simulate::SimulateArgs>),
+    /// List the condition keys that policy files use (offline)
+    ContextKeys(simulate::ContextKeysArgs),
+    /// Compare two versions of a policy or account (offline)
+    ///
+    /// Shows an example request for each difference.
+    Compare(WithServices<compare::CompareArgs>),
+    /// List the principals that can perform an action (offline)
+    ///
+    /// Includes principals outside the account. Exits with 2 if it is proved that there are none.
+    WhoCan(WithServices<who_can::WhoCanArgs>),
+    /// List what a principal's own policies allow (offline)
+    WhatCan(WithServices<what_can::WhatCanArgs>),
+    /// Find access from outside an account or organization (offline)
+    External(WithServices<external::ExternalArgs>),
+    /// Write a least-privilege policy from gateway access logs (offline)
+    ///
+    /// The policy allows the principal's requests that were allowed, or that audit-only mode
+    /// forwarded. It goes to stdout, and notes on its accuracy go to stderr.
+    Generate(generate::GenerateArgs),
+    /// Run policy test cases (offline)
+    ///
+    /// Exits with 1 if a case fails. See docs/guides/policy-tests.md.
+    Test(test::PolicyTestArgs),
+}
+
+/// A command's own arguments, and the service definitions that it uses.
+#[derive(Debug, clap::Args)]
+struct WithServices<T: clap::Args> {
+    #[command(flatten)]
+    args: T,
+    #[command(flatten)]
+    services: ServiceArgs,
+}
+
+impl PolicyCommand {
+    fn service_args(&self) -> Option<&ServiceArgs> {
+        match self {
+            Self::Lint(WithServices { services, .. })
+            | Self::Explain(WithServices { services, .. })
+            | Self::Simulate(WithServices { services, .. })
+            | Self::Compare(WithServices { services, .. })
+            | Self::WhoCan(WithServices { services, .. })
+            | Self::WhatCan(WithServices { services, .. })
+            | Self::External(WithServices { services, .. }) => Some(services),
+            Self::Check(_) | Self::ContextKeys(_) | Self::Generate(_) | Self::Test(_) => None,
+        }
+    }
+}
+
+/// A policy type, as named on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum PolicyKindArg {
+    /// Identity policy of a user, group or role
+    Identity,
+    /// Resource policy
+    Resource,
+    /// Role trust policy
+    Trust,
+    /// Permissions boundary
+    Boundary,
+    /// Session policy
+    Session,
+    /// Service control policy
+    Scp,
+    /// Resource control policy
+    Rcp,
+}
+
+impl From<PolicyKindArg> for PolicyKind {
+    fn from(kind: PolicyKindArg) -> Self {
+        match kind {
+            PolicyKindArg::Identity => Self::Identity,
+            PolicyKindArg::Resource => Self::Resource,
+            PolicyKindArg::Trust => Self::Trust,
+            PolicyKindArg::Boundary => Self::Boundary,
+            PolicyKindArg::Session => Self::Session,
+            PolicyKindArg::Scp => Self::ServiceControl,
+            PolicyKindArg::Rcp => Self::ResourceControl,
+        }
+    }
+}
+
+/// Adds the offline commands to the generated `policy` command.
+pub(crate) fn add_subcommands(command: clap::Command) -> clap::Command {
+    let about = command.get_about().cloned().unwrap_or_default();
+    PolicyCommand::augment_subcommands(command).about(about)
+}
+
+/// Runs an offline `tidegate policy` subcommand.
+pub(crate) async fn run(
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let command = PolicyCommand::from_arg_matches(matches)?;
+    // `--dry-run` only applies to commands that modify files.
+    let supports_dry_run = matches!(&command, PolicyCommand::Lint(c) if c.args.fix);
+    let uses_registry = match &command {
+        PolicyCommand::WhoCan(c) => c.args.registry,
+        PolicyCommand::WhatCan(c) => c.args.registry,
+        PolicyCommand::External(c) => c.args.registry,
+        _ => false,
+    };
+    let is_online = uses_registry || command.service_args().is_some_and(|args| args.online);
+    for (is_set, option) in [
+        (!globals.at.is_empty() && !is_online, "--at"),
+        (globals.consistency.0.is_some() && !is_online, "--consistency"),
+        (globals.wait.is_some(), "--wait"),
+        (globals.dry_run && !supports_dry_run, "--dry-run"),
+        (globals.request_id.is_some(), "--request-id"),
+        (globals.save_profile.is_some(), "--save-profile"),
+    ] {
+        if is_set {
+            let message = format!("this command runs offline and does not support {option}");
+            return Err(UsageError(message).into());
+        }
+    }
+    let registry = if uses_registry { Some(Registry::connect(globals).await?) } else { None };
+    let registry = registry.as_ref();
+    let services = &match command.service_args() {
+        Some(args) => args.load(globals).await?,
+        None => ServiceDefinitions::default(),
+    };
+    match command {
+        PolicyCommand::Check(args) => check::run(&args, globals.output),
+        PolicyCommand::Lint(c) => lint::run(&c.args, services, globals),
+        PolicyCommand::Explain(c) => explain::run(&c.args, services, globals.output),
+        PolicyCommand::Simulate(c) => simulate::run(&c.args, services, globals.output),
+        PolicyCommand::ContextKeys(args) => simulate::context_keys(&args, globals.output),
+        PolicyCommand::Compare(c) => compare::run(&c.args, services, globals.output),
+        PolicyCommand::WhoCan(c) => who_can::run(&c.args, services, registry, globals.output).await,
+        PolicyCommand::WhatCan(c) => {
+            what_can::run(&c.args, services, registry, globals.output).await
+        }
+        PolicyCommand::External(c) => {
+            external::run(&c.args, services, registry, globals.output).await
+        }
+        PolicyCommand::Generate(args) => generate::run(args, globals),
+        PolicyCommand::Test(args) => test::run(&args, globals.output),
+    }
+}

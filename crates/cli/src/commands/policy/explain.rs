@@ -1,0 +1,252 @@
+//! `tidegate policy explain`: evaluates one request against policy files, explains the decision and
+//! suggests what would change it.
+
+use std::{
+    io::{IsTerminal, stdout},
+    path::PathBuf,
+    process::ExitCode,
+};
+
+use serde_json::{Value, json};
+use tidegate_policy::{
+    Explanation, Request, StatementEffect, StatementRef,
+    catalog::ServiceDefinitions,
+    explain,
+    explain::{
+        Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Hint, KeySource, Line,
+        LineStyle, PolicyChange, PolicyGroupResult, RequestChange, SourceRange,
+    },
+};
+
+use super::{
+    super::{
+        BoxError,
+        output::{OutputFormat, print, print_structured},
+        report::decision_exit_code,
+    },
+    decision::{decision_json, effect_name, statement_json},
+    files,
+    scenario::ScenarioArgs,
+};
+
+/// Arguments of `tidegate policy explain`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExplainArgs {
+    /// Action, such as `s3:GetObject`
+    action: String,
+    /// Resource ARN
+    #[arg(default_value = "*")]
+    resource: String,
+    #[command(flatten)]
+    scenario: ScenarioArgs,
+}
+
+/// Evaluates the request and prints the explanation.
+pub(crate) fn run(
+    args: &ExplainArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
+    let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
+    let scenario = args.scenario.to_scenario(&actions, &resources)?;
+    let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
+    let request = situation.requests().next().ok_or("no request to evaluate")?;
+    let request = Request { services: Some(services), ..request };
+    let explanation = explain(&situation.policies, &request);
+    if !print_structured(format, &explanation_json(&explanation, &request))? {
+        let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+        print(&render(&explanation.lines(), use_color))?;
+    }
+    Ok(decision_exit_code(explanation.decision.is_allowed()))
+}
+
+/// Renders the lines, optionally with ANSI colors.
+fn render(lines: &[Line], use_color: bool) -> String {
+    let paint = |(n, line): (usize, &Line)| {
+        // The first line is the decision, so make it bold.
+        let code = match (line.style, n) {
+            (LineStyle::Success, 0) => "1;32",
+            (LineStyle::Failure, 0) => "1;31",
+            (LineStyle::Success, _) => "32",
+            (LineStyle::Failure, _) => "31",
+            (LineStyle::Suggestion, _) => "36",
+            (LineStyle::Dim, _) => "2",
+            (LineStyle::Plain, _) => "",
+        };
+        if use_color && !code.is_empty() {
+            format!("\u{1b}[{code}m{}\u{1b}[0m\n", line.text)
+        } else {
+            format!("{}\n", line.text)
+        }
+    };
+    lines.iter().enumerate().map(paint).collect()
+}
+
+/// Merges the members of two JSON objects.
+fn merge(mut value: Value, extra: Value) -> Value {
+    if let (Value::Object(members), Value::Object(extra)) = (&mut value, extra) {
+        members.extend(extra);
+    }
+    value
+}
+
+fn explanation_json(explanation: &Explanation, request: &Request<'_>) -> Value {
+    let changes = |all: &[Change]| all.iter().map(change_json).collect::<Vec<_>>();
+    let suggestion =
+        explanation.suggestion.as_ref().map(|found| json!({ "changes": changes(&found.changes) }));
+    merge(
+        decision_json(&explanation.decision, request),
+        json!({
+            "summary": explanation.message,
+            "checks": explanation.checks.iter().map(check_json).collect::<Vec<_>>(),
+            "missing_keys": explanation.missing_keys,
+            "suggestion": suggestion,
+        }),
+    )
+}
+
+fn check_json(check: &Check) -> Value {
+    let (outcome, reason) = match check.outcome {
+        CheckOutcome::Allow => ("allows", None),
+        CheckOutcome::ExplicitDeny => ("denies", None),
+        CheckOutcome::ImplicitDeny => ("does_not_allow", None),
+        CheckOutcome::NotRequired(spared) => ("not_needed", Some(spared)),
+    };
+    let reason = reason.map(|spared| match spared {
+        Exemption::Absent => "absent",
+        Exemption::NotApplicable => "unbound",
+        Exemption::Root => "root_user",
+        Exemption::NoAccount => "caller_without_account",
+        Exemption::Named => "named_by_resource",
+        Exemption::SameAccount => "same_account",
+        Exemption::Undisclosed | Exemption::OtherAccount => "undisclosed",
+    });
+    json!({
+        "type": check.policy_type.aws_name(),
+        "policy_type": check.policy_type.to_string(),
+        "outcome": outcome,
+        "reason": reason,
+        "parts": check.groups.iter().map(part_json).collect::<Vec<_>>(),
+    })
+}
+
+fn part_json(part: &PolicyGroupResult) -> Value {
+    let compare = |all: &[ElementComparison]| all.iter().map(comparison_json).collect::<Vec<_>>();
+    let statement_entry = |statement_entry: &StatementRef, statement_effect: StatementEffect| {
+        let statement_effect =
+            if statement_effect == StatementEffect::Allow { "allow" } else { "deny" };
+        merge(statement_json(statement_entry), json!({ "effect": statement_effect }))
+    };
+    let matched = part.matched.iter().map(|matched| {
+        let conditions = json!({ "conditions": compare(&matched.conditions) });
+        merge(statement_entry(&matched.statement, matched.effect), conditions)
+    });
+    let near = part.near_misses.iter().map(|miss| {
+        let failures = json!({ "failures": compare(&miss.failures) });
+        merge(statement_entry(&miss.statement, miss.effect), failures)
+    });
+    json!({
+        "level": part.level.map(|level| level + 1),
+        "decision": effect_name(part.effect),
+        "policies": part.policies.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "statements": part.statements,
+        "matched": matched.collect::<Vec<_>>(),
+        "near_misses": near.collect::<Vec<_>>(),
+    })
+}
+
+fn comparison_json(comparison_json: &ElementComparison) -> Value {
+    let hint = comparison_json.hint.as_ref().map(|hint| {
+        let kind = match hint {
+            Hint::Case { .. } => "case",
+            Hint::MissingContents { .. } => "inside",
+            Hint::MissingContainer { .. } => "itself",
+            Hint::OldVersion { .. } => "old_version",
+            Hint::Wildcard { .. } => "wildcard",
+            Hint::Spelling { .. } => "spelling",
+        };
+        json!({ "kind": kind, "text": hint.to_string() })
+    });
+    json!({
+        "element": comparison_json.element.name(),
+        "negated": comparison_json.negated,
+        "condition": comparison_json.condition,
+        "expected": comparison_json.expected,
+        "resolved": comparison_json.resolved,
+        "actual": comparison_json.actual,
+        "missing_keys": comparison_json.missing_keys,
+        "hint": hint,
+        "span": span_json(comparison_json.location),
+    })
+}
+
+fn span_json(span: SourceRange) -> Value {
+    let position = |(line, column): (usize, usize)| json!({ "line": line, "column": column });
+    json!({ "start": position(span.start), "end": position(span.end) })
+}
+
+fn change_json(change_json: &Change) -> Value {
+    let extra = match change_json {
+        Change::Policy(change_json) => policy_change_json(change_json),
+        Change::Request(change_json) => request_change_json(change_json),
+    };
+    merge(json!({ "text": change_json.to_string() }), extra)
+}
+
+fn policy_change_json(change_json: &PolicyChange) -> Value {
+    let edit = match change_json.edit {
+        Edit::AddStatement(_) => "add_statement",
+        Edit::RemoveStatement => "remove_statement",
+        Edit::RemovePolicy => "remove_policy",
+        Edit::AddValue(..) => "add_value",
+        Edit::RemoveValue(..) => "remove_value",
+        Edit::ReplaceValue(..) => "replace_value",
+        Edit::AddCondition(_) => "add_condition",
+        Edit::ReplaceOperator(..) => "replace_operator",
+        Edit::UpgradeVersion => "new_version",
+    };
+    json!({
+        "changes": "policy",
+        "edit": edit,
+        "policy_type": change_json.policy_type.to_string(),
+        "level": change_json.level.map(|level| level + 1),
+        "policy": change_json.source.as_ref().map(ToString::to_string),
+        "index": change_json.statement,
+        "sid": change_json.sid,
+        "span": change_json.location.map(span_json),
+        "new_policy": change_json.document,
+    })
+}
+
+fn request_change_json(change_json: &RequestChange) -> Value {
+    let source = match change_json.key_source {
+        KeySource::Request => "request",
+        KeySource::Session => "session",
+        KeySource::PrincipalTag => "principal_tag",
+        KeySource::ResourceTag => "resource_tag",
+    };
+    json!({
+        "changes": "request",
+        "source": source,
+        "key": change_json.key,
+        "value": change_json.value,
+        "pattern": change_json.pattern,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colors_are_optional() {
+        let line = |tone, render: &str| Line { style: tone, text: render.to_owned() };
+        let lines = [
+            line(LineStyle::Failure, "no"),
+            line(LineStyle::Plain, ""),
+            line(LineStyle::Failure, "  NO  x"),
+        ];
+        assert_eq!(render(&lines, false), "no\n\n  NO  x\n");
+        assert_eq!(render(&lines, true), "\u{1b}[1;31mno\u{1b}[0m\n\n\u{1b}[31m  NO  x\u{1b}[0m\n");
+    }
+}

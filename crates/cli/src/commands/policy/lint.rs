@@ -1,0 +1,203 @@
+//! `tidegate policy lint`: reports and fixes problems in policy files, directories and account
+//! exports.
+
+mod account;
+mod diff;
+mod report;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use tidegate_policy::{
+    LintCode, LintLevel, PolicyKind,
+    catalog::{Catalog, ServiceDefinitions},
+};
+use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes_with, cases, lint_text_with};
+
+use super::{
+    super::{
+        BoxError, GlobalOptions,
+        output::{print, print_structured},
+        report::UsageError,
+    },
+    PolicyKindArg, files,
+};
+
+/// Arguments of `tidegate policy lint`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LintArgs {
+    /// Policy files, directories or account exports, or - for stdin
+    ///
+    /// An account export is the output of `GetAccountAuthorizationDetails`.
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Policy type [default: inferred]
+    #[arg(long, value_enum)]
+    kind: Option<PolicyKindArg>,
+    /// Minimum severity that causes exit code 1
+    #[arg(long, value_enum, default_value = "error", value_name = "LEVEL")]
+    fail_on: LintLevelArg,
+    /// Apply the suggested fixes to the files
+    ///
+    /// Reports which fixes change a policy's meaning. With --dry-run, prints a diff instead and
+    /// exits with 1 if there are any fixes.
+    #[arg(long)]
+    pub(super) fix: bool,
+    /// Also write the results as `JUnit` XML
+    ///
+    /// A policy fails if it has a finding at or above --fail-on.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+/// Severity of a finding, in the same order as `LintLevel`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum LintLevelArg {
+    /// The policy does not work as written
+    Error,
+    /// The policy grants more access than is usually intended
+    SecurityWarning,
+    /// Probably a mistake
+    Warning,
+    /// The policy could be shorter or clearer
+    Suggestion,
+}
+
+impl From<LintLevelArg> for LintLevel {
+    fn from(level: LintLevelArg) -> Self {
+        match level {
+            LintLevelArg::Error => Self::Error,
+            LintLevelArg::SecurityWarning => Self::SecurityWarning,
+            LintLevelArg::Warning => Self::Warning,
+            LintLevelArg::Suggestion => Self::Suggestion,
+        }
+    }
+}
+
+/// The result of linting one policy, or a file that could not be linted.
+#[derive(Debug, Default)]
+struct LintResult {
+    file: String,
+    /// Name of the policy within an account export. Empty for a single-policy file.
+    policy: String,
+    findings: Vec<Finding>,
+    amendments: Vec<AppliedFix>,
+    /// The fixes as a diff, in a dry run.
+    diff: String,
+    /// The error that prevented linting or fixing.
+    error: Option<String>,
+}
+
+impl LintResult {
+    fn fails(&self, threshold: LintLevel) -> bool {
+        self.error.is_some() || self.findings.iter().any(|f| f.code.level() <= threshold)
+    }
+}
+
+/// Lints every policy. An unreadable file is reported as an error finding.
+pub(crate) fn run(
+    args: &LintArgs,
+    services: &ServiceDefinitions,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    if args.fix && args.paths.iter().any(|path| path == Path::new("-")) {
+        return Err(UsageError("--fix cannot be used with standard input".to_owned()).into());
+    }
+    let kind = args.kind.map(PolicyKind::from);
+    let contains_policies =
+        |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
+    let catalog = &Catalog::new(services);
+    let mut results = Vec::new();
+    for (path, text) in files::find_each(&args.paths, "policy", contains_policies)? {
+        let file = files::display_name(&path);
+        let text = match text {
+            Ok(text) => text,
+            Err(error) => {
+                let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
+                let message = Some(format!("{error}{}", cause.unwrap_or_default()));
+                results.push(LintResult { file, error: message, ..LintResult::default() });
+                continue;
+            }
+        };
+        match account::policies(&text) {
+            Some(Ok(entry)) => results.extend(entry.into_iter().map(|entry| LintResult {
+                file: file.clone(),
+                findings: lint_text_with(&entry.text, entry.kind, catalog),
+                policy: entry.name,
+                ..LintResult::default()
+            })),
+            Some(Err(cause)) => {
+                let message = Some(format!("`{file}` is not a valid account export: {cause}"));
+                results.push(LintResult { file, error: message, ..LintResult::default() });
+            }
+            None => results.push(lint_file(
+                &path,
+                file,
+                &text,
+                kind,
+                args.fix,
+                globals.dry_run,
+                catalog,
+            )),
+        }
+    }
+    if let Some(path) = &args.junit {
+        crate::files::write(path, &report::junit(&results, args.fail_on.into()))?;
+    }
+    if !print_structured(globals.output, &report::to_json(&results))? {
+        print(&report::to_text(&results))?;
+        let mut findings = results.iter().flat_map(|result| &result.findings);
+        if catalog.defined().is_empty() && findings.any(|f| f.code == LintCode::UnknownService) {
+            eprintln!("note: to lint policies for your own services, pass --service or --online");
+        }
+    }
+    let fails = |result: &LintResult| {
+        result.fails(args.fail_on.into()) || globals.dry_run && !result.amendments.is_empty()
+    };
+    Ok(if results.iter().any(fails) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Lints one policy file, and fixes it if `fix` is set.
+fn lint_file(
+    path: &Path,
+    file: String,
+    text: &str,
+    kind: Option<PolicyKind>,
+    fix: bool,
+    dry_run: bool,
+    catalog: &Catalog<'_>,
+) -> LintResult {
+    let policy = match cases::policy_text(text) {
+        Ok(policy) => policy,
+        Err(cause) => {
+            let message = Some(format!("`{file}` does not contain a policy: {cause}"));
+            return LintResult { file, error: message, ..LintResult::default() };
+        }
+    };
+    let kind = kind.unwrap_or_else(|| files::infer_kind(&policy));
+    // Never rewrite YAML, because finding positions refer to the converted JSON.
+    if !fix || policy != text {
+        return LintResult {
+            file,
+            findings: lint_text_with(&policy, kind, catalog),
+            ..LintResult::default()
+        };
+    }
+    let fixed = apply_fixes_with(text, kind, catalog);
+    let findings = lint_text_with(&fixed.text, kind, catalog);
+    let mut result =
+        LintResult { file, findings, amendments: fixed.applied, ..LintResult::default() };
+    if result.amendments.is_empty() {
+        return result;
+    }
+    if dry_run {
+        result.diff = diff::unified(&result.file, text, &fixed.text);
+    } else if let Err(cause) = fs::write(path, &fixed.text) {
+        let message = Some(format!("failed to write `{}`: {cause}", result.file));
+        return LintResult { file: result.file, error: message, ..LintResult::default() };
+    }
+    result
+}

@@ -1,0 +1,260 @@
+//! `tidegate quarantine`: adds, lists and lifts quarantines, and revokes role sessions.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use tidegate_client::{CallError, Client, followers_scope, request_id};
+use tidegate_proto::region::v1::{
+    LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
+    QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
+    target::Target as Whom,
+};
+
+use super::{
+    BoxError, GlobalOptions,
+    call::wire_duration,
+    client::{format_arrival, format_targets, wait},
+    human::{new_table, render_table},
+    output::{print, print_structured, print_structured_item, proto_to_json},
+    report::{UsageError, WriteError, exit_code},
+};
+
+/// Subcommands of `tidegate quarantine`.
+#[derive(Debug, Subcommand)]
+pub enum QuarantineCommand {
+    /// Immediately deny all requests from a principal, key or account
+    ///
+    /// Works on any node, and prints each node's acknowledgment as it arrives. Exits with 3 if the
+    /// quarantine has not reached all nodes or, with `--wait=followers`, the connected followers of
+    /// the target's account.
+    Add(AddArgs),
+    /// List the active quarantines known to a node
+    List {
+        /// Account ID [default: the caller's, or all accounts for operators]
+        #[arg(long, default_value = "")]
+        account: String,
+    },
+    /// Lift quarantines
+    ///
+    /// Allowed for operators, and for the account's root user unless it is the target.
+    Lift {
+        /// Quarantine IDs
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+        /// Account ID [default: the caller's]
+        #[arg(long, default_value = "")]
+        account: String,
+    },
+    /// Revoke all existing sessions of a role
+    RevokeSessions {
+        /// Role ARN
+        role_arn: String,
+    },
+}
+
+/// Arguments of `tidegate quarantine add`.
+#[derive(Debug, clap::Args)]
+pub struct AddArgs {
+    /// Principal ARN, access key ID or account ID
+    ///
+    /// Accepts the ARN of a user, role or root user, and both long-term and session access key IDs.
+    target: String,
+    /// Reason, shown to every caller that is denied
+    #[arg(long)]
+    reason: String,
+    /// Duration, from 1m to 7days
+    #[arg(long = "for", default_value = "1day", value_name = "TIME")]
+    duration: humantime::Duration,
+}
+
+/// Classifies a target as an ARN, an account ID or an access key ID.
+fn parse_target(text: &str) -> Whom {
+    if text.starts_with("arn:") {
+        Whom::PrincipalArn(text.to_owned())
+    } else if text.len() == 12 && text.bytes().all(|b| b.is_ascii_digit()) {
+        Whom::AccountId(text.to_owned())
+    } else {
+        Whom::AccessKeyId(text.to_owned())
+    }
+}
+
+/// Runs a `tidegate quarantine` subcommand.
+pub(crate) async fn run(
+    command: QuarantineCommand,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let is_write = matches!(command, QuarantineCommand::Add(_) | QuarantineCommand::Lift { .. });
+    globals.allow_only(if is_write { &["--wait", "--request-id"] } else { &[] })?;
+    let client = &super::connect(globals).await?;
+    match command {
+        QuarantineCommand::Add(args) => add(client, args, globals).await,
+        QuarantineCommand::List { account } => list(client, account, globals).await,
+        QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
+        QuarantineCommand::RevokeSessions { role_arn } => {
+            let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
+            let response = client.send(&request).await?;
+            let json = proto_to_json("tidegate.region.v1.RevokeSessionsBeforeResponse", &response)?;
+            if !print_structured(globals.output, &json)? {
+                let before = format_time(response.issued_before.as_ref());
+                print(&format!("revoked sessions issued before {before}\n"))?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn request_id_or_random(globals: &GlobalOptions) -> String {
+    globals.request_id.clone().unwrap_or_else(request_id)
+}
+
+fn format_time(time: Option<&prost_types::Timestamp>) -> String {
+    time.map_or_else(|| "-".to_owned(), ToString::to_string)
+}
+
+async fn add(
+    client: &Client,
+    args: AddArgs,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let scope = globals.wait.as_ref().and_then(|scope| scope.0.as_ref());
+    if scope.is_some_and(|scope| *scope != followers_scope()) {
+        let message = "this command supports only --wait=all and --wait=followers";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    let request_id = request_id_or_random(globals);
+    let request = QuarantineRequest {
+        request_id: request_id.clone(),
+        target: Some(Target { target: Some(parse_target(&args.target)) }),
+        reason: args.reason,
+        duration: Some(wire_duration(*args.duration)),
+        timeout: None,
+        wait_for_followers: scope.is_some(),
+    };
+    let to_error = |source| WriteError { source, request_id: request_id.clone() };
+    let mut receipts = client.quarantine(request, *globals.timeout).await.map_err(to_error)?;
+    let mut covered = false;
+    while let Some(update) = receipts.message().await.map_err(to_error)? {
+        if let Some(Event::Finished(end)) = &update.event {
+            covered = end.covered;
+        }
+        let json = proto_to_json("tidegate.region.v1.QuarantineResponse", &update)?;
+        if !print_structured_item(globals.output, &json)? {
+            print(&format_event(update))?;
+        }
+    }
+    Ok(if covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) })
+}
+
+/// Formats one progress event of a quarantine.
+fn format_event(update: QuarantineResponse) -> String {
+    match update.event {
+        Some(Event::Accepted(q)) => {
+            let until = format_time(q.expire_date.as_ref());
+            let Quarantine { quarantine_id, target_arn, node, remaining, .. } = q;
+            let survivors =
+                remaining.iter().map(|r| format!("    {}: {}\n", r.description, r.command));
+            let survivors: String = survivors.collect();
+            let heading = if survivors.is_empty() {
+                ""
+            } else {
+                "  created by the target and still active:\n"
+            };
+            format!(
+                "quarantine {quarantine_id} of {target_arn} until {until}\n  persisted and \
+                 enforced on {node}\n{heading}{survivors}"
+            )
+        }
+        Some(Event::Acknowledged(arrival)) => format!("  {}\n", format_arrival(&arrival.into())),
+        Some(Event::Finished(end)) if end.covered => {
+            format!("enforced on all nodes: {}\n", format_targets(&end.into()))
+        }
+        Some(Event::Finished(end)) => {
+            format!("not yet propagated to: {}\n", format_targets(&end.into()))
+        }
+        None => String::new(),
+    }
+}
+
+async fn list(
+    client: &Client,
+    account_id: String,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let mut all: Vec<Quarantine> = Vec::new();
+    let mut page_token = String::new();
+    loop {
+        let request =
+            ListQuarantinesRequest { account_id: account_id.clone(), page_size: 1_000, page_token };
+        let page = client.send(&request).await?;
+        all.extend(page.quarantines);
+        page_token = page.next_page_token;
+        if page_token.is_empty() || all.len() >= globals.max_items {
+            break;
+        }
+    }
+    all.truncate(globals.max_items);
+    let items = all.iter().map(|q| proto_to_json("tidegate.region.v1.Quarantine", q));
+    let items = items.collect::<Result<Vec<_>, _>>()?;
+    if print_structured(globals.output, &serde_json::json!({ "quarantines": items }))? {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut rows = new_table(&[
+        "quarantine",
+        "target",
+        "expires",
+        "issued by",
+        "node",
+        "home region",
+        "reason",
+    ]);
+    for q in all {
+        let key = if q.access_key_id.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", q.access_key_id)
+        };
+        let home = if q.imported { "writes blocked" } else { "pending" };
+        rows.add_row([
+            q.quarantine_id,
+            format!("{}{key}", q.target_arn),
+            format_time(q.expire_date.as_ref()),
+            q.issued_by,
+            q.node,
+            home.to_owned(),
+            q.reason,
+        ]);
+    }
+    print(&render_table(&rows))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn lift(
+    client: &Client,
+    quarantine_ids: Vec<String>,
+    account_id: String,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    let request_id = request_id_or_random(globals);
+    let request =
+        LiftQuarantineRequest { request_id: request_id.clone(), account_id, quarantine_ids };
+    let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
+    let response = client.send(&request).await.map_err(to_error)?;
+    let token = response.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
+    let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
+    if !print_structured(globals.output, &json)? {
+        print("lifted; takes effect on each node as it propagates\n")?;
+    }
+    wait(client, Some(token), globals).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_arn_account_and_key_targets() {
+        assert_eq!(parse_target("arn:x"), Whom::PrincipalArn("arn:x".to_owned()));
+        assert_eq!(parse_target("000000000001"), Whom::AccountId("000000000001".to_owned()));
+        assert_eq!(parse_target("AKIA12345678"), Whom::AccessKeyId("AKIA12345678".to_owned()));
+    }
+}

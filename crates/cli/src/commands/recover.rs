@@ -1,0 +1,231 @@
+//! `tidegate cluster recover`: shows the recovery plan and its possible data loss, and executes it
+//! with `--yes`.
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use clap::ArgMatches;
+use prost::Message;
+use serde_json::Value;
+use tidegate_authn::{RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE, RecoveryKey};
+use tidegate_client::{Client, Credentials, Retries};
+use tidegate_proto::membership::v1::{
+    GroupRecovery, PlannedGroup, RecoverClusterRequest, RecoverClusterResponse,
+    RecoverClusterWithKeyRequest, RecoverClusterWithKeyResponse, RecoveryPlan,
+};
+
+use super::{
+    BoxError, GlobalOptions, call, connect,
+    human::{new_table, render_table},
+    output::{message_to_json, print_result, to_dynamic},
+    report::UsageError,
+    verbs::Verb,
+};
+use crate::{
+    files,
+    profile::{self, Profile},
+};
+
+/// How long nodes accept a signed recovery plan.
+const SIGNATURE_VALIDITY: Duration = Duration::from_hours(1);
+/// The shortest timeout of a request, which covers the timeouts of all recovery steps.
+const REQUEST_TIMEOUT_MIN: Duration = Duration::from_mins(3);
+/// Requests per operation, including those that only fetch a challenge.
+const ATTEMPTS_MAX: u32 = 12;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const WITH_KEY_PATH: &str = "/tidegate.membership.v1.MembershipService/RecoverClusterWithKey";
+
+/// Returns `true` if `verb` is `cluster recover`.
+pub(crate) fn handles(verb: &Verb) -> bool {
+    verb.method.ends_with("/RecoverCluster")
+}
+
+fn format_value(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(all) => all.iter().map(format_value).collect::<Vec<_>>().join(" "),
+        other => other.to_string(),
+    }
+}
+
+/// Renders a recovery plan or result. The flag is `true` if a recovery key was given.
+fn to_text(response: &Value, has_recovery_key: bool) -> String {
+    let columns = ["group", "generation", "base", "seed", "source", "lost_voters"];
+    let mut groups = new_table(&columns);
+    let list =
+        |name: &str| response.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
+    for group in list("groups") {
+        groups.add_row(columns.map(|c| group.get(c).map(format_value).unwrap_or_default()));
+    }
+    let executed = response.get("executed").and_then(Value::as_bool).unwrap_or_default();
+    let heading =
+        if executed { "These Raft groups continue" } else { "These Raft groups would continue" };
+    let mut text = format!("{heading} from their base position:\n{}", render_table(&groups));
+    let lost: Vec<String> = list("lost").iter().map(|n| format!("n{}", format_value(n))).collect();
+    if !lost.is_empty() {
+        let evicted = if executed { "Evicted" } else { "To be evicted" };
+        text.extend([evicted, ": ", &lost.join(" "), "\n"]);
+    }
+    text += if executed { "Possible data loss:\n" } else { "Possible permanent data loss:\n" };
+    for loss in list("losses") {
+        text.extend(["- ", &format_value(&loss), "\n"]);
+    }
+    if !executed {
+        text += "Nothing was changed. First restart every node that you can, then rerun with --yes";
+        let needs_key =
+            response.get("requires_signed_plan").and_then(Value::as_bool).unwrap_or_default();
+        text += if needs_key && !has_recovery_key { " and --recovery-key FILE.\n" } else { ".\n" };
+    }
+    text
+}
+
+pub(super) fn read_key(path: &Path) -> Result<RecoveryKey, BoxError> {
+    let name = path.display();
+    let text = files::read(path)?;
+    RecoveryKey::from_pem(&text).map_err(|e| format!("invalid recovery key `{name}`: {e}").into())
+}
+
+/// Encodes the admin command that executes `plan`, and returns it with its signature.
+fn sign_plan(
+    key: &RecoveryKey,
+    plan: &RecoverClusterResponse,
+    voters: Vec<u64>,
+    now: SystemTime,
+) -> (Bytes, Bytes) {
+    let group = |g: &GroupRecovery| PlannedGroup {
+        group: g.group,
+        generation: g.generation,
+        seeds: vec![g.seed, g.fallback_seed],
+    };
+    let until = (now + SIGNATURE_VALIDITY).duration_since(UNIX_EPOCH).unwrap_or_default();
+    let command = RecoveryPlan {
+        cluster_id: plan.cluster_id.clone(),
+        voters,
+        groups: plan.groups.iter().map(group).collect(),
+        coordinator: plan.coordinator,
+        not_after_ms: u64::try_from(until.as_millis()).unwrap_or_default(),
+    };
+    let command = command.encode_to_vec();
+    let signature = key.sign(RECOVERY_PURPOSE, &[&command]);
+    (command.into(), Bytes::copy_from_slice(&signature))
+}
+
+/// Sends `request`, signed together with the node's challenge. Each attempt needs a new challenge.
+async fn send_with_key(
+    client: &Client,
+    key: &RecoveryKey,
+    request: &RecoverClusterRequest,
+) -> Result<RecoverClusterResponse, BoxError> {
+    let request = Bytes::from(request.encode_to_vec());
+    let mut challenge = Bytes::new();
+    let mut last_error: BoxError = "the node's challenge keeps changing; retry with --at".into();
+    for _ in 0..ATTEMPTS_MAX {
+        let signature = key.sign(RECOVERY_REQUEST_PURPOSE, &[&challenge, &request]);
+        let signed = RecoverClusterWithKeyRequest {
+            request: request.clone(),
+            challenge: challenge.clone(),
+            signature: Bytes::copy_from_slice(&signature),
+        };
+        match client.call::<_, RecoverClusterWithKeyResponse>(WITH_KEY_PATH, &signed).await {
+            Ok(RecoverClusterWithKeyResponse { recovery: Some(recovery), .. }) => {
+                return Ok(recovery);
+            }
+            Ok(response) => challenge = response.challenge,
+            Err(error) if error.retryable() => {
+                last_error = error.into();
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(last_error)
+}
+
+/// Fetches the plan and, if `request` says so, signs and executes exactly that plan.
+async fn recover_with_key(
+    profile: &Profile,
+    key: &RecoveryKey,
+    mut request: RecoverClusterRequest,
+    globals: &GlobalOptions,
+) -> Result<RecoverClusterResponse, BoxError> {
+    // The node ignores the request's ordinary signature.
+    let credentials = Credentials {
+        access_key_id: String::new(),
+        secret_access_key: String::new(),
+        session_token: None,
+    };
+    let timeout = REQUEST_TIMEOUT_MIN.max(*globals.timeout);
+    let client =
+        profile::connect_with(profile, &globals.at, credentials).await?.with_retries(Retries {
+            max_attempts: 1,
+            attempt_timeout: timeout,
+            total_timeout: timeout,
+            ..Retries::default()
+        });
+    let preview = RecoverClusterRequest { execute: false, ..request.clone() };
+    let plan = send_with_key(&client, key, &preview).await?;
+    if !request.execute {
+        return Ok(plan);
+    }
+    (request.plan, request.plan_signature) =
+        sign_plan(key, &plan, request.voters.clone(), SystemTime::now());
+    send_with_key(&client, key, &request).await
+}
+
+/// Plans or executes the recovery and prints the result.
+pub(crate) async fn run(
+    verb: &Verb,
+    matches: &ArgMatches,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    if globals.dry_run && matches.get_flag("yes") {
+        return Err(UsageError("--dry-run cannot be used with --yes".to_owned()).into());
+    }
+    let profile = profile::read(&globals.profile)?;
+    let explicit_key = matches.get_one::<String>("recovery-key").map(PathBuf::from);
+    let path = explicit_key.or_else(|| profile.recovery_key.clone());
+    // Without `--yes`, the request only returns a plan.
+    let response = if let Some(path) = &path {
+        let (key, request) = (read_key(path)?, call::request(verb, matches, globals)?);
+        let response = recover_with_key(&profile, &key, request, globals).await?;
+        to_dynamic("tidegate.membership.v1.RecoverClusterResponse", &response)?
+    } else {
+        call::execute(&connect(globals).await?, verb, matches, globals).await?
+    };
+    let response = message_to_json(&response)?;
+    print_result(globals.output, &response, || to_text(&response, path.is_some()))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_possible_losses_before_and_after_recovery() {
+        let mut response = serde_json::json!({
+            "groups": [{
+                "group": 1, "generation": 0, "base": 40, "seed": 3, "source": "log",
+                "lost_voters": [1, 2],
+            }],
+            "lost": [1, 2], "losses": ["recent writes"], "executed": false,
+        });
+        let text = to_text(&response, false);
+        for part in
+            ["would continue", "To be evicted: n1 n2", "- recent writes", "Nothing was changed"]
+        {
+            assert!(text.contains(part), "{part} in {text}");
+        }
+        assert!(!text.contains("--recovery-key"), "{text}");
+        response["requires_signed_plan"] = true.into();
+        assert!(to_text(&response, false).contains("--yes and --recovery-key FILE."));
+        assert!(to_text(&response, true).contains("then rerun with --yes.\n"));
+        response["executed"] = true.into();
+        let text = to_text(&response, false);
+        assert!(text.contains("Evicted: n1 n2") && !text.contains("Nothing was changed"), "{text}");
+    }
+}

@@ -1,0 +1,300 @@
+//! Error reporting: prints what failed, whether anything changed and what to do next, and selects
+//! the exit code.
+
+use std::{error::Error, io, process::ExitCode};
+
+use tidegate_client::{AgentAddress, CallError, ClientError};
+use tidegate_proto::common::v1::ErrorReason;
+
+use super::BoxError;
+
+/// Exit codes, as listed in `--help`.
+pub mod exit_code {
+    /// Any error without a more specific code.
+    pub const ERROR: u8 = 1;
+    /// The authorization request was denied.
+    pub const DENIED: u8 = 2;
+    /// The change has not fully propagated.
+    pub const NOT_PROPAGATED: u8 = 3;
+    /// The node's data exceeds the staleness bound.
+    pub const TOO_STALE: u8 = 4;
+    /// A guarantee or requirement was violated, or the cluster is unhealthy.
+    pub const CHECK_FAILED: u8 = 5;
+    /// No check failed, but some lacked the data for a result.
+    pub const CHECK_UNKNOWN: u8 = 6;
+    /// Invalid arguments (`EX_USAGE`).
+    pub const USAGE: u8 = 64;
+}
+
+/// Returns the exit code for an authorization decision.
+pub(crate) fn decision_exit_code(allowed: bool) -> ExitCode {
+    if allowed { ExitCode::SUCCESS } else { ExitCode::from(exit_code::DENIED) }
+}
+
+/// Invalid command-line arguments.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UsageError(pub String);
+
+/// A failed write request.
+#[derive(Debug, thiserror::Error)]
+#[error("{source}")]
+pub(crate) struct WriteError {
+    pub(crate) source: CallError,
+    /// The idempotency key to retry with.
+    pub(crate) request_id: String,
+}
+
+/// A request to an agent that failed, or could not be sent.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+struct AgentError {
+    cause: BoxError,
+    address: AgentAddress,
+}
+
+/// Attributes a failed connection or request to the agent at `address`.
+pub(crate) fn at_agent(cause: BoxError, address: AgentAddress) -> BoxError {
+    if cause.is::<CallError>() || cause.is::<ClientError>() {
+        Box::new(AgentError { cause, address })
+    } else {
+        cause
+    }
+}
+
+/// Like [`hint`], for an agent: its callers use no profile and cannot choose a node.
+fn agent_hint(reason: ErrorReason) -> Option<&'static str> {
+    Some(match reason {
+        ErrorReason::MissingAuthenticationToken => "pass the agent's token with --agent-token-file",
+        ErrorReason::AccessDenied => "an agent uses the permissions of its own user",
+        ErrorReason::IncompleteSignature
+        | ErrorReason::SignatureDoesNotMatch
+        | ErrorReason::InvalidClientTokenId
+        | ErrorReason::RequestTimeTooSkewed
+        | ErrorReason::ExpiredToken
+        | ErrorReason::SessionRevoked => "check the agent's own credentials, and its log",
+        ErrorReason::TooStale | ErrorReason::NotReady | ErrorReason::AccountFenced => {
+            "check the agent's log, and that it can reach a healthy node"
+        }
+        ErrorReason::NotYetPropagated => "try again in a moment",
+        reason => return hint(reason),
+    })
+}
+
+/// Returns a suggested next step for an error.
+fn hint(reason: ErrorReason) -> Option<&'static str> {
+    Some(match reason {
+        ErrorReason::MissingAuthenticationToken
+        | ErrorReason::IncompleteSignature
+        | ErrorReason::SignatureDoesNotMatch => "check the access key ID and secret in the profile",
+        ErrorReason::InvalidClientTokenId => {
+            "a new key takes a moment to propagate; an administrator can restore a disabled user \
+             with `tidegate user enable`; if a new session has already expired, check the clocks \
+             with `tidegate doctor`"
+        }
+        ErrorReason::RequestTimeTooSkewed => {
+            "check the clocks of this machine and of the node, or try another node with --at"
+        }
+        ErrorReason::ExpiredToken => {
+            "get a new session with `tidegate role assume`; if an access key has expired, sign in \
+             with `tidegate login` and create a new one"
+        }
+        ErrorReason::SessionRevoked => "get a new session with `tidegate role assume`",
+        ErrorReason::AccessDenied => "run `tidegate explain ACTION RESOURCE` to see why",
+        ErrorReason::Quarantined => {
+            "see `tidegate quarantine list`; the account's root user or an operator can lift it"
+        }
+        ErrorReason::NoSuchEntity => {
+            "if it was just created, use `--consistency strong` or pass the write's consistency \
+             token"
+        }
+        ErrorReason::InvalidAuthenticationCode => {
+            "wait for the MFA device's next code; each code is valid once and only briefly"
+        }
+        ErrorReason::EntityTemporarilyUnmodifiable => "try again in a moment",
+        ErrorReason::ConcurrentModification => "read the resource again and use its new etag",
+        ErrorReason::IdempotencyMismatch => "use a different --request-id for each change",
+        ErrorReason::NotYetPropagated => {
+            "wait with `tidegate wait TOKEN`, or try another node with --at"
+        }
+        ErrorReason::TooStale => "allow more staleness, or try another node with --at",
+        ErrorReason::NoQuorum => {
+            "check the leaders with `tidegate status`; a Raft group needs a majority of its \
+             voters, and `tidegate cluster recover` replaces lost ones"
+        }
+        ErrorReason::DiskFull => "free some space on the node's disk",
+        ErrorReason::InvalidToken => "use a token issued by this cluster",
+        ErrorReason::PositionDropped => {
+            "the token's write was lost in a recovery; read again, and repeat the change if it \
+             is missing"
+        }
+        ErrorReason::AccountFenced => {
+            "try another node with --at; `tidegate doctor` shows whether a repair is in progress"
+        }
+        ErrorReason::TooLarge => "send a smaller request",
+        ErrorReason::NotReady => "try again in a moment; if this persists, run `tidegate doctor`",
+        ErrorReason::Internal => "check the node's log",
+        ErrorReason::Unspecified
+        | ErrorReason::EntityAlreadyExists
+        | ErrorReason::PasswordPolicyViolation
+        | ErrorReason::UnsupportedPolicy
+        | ErrorReason::DeleteConflict
+        | ErrorReason::LimitExceeded
+        | ErrorReason::MalformedPolicyDocument
+        | ErrorReason::ValidationError
+        | ErrorReason::AccountNotFound
+        | ErrorReason::UnknownOutcome
+        | ErrorReason::Overloaded
+        | ErrorReason::DevelopmentOnly
+        | ErrorReason::UnmodifiableEntity => return None,
+    })
+}
+
+/// Returns the detail lines printed below a failed request's message.
+fn call_details(error: &CallError, request_id: Option<&str>, hint: Option<&str>) -> String {
+    let mut text = String::new();
+    let mut line = |message: &str| text.extend(["  ", message, "\n"]);
+    if let CallError::Rpc { attempts, .. } = error
+        && *attempts > 1
+    {
+        line(&format!("failed after {attempts} attempts"));
+    }
+    match (error.outcome_unknown(), request_id) {
+        (true, Some(name)) => {
+            line(&format!(
+                "the change may have taken effect; retry safely with `--request-id {name}`"
+            ));
+        }
+        (_, Some(_)) if matches!(error, CallError::Rpc { .. }) => line("nothing was changed"),
+        _ => {}
+    }
+    if let Some(hint) = hint {
+        line(hint);
+    } else if error.retryable() {
+        line("try again later");
+    }
+    if let Some(name) = request_id {
+        line(&format!("request id: {name}"));
+    }
+    text
+}
+
+/// Returns the full text and the exit code for an error.
+pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, u8) {
+    let Some(AgentError { cause, address }) = error.downcast_ref::<AgentError>() else {
+        return describe_with(error, hint);
+    };
+    let (mut text, exit_code) = describe_with(&**cause, agent_hint);
+    if matches!(cause.downcast_ref::<ClientError>(), Some(ClientError::Connect { .. })) {
+        text += "  check that `tidegate agent` listens there, and that this user can connect\n";
+    }
+    (format!("{text}  agent: {address} (from --agent or TIDEGATE_AGENT)\n"), exit_code)
+}
+
+fn describe_with(
+    error: &(dyn Error + Send + Sync + 'static),
+    hint: fn(ErrorReason) -> Option<&'static str>,
+) -> (String, u8) {
+    if error.is::<clap::Error>() {
+        return (error.to_string(), exit_code::USAGE);
+    }
+    let mut text = format!("tidegate: {}\n", error.to_string().trim_end());
+    if error.is::<UsageError>() {
+        text += "  see `tidegate --help`\n";
+        return (text, exit_code::USAGE);
+    }
+    let write = error.downcast_ref::<WriteError>();
+    let call = write.map(|c| &c.source).or_else(|| error.downcast_ref::<CallError>());
+    let Some(call) = call else {
+        let mut cause = error.source();
+        while let Some(inner) = cause {
+            let message = inner.to_string();
+            // Some errors already include their cause in their message.
+            if !text.contains(message.trim()) {
+                text.extend(["  caused by: ", &message, "\n"]);
+            }
+            cause = inner.source();
+        }
+        return (text, exit_code::ERROR);
+    };
+    text += &call_details(call, write.map(|c| c.request_id.as_str()), hint(call.kind()));
+    let exit_code = match call.kind() {
+        ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,
+        ErrorReason::TooStale => exit_code::TOO_STALE,
+        _ => exit_code::ERROR,
+    };
+    (text, exit_code)
+}
+
+/// Prints an error and returns its exit code.
+pub fn report(error: &BoxError) -> ExitCode {
+    let is_broken_pipe = |e: &io::Error| e.kind() == io::ErrorKind::BrokenPipe;
+    if error.downcast_ref::<io::Error>().is_some_and(is_broken_pipe) {
+        return ExitCode::SUCCESS;
+    }
+    let (text, exit_code) = describe(&**error);
+    eprint!("{}", crate::redact::scrub_process_inputs(&text));
+    ExitCode::from(exit_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call_error(exit_code: tonic::Code, reason: &str, retryable: &str) -> CallError {
+        use tonic_types::{ErrorDetails, StatusExt};
+        let metadata = [("retryable".to_owned(), retryable.to_owned())];
+        let details = ErrorDetails::with_error_info(reason, "tidegate.dev", metadata);
+        CallError::from_status(tonic::Status::with_error_details(
+            exit_code,
+            "Request failed.",
+            details,
+        ))
+    }
+
+    #[test]
+    fn includes_outcome_hint_and_request_id() {
+        let source = call_error(tonic::Code::Aborted, "CONCURRENT_MODIFICATION", "false");
+        let error = WriteError { source, request_id: "r1".to_owned() };
+        let (text, exit_code) = describe(&error);
+        assert_eq!(
+            text,
+            "tidegate: Request failed. (CONCURRENT_MODIFICATION)\n  nothing was changed\n  read \
+             the resource again and use its new etag\n  request id: r1\n"
+        );
+        assert_eq!(exit_code, exit_code::ERROR);
+    }
+
+    #[test]
+    fn reports_unknown_outcome() {
+        let source = call_error(tonic::Code::DeadlineExceeded, "UNKNOWN_OUTCOME", "true");
+        let (text, _) = describe(&WriteError { source, request_id: "r2".to_owned() });
+        assert!(
+            text.contains("may have taken effect; retry safely with `--request-id r2`"),
+            "{text}"
+        );
+        assert!(!text.contains("nothing was changed"), "{text}");
+    }
+
+    #[test]
+    fn hints_allow_for_a_wrong_clock_on_the_node() {
+        for (reason, expected) in [
+            (ErrorReason::RequestTimeTooSkewed, "--at"),
+            (ErrorReason::InvalidClientTokenId, "tidegate doctor"),
+            (ErrorReason::NotReady, "tidegate doctor"),
+        ] {
+            assert!(hint(reason).unwrap().contains(expected), "{reason:?}");
+        }
+    }
+
+    #[test]
+    fn maps_errors_to_exit_codes() {
+        let exit_code = |e: &(dyn Error + Send + Sync + 'static)| describe(e).1;
+        let code_for =
+            |reason| exit_code(&call_error(tonic::Code::FailedPrecondition, reason, "true"));
+        assert_eq!(code_for("NOT_YET_PROPAGATED"), exit_code::NOT_PROPAGATED);
+        assert_eq!(code_for("TOO_STALE"), exit_code::TOO_STALE);
+        assert_eq!(code_for("NO_SUCH_ENTITY"), exit_code::ERROR);
+        assert_eq!(exit_code(&UsageError("what?".to_owned())), exit_code::USAGE);
+    }
+}

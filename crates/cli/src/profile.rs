@@ -1,0 +1,204 @@
+//! The client profile: node endpoints and credentials.
+
+use std::{
+    fs, io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tidegate_client::{Client, ClientError, Credentials};
+
+use crate::redact;
+
+/// The name of a development cluster's gateway access log, which is next to its profile.
+pub const ACCESS_LOG_FILE: &str = "access.jsonl";
+
+/// The contents of a profile file.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[expect(missing_debug_implementations, reason = "contains a secret")]
+pub struct Profile {
+    /// The access key ID. Empty if `login` is set.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub access_key_id: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub secret_access_key: String,
+    /// Path of the token cache from `tidegate login`, used instead of an access key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<PathBuf>,
+    /// The session token of temporary credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// Path of the trusted CA certificates. Without it, the system's CAs are trusted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<PathBuf>,
+    /// Path of the private recovery key, for operators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<PathBuf>,
+    pub endpoints: Vec<Endpoint>,
+    /// The admin endpoint of a development cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin: Option<AdminEndpoint>,
+    /// A development cluster node outside the home region, where the propagation model delays
+    /// changes. Also listed in `endpoints`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed: Option<Endpoint>,
+}
+
+impl Profile {
+    /// Returns the access key, or `None` if the profile has none.
+    pub fn access_key(&self) -> Option<Credentials> {
+        (!self.access_key_id.is_empty()).then(|| Credentials {
+            access_key_id: self.access_key_id.clone(),
+            secret_access_key: self.secret_access_key.clone(),
+            session_token: self.session_token.clone(),
+        })
+    }
+}
+
+/// The admin endpoint of a development cluster.
+#[derive(Clone, Deserialize, Serialize)]
+#[expect(missing_debug_implementations, reason = "contains a secret")]
+pub struct AdminEndpoint {
+    /// The `host:port` to connect to over plain HTTP.
+    pub address: String,
+    /// The bind address, if it differs from `address`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen: Option<SocketAddr>,
+    /// The bearer token that requests must include.
+    pub token: String,
+}
+
+/// The client-facing addresses of one node.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct Endpoint {
+    pub region: String,
+    /// The node's name, such as `n1`.
+    pub node: String,
+    /// The gRPC URL, `https://host:port`.
+    pub address: String,
+    /// The AWS-compatible API's URL, or empty if the node does not serve it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub aws: String,
+    /// The console's URL, or empty if the node does not serve it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub console: String,
+    /// The HTTPS URL of the node's gateway. Only `tidegate dev --upstream` sets it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gateway: String,
+    /// The plain HTTP URL of the same gateway.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gateway_http: String,
+}
+
+/// Failure to load, save or connect with a profile.
+#[derive(Debug, thiserror::Error)]
+pub enum ProfileError {
+    #[error("failed to read `{path}`; pass --profile, or start a cluster with `tidegate dev`")]
+    Read { path: PathBuf, source: io::Error },
+    #[error("invalid profile `{path}`: {reason}")]
+    Syntax { path: PathBuf, reason: String },
+    #[error("failed to write `{path}`")]
+    Write { path: PathBuf, source: io::Error },
+    #[error("no node or region `{target}` in the profile; available: {known}")]
+    NoSuchNode { target: String, known: String },
+    #[error("the profile has no valid credentials; run `tidegate login`")]
+    Login(#[source] crate::BoxError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+/// Reads a profile. Relative paths in it start at its directory.
+pub fn read(path: &Path) -> Result<Profile, ProfileError> {
+    let text = fs::read_to_string(path)
+        .map_err(|source| ProfileError::Read { path: path.into(), source })?;
+    let invalid = |reason| ProfileError::Syntax { path: path.into(), reason };
+    let mut profile: Profile = redact::parse_toml(&text).map_err(invalid)?;
+    if !redact::secrets_in(&profile.access_key_id).is_empty() {
+        return Err(invalid("`access_key_id` looks like a secret access key".to_owned()));
+    }
+    // Absolute, so that the paths stay valid in a profile that is derived from this one.
+    let mut directory = std::path::absolute(path)
+        .map_err(|source| ProfileError::Read { path: path.into(), source })?;
+    directory.pop();
+    for (key, file) in [
+        ("ca", profile.ca.as_mut()),
+        ("login", profile.login.as_mut()),
+        ("recovery_key", profile.recovery_key.as_mut()),
+    ] {
+        let Some(file) = file else { continue };
+        if !redact::is_path(&file.to_string_lossy(), &directory) {
+            return Err(invalid(format!(
+                "`{key}` must be the path of a file, not its contents (the value is not shown)"
+            )));
+        }
+        *file = directory.join(&*file);
+    }
+    Ok(profile)
+}
+
+/// Writes a profile that only its owner can read.
+///
+/// # Errors
+///
+/// Fails if the file exists, since it may contain the only copy of another secret.
+pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileError> {
+    use io::Write as _;
+    let write_error = |source| ProfileError::Write { path: path.into(), source };
+    let text = toml::to_string(profile).map_err(|e| write_error(io::Error::other(e)))?;
+    let mut options = fs::File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.open(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)
+}
+
+/// Returns the endpoints that match a node or region name, or all of them if it is empty.
+pub fn endpoints<'a>(
+    profile: &'a Profile,
+    target: &str,
+) -> Result<Vec<&'a Endpoint>, ProfileError> {
+    let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;
+    let found: Vec<&Endpoint> = profile.endpoints.iter().filter(is_match).collect();
+    if found.is_empty() {
+        let known = profile.endpoints.iter().map(|e| format!("{} in {}", e.node, e.region));
+        let known = known.collect::<Vec<_>>().join(", ");
+        return Err(ProfileError::NoSuchNode { target: target.to_owned(), known });
+    }
+    Ok(found)
+}
+
+/// Returns the CAs in the file `ca`, or else the system's, as PEM.
+pub fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
+    let Some(path) = ca else { return Ok(tidegate_client::system_roots()) };
+    fs::read_to_string(path).map_err(|source| ProfileError::Read { path: path.into(), source })
+}
+
+/// Connects to the endpoints that match a node or region name, or to any if it is empty.
+pub fn connect<'a>(
+    profile: &'a Profile,
+    target: &'a str,
+) -> BoxFuture<'a, Result<Client, ProfileError>> {
+    Box::pin(async move {
+        let credentials = match &profile.login {
+            Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login)?,
+            None => profile
+                .access_key()
+                .ok_or_else(|| ProfileError::Login("access_key_id is not set".into()))?,
+        };
+        connect_with(profile, target, credentials).await
+    })
+}
+
+/// Like [`connect`], but ignores the profile's own credentials.
+pub(crate) async fn connect_with(
+    profile: &Profile,
+    target: &str,
+    credentials: Credentials,
+) -> Result<Client, ProfileError> {
+    let addresses: Vec<String> =
+        endpoints(profile, target)?.into_iter().map(|e| e.address.clone()).collect();
+    let ca = read_ca(profile.ca.as_deref())?;
+    Ok(Client::connect(&addresses, &ca, credentials).await?)
+}

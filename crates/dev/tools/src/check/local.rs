@@ -1,0 +1,172 @@
+//! A three-region cluster of child processes in a temporary directory.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use tempfile::TempDir;
+use tidegate_cli::{
+    BoxError,
+    profile::{self, Profile},
+};
+
+use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
+
+/// Maximum time for a node to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A cluster of child processes, which are killed on drop.
+#[derive(Debug)]
+pub(crate) struct LocalCluster {
+    dir: TempDir,
+    layout: DevLayout,
+    processes: BTreeMap<u64, Child>,
+}
+
+impl Drop for LocalCluster {
+    fn drop(&mut self) {
+        for child in self.processes.values_mut() {
+            // Best effort: errors cannot be reported from `drop`.
+            drop(child.kill());
+            drop(child.wait());
+        }
+    }
+}
+
+/// Assigns `count` nodes to three regions. The first gets the voters (at least three if possible),
+/// and the rest are split evenly.
+pub(crate) fn regions(count: u64) -> Vec<(String, Vec<u64>)> {
+    let first = (count / 3).max(3).min(count);
+    let rest = count - first;
+    let sizes = [first, rest.div_ceil(2), rest / 2];
+    let mut next = 1;
+    let regions = REGIONS.iter().zip(sizes).map(|((region, _), nodes)| {
+        let numbers: Vec<u64> = (next..next + nodes).collect();
+        next += nodes;
+        ((*region).to_owned(), numbers)
+    });
+    regions.filter(|(_, nodes)| !nodes.is_empty()).collect()
+}
+
+impl LocalCluster {
+    /// Starts `count` nodes and waits until all are ready.
+    pub(crate) async fn start_all(count: u64) -> Result<Self, BoxError> {
+        let dir = tempfile::tempdir()?;
+        let layout = DevLayout::new(dir.path());
+        layout.create_regions(&regions(count), &NetworkOptions::any_port())?;
+        let mut local = Self { dir, layout, processes: BTreeMap::new() };
+        local.start_missing()?;
+        let profile = local.profile()?;
+        for endpoint in &profile.endpoints {
+            let start = Instant::now();
+            loop {
+                let probe = async {
+                    let client = profile::connect(&profile, &endpoint.node).await?;
+                    let request = tidegate_proto::propagation::v1::GetReplicationStatusRequest {};
+                    Ok::<_, BoxError>(client.send(&request).await?)
+                };
+                match probe.await {
+                    Ok(_) => break,
+                    Err(error) if start.elapsed() > READY_TIMEOUT => {
+                        let log = fs::read_to_string(local.log(&endpoint.node)).unwrap_or_default();
+                        let last: Vec<&str> = log.lines().rev().take(5).collect();
+                        return Err(format!(
+                            "{} did not become ready: {error}\n{}",
+                            endpoint.node,
+                            last.join("\n")
+                        )
+                        .into());
+                    }
+                    Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+                }
+            }
+        }
+        Ok(local)
+    }
+
+    /// Returns the cluster's CLI profile.
+    pub(crate) fn profile(&self) -> Result<Profile, BoxError> {
+        Ok(profile::read(&self.layout.profile_path())?)
+    }
+
+    /// Returns the node IDs.
+    pub(crate) fn nodes(&self) -> Vec<u64> {
+        self.profile()
+            .map(|p| {
+                p.endpoints
+                    .iter()
+                    .filter_map(|e| e.node.trim_start_matches('n').parse().ok())
+                    .collect()
+            })
+            .unwrap_or_default()
+    }
+
+    /// Returns the process ID of a running node.
+    pub(crate) fn pid(&self, node: u64) -> Option<u32> {
+        self.processes.get(&node).map(Child::id)
+    }
+
+    fn log(&self, node: &str) -> std::path::PathBuf {
+        self.dir.path().join(format!("{node}.log"))
+    }
+
+    /// Starts a node.
+    pub(crate) fn start(&mut self, node: u64) -> Result<(), BoxError> {
+        let log =
+            fs::File::options().create(true).append(true).open(self.log(&format!("n{node}")))?;
+        let child = Command::new(std::env::current_exe()?)
+            .args(["node", "--config"])
+            .arg(self.config(node))
+            .env_remove("TIDEGATE_LOG")
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()?;
+        self.processes.insert(node, child);
+        Ok(())
+    }
+
+    fn config(&self, node: u64) -> impl AsRef<Path> + AsRef<std::ffi::OsStr> + use<> {
+        self.layout.config_path(node)
+    }
+
+    /// Kills a node.
+    pub(crate) fn kill(&mut self, node: u64) -> Result<(), BoxError> {
+        if let Some(mut child) = self.processes.remove(&node) {
+            child.kill()?;
+            child.wait()?;
+        }
+        Ok(())
+    }
+
+    /// Starts every node that is not running.
+    pub(crate) fn start_missing(&mut self) -> Result<(), BoxError> {
+        for node in self.nodes() {
+            let is_running =
+                self.processes.get_mut(&node).is_some_and(|c| matches!(c.try_wait(), Ok(None)));
+            if !is_running {
+                self.start(node)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spreads_nodes_over_three_regions() {
+        let sizes = |count| regions(count).iter().map(|(_, n)| n.len()).collect::<Vec<_>>();
+        assert_eq!(sizes(9), [3, 3, 3]);
+        assert_eq!(sizes(5), [3, 1, 1]);
+        assert_eq!(sizes(4), [3, 1]);
+        assert_eq!(sizes(1), [1]);
+        assert_eq!(regions(9).pop().unwrap().1, [7, 8, 9]);
+    }
+}

@@ -1,0 +1,261 @@
+//! Injects one fault at a time: killing or pausing a node's process, or partitioning or delaying a
+//! region.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use rustix::process::{Pid, Signal, kill_process};
+use tidegate_cli::BoxError;
+use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
+
+use super::{local::LocalCluster, workload::WorkloadState};
+
+/// Maximum number of attempts to configure a link on a node.
+const SET_LINK_ATTEMPTS: u32 = 40;
+/// Delay between those attempts.
+const SET_LINK_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum FaultKind {
+    /// Kill a node's process and restart it
+    Kill,
+    /// Pause a node's process and resume it
+    Pause,
+    /// Partition a region in one or both directions
+    Partition,
+    /// Delay a region's messages
+    Delay,
+}
+
+/// A fault that was injected.
+#[derive(Clone, Debug)]
+pub(crate) struct Fault {
+    /// Start time.
+    pub(crate) start: Duration,
+    /// End time.
+    pub(crate) end: Duration,
+    pub(crate) kind: FaultKind,
+    /// The affected nodes.
+    pub(crate) nodes: Vec<u64>,
+    /// Human-readable description.
+    pub(crate) description: String,
+}
+
+/// The fault injector.
+pub(crate) struct Nemesis {
+    /// The enabled fault kinds.
+    pub(crate) kinds: Vec<FaultKind>,
+    /// The cluster, if the checker started it.
+    pub(crate) local: Option<LocalCluster>,
+    /// Process IDs of externally started nodes.
+    pub(crate) pids: BTreeMap<u64, u32>,
+    shared: Arc<WorkloadState>,
+    random: StdRng,
+    faults: Vec<Fault>,
+}
+
+fn signal(pid: u32, signal: Signal) -> Result<(), BoxError> {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
+    Ok(kill_process(pid, signal)?)
+}
+
+impl Nemesis {
+    /// Creates a nemesis whose faults are determined by `seed`.
+    pub(crate) fn new(
+        kinds: Vec<FaultKind>,
+        local: Option<LocalCluster>,
+        pids: BTreeMap<u64, u32>,
+        shared: Arc<WorkloadState>,
+        seed: u64,
+    ) -> Self {
+        let random = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
+        Self { kinds, local, pids, shared, random, faults: Vec::new() }
+    }
+
+    fn pid(&mut self, node: u64) -> Option<u32> {
+        self.local.as_ref().and_then(|l| l.pid(node)).or_else(|| self.pids.get(&node).copied())
+    }
+
+    /// Returns the IDs of the nodes whose processes are known.
+    fn killable_nodes(&self) -> Vec<u64> {
+        let local_nodes = self.local.as_ref().map(LocalCluster::nodes).unwrap_or_default();
+        local_nodes.into_iter().chain(self.pids.keys().copied()).collect()
+    }
+
+    fn random_duration(&mut self, from: u64, to: u64) -> Duration {
+        Duration::from_millis(self.random.random_range(from..to))
+    }
+
+    /// Injects faults until the run ends, then heals the cluster. Returns the injected faults.
+    pub(crate) async fn run(mut self) -> (Vec<Fault>, Option<LocalCluster>) {
+        while !self.is_over() {
+            let interval = self.random_duration(1_000, 3_000);
+            self.sleep(interval).await;
+            if self.is_over() || self.kinds.is_empty() {
+                continue;
+            }
+            let index = self.random.random_range(0..self.kinds.len());
+            let Some(kind) = self.kinds.get(index).copied() else { continue };
+            let start = self.shared.recorder.now();
+            match self.inject(kind).await {
+                Ok((nodes, description)) => {
+                    let end = self.shared.recorder.now();
+                    self.faults.push(Fault { start, end, kind, nodes, description });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, ?kind, "failed to inject fault");
+                    if matches!(kind, FaultKind::Partition | FaultKind::Delay) {
+                        // Undo a partially applied fault, which would be missing from the report.
+                        self.clear_links().await;
+                    }
+                }
+            }
+        }
+        self.heal().await;
+        (self.faults, self.local)
+    }
+
+    fn is_over(&self) -> bool {
+        self.shared.stopped.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Sleeps for `time` or until the run ends.
+    async fn sleep(&self, time: Duration) {
+        let end = tokio::time::Instant::now() + time;
+        while tokio::time::Instant::now() < end && !self.is_over() {
+            tokio::time::sleep(Duration::from_millis(50).min(time)).await;
+        }
+    }
+
+    async fn inject(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
+        match kind {
+            FaultKind::Kill | FaultKind::Pause => {
+                let candidates = self.killable_nodes();
+                if candidates.is_empty() {
+                    return Err("no node processes are known; pass --pids or --local".into());
+                }
+                let node = candidates
+                    .get(self.random.random_range(0..candidates.len()))
+                    .copied()
+                    .unwrap_or(0);
+                let time = self.random_duration(300, 5_000);
+                if kind == FaultKind::Kill {
+                    self.kill(node, time).await?;
+                } else {
+                    self.pause_node(node, time).await?;
+                }
+                Ok((
+                    vec![node],
+                    format!(
+                        "n{node} was {}",
+                        if kind == FaultKind::Kill { "killed" } else { "paused" }
+                    ),
+                ))
+            }
+            FaultKind::Partition | FaultKind::Delay => self.inject_link_fault(kind).await,
+        }
+    }
+
+    async fn kill(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {
+        match &mut self.local {
+            Some(local) if local.pid(node).is_some() => {
+                local.kill(node)?;
+                self.sleep(time).await;
+                self.local.as_mut().map_or(Ok(()), |local| local.start(node))
+            }
+            // An external supervisor is expected to restart it.
+            _ => signal(self.pid(node).ok_or("the process no longer exists")?, Signal::KILL),
+        }
+    }
+
+    async fn pause_node(&mut self, node: u64, time: Duration) -> Result<(), BoxError> {
+        let pid = self.pid(node).ok_or("the process no longer exists")?;
+        signal(pid, Signal::STOP)?;
+        self.sleep(time).await;
+        signal(pid, Signal::CONT)
+    }
+
+    /// Configures a link on every node in its source region. Retries because a node that was killed
+    /// may still be starting.
+    async fn set_link(&self, link: &Link) -> Result<(), BoxError> {
+        for node in self.shared.fleet.nodes.iter().filter(|n| n.region == link.from_region) {
+            let mut attempts = 1;
+            while let Err(error) =
+                node.client().send(&SetLinkRequest { link: Some(link.clone()) }).await
+            {
+                if attempts == SET_LINK_ATTEMPTS || self.is_over() {
+                    return Err(error.into());
+                }
+                attempts += 1;
+                tokio::time::sleep(SET_LINK_RETRY_DELAY).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn inject_link_fault(&mut self, kind: FaultKind) -> Result<(Vec<u64>, String), BoxError> {
+        let regions = self.shared.fleet.regions();
+        if regions.len() < 2 {
+            return Err("link faults require at least two regions".into());
+        }
+        let index = self.random.random_range(0..regions.len());
+        let Some(region) = regions.get(index).cloned() else { return Err("no region".into()) };
+        let is_symmetric = self.random.random_bool(0.6);
+        let template = Link {
+            partitioned: kind == FaultKind::Partition,
+            delay: (kind == FaultKind::Delay).then(|| prost_types::Duration {
+                seconds: 0,
+                nanos: self.random.random_range(50..900) * 1_000_000,
+            }),
+            ..Link::default()
+        };
+        for other in regions.iter().filter(|r| **r != region) {
+            let outbound =
+                Link { from_region: region.clone(), to_region: other.clone(), ..template.clone() };
+            self.set_link(&outbound).await?;
+            if is_symmetric {
+                let inbound = Link {
+                    from_region: other.clone(),
+                    to_region: region.clone(),
+                    ..template.clone()
+                };
+                self.set_link(&inbound).await?;
+            }
+        }
+        let time = self.random_duration(500, 8_000);
+        self.sleep(time).await;
+        self.clear_links().await;
+        let nodes = self
+            .shared
+            .fleet
+            .nodes
+            .iter()
+            .filter(|n| n.region == region)
+            .map(|n| n.number)
+            .collect();
+        let direction = if is_symmetric { "in both directions" } else { "in one direction" };
+        let effect = if kind == FaultKind::Partition { "partitioned" } else { "delayed" };
+        Ok((nodes, format!("{region} was {effect} {direction}")))
+    }
+
+    async fn clear_links(&self) {
+        for node in &self.shared.fleet.nodes {
+            // A node that restarted has already lost its link faults.
+            if let Err(error) = node.client().send(&ClearLinksRequest {}).await {
+                tracing::debug!(node = node.name, %error, "failed to clear links");
+            }
+        }
+    }
+
+    async fn heal(&mut self) {
+        if self.kinds.iter().any(|k| matches!(k, FaultKind::Partition | FaultKind::Delay)) {
+            self.clear_links().await;
+        }
+        if let Some(local) = &mut self.local
+            && let Err(error) = local.start_missing()
+        {
+            tracing::warn!(%error, "failed to restart node");
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! An in-process development cluster: five nodes in three regions, connected by gRPC with mutual
+//! TLS on loopback.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use tidegate_cli::BoxError;
+use tidegate_cluster::propagation_delay::PropagationModel;
+use tidegate_net::platform::TokioPlatform;
+use tidegate_node::{Node, NodeFailure, StartError};
+use tokio::{sync::watch, task::JoinSet};
+
+pub(crate) mod admin;
+pub(crate) mod gateway;
+pub(crate) mod layout;
+mod pki;
+pub(crate) mod seed;
+
+use gateway::{DevGateways, GatewayOptions};
+use layout::{DevLayout, LayoutError, NetworkOptions};
+use seed::Seed;
+
+/// How long the cluster may take to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long gateway requests in progress may delay a shutdown.
+const GATEWAY_GRACE: Duration = Duration::from_secs(3);
+/// How long they may delay a reset, which discards their results anyway.
+const RESET_GRACE: Duration = Duration::from_millis(100);
+
+/// Failure to start, run or reset a development cluster.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DevError {
+    #[error(transparent)]
+    Layout(#[from] LayoutError),
+    #[error("node {node} failed to start")]
+    Start { node: u64, source: StartError },
+    /// A running node failed.
+    #[error("node {node} failed")]
+    Failed { node: u64, source: NodeFailure },
+    #[error("the cluster was not ready within {READY_TIMEOUT:?}; see the log on stderr")]
+    NotReady,
+    #[error("failed to apply the seed file: {0}")]
+    Seed(String),
+    #[error("{0}")]
+    ResetUnsupported(&'static str),
+    #[error("the gateway failed to start")]
+    Gateway(#[source] BoxError),
+    #[error("failed to reset moto, so the cluster was not reset either")]
+    ResetUpstream(#[source] BoxError),
+}
+
+fn seed_error(e: impl core::fmt::Display) -> DevError {
+    DevError::Seed(e.to_string())
+}
+
+/// Where the nodes store their data.
+#[derive(Clone, Debug)]
+pub(crate) enum StorageMode {
+    /// In the data directory. An existing cluster is resumed.
+    Disk,
+    /// In memory. Every start and reset begins empty, or from the seed if there is one.
+    Memory(Option<Arc<Seed>>),
+}
+
+/// A running development cluster.
+pub(crate) struct DevCluster {
+    nodes: Vec<Node>,
+    gateways: Option<DevGateways>,
+    layout: DevLayout,
+    storage: StorageMode,
+    /// The propagation model and its seed, preserved across resets.
+    propagation: (PropagationModel, u64),
+    /// One task per node, which reports the node's failure to `failure`.
+    monitors: JoinSet<()>,
+    failure: watch::Sender<Option<(u64, NodeFailure)>>,
+}
+
+impl DevCluster {
+    /// Starts all nodes, creating the layout first if needed. Returns once every node is ready.
+    pub(crate) async fn start(
+        dir: &Path,
+        network: &NetworkOptions,
+        storage: StorageMode,
+    ) -> Result<Self, DevError> {
+        let layout = DevLayout::new(dir);
+        if layout.exists() {
+            layout.check_addresses(network)?;
+        } else {
+            layout.create(network)?;
+        }
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            gateways: None,
+            layout,
+            storage,
+            propagation: (PropagationModel::default(), 1),
+            monitors: JoinSet::new(),
+            failure: watch::Sender::default(),
+        };
+        cluster.start_nodes().await?;
+        Ok(cluster)
+    }
+
+    /// Starts the nodes and applies the seed. Returns once the seed is visible on every node.
+    async fn start_nodes(&mut self) -> Result<(), DevError> {
+        // Start the first node last: it bootstraps the Raft groups and needs the others' votes.
+        let mut numbers = DevLayout::nodes();
+        numbers.rotate_left(1);
+        for number in numbers {
+            let config = self.layout.config(number)?;
+            let platform = match self.storage {
+                StorageMode::Disk => TokioPlatform::new(),
+                StorageMode::Memory(_) => TokioPlatform::in_memory(),
+            };
+            let node = Node::start(config, Arc::new(platform))
+                .await
+                .map_err(|source| DevError::Start { node: number, source })?;
+            let (failed, failure) = (node.failed(), self.failure.clone());
+            self.monitors.spawn(async move {
+                failure.send_replace(Some((number, failed.await)));
+            });
+            self.nodes.push(node);
+        }
+        self.nodes.sort_by_key(Node::id);
+        let ready = async {
+            for node in &self.nodes {
+                node.ready().await;
+                node.bootstrapped(&DevLayout::nodes()).await;
+            }
+        };
+        tokio::time::timeout(READY_TIMEOUT, ready).await.map_err(|_| DevError::NotReady)?;
+        if let Some(first) = self.nodes.first()
+            && let Err(error) = first.seed_root_password(&self.layout.root_password()?).await
+        {
+            tracing::warn!(
+                %error,
+                "the root user has no password: set one with `tidegate sign-in root-password`"
+            );
+        }
+        self.seed().await?;
+        if let Some(gateways) = &mut self.gateways {
+            gateways.start(&self.nodes).await.map_err(DevError::Gateway)?;
+        }
+        let (model, seed) = self.propagation;
+        self.set_propagation(model, seed);
+        Ok(())
+    }
+
+    /// Starts a gateway for each node. They are restarted by every reset.
+    pub(crate) async fn start_gateways(&mut self, options: GatewayOptions) -> Result<(), DevError> {
+        let gateways = DevGateways::new(&self.layout, options).map_err(DevError::Gateway)?;
+        self.gateways.insert(gateways).start(&self.nodes).await.map_err(DevError::Gateway)
+    }
+
+    /// Returns the gateways, if the cluster has an upstream.
+    pub(crate) fn gateways(&self) -> Option<&DevGateways> {
+        self.gateways.as_ref()
+    }
+
+    async fn seed(&self) -> Result<(), DevError> {
+        let StorageMode::Memory(Some(seed)) = &self.storage else { return Ok(()) };
+        let Some(first) = self.nodes.first() else { return Ok(()) };
+        let accounts = seed.accounts(&mut rand::random);
+        let token = first.seed(&accounts).await.map_err(seed_error)?;
+        for node in &self.nodes {
+            let covered = node.covers(&token, READY_TIMEOUT).await.map_err(seed_error)?;
+            covered.ok_or(DevError::NotReady)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the propagation model, which also applies after resets.
+    pub(crate) fn set_propagation(&mut self, model: PropagationModel, seed: u64) {
+        self.propagation = (model, seed);
+        for node in &self.nodes {
+            node.propagation_delay().set(model, seed);
+        }
+    }
+
+    /// Replaces the cluster with a new one and returns its ID.
+    ///
+    /// The new cluster has empty stores and a new cluster key, but the same addresses, operator and
+    /// seed. All earlier tokens and sessions become invalid. The access log is cleared, and so is
+    /// the upstream if it is moto.
+    ///
+    /// # Errors
+    ///
+    /// Fails without changing anything if the cluster stores its data on disk or is not in
+    /// development mode.
+    pub(crate) async fn reset(&mut self) -> Result<String, DevError> {
+        if matches!(self.storage, StorageMode::Disk) {
+            let message =
+                "only an in-memory cluster can be reset: start it with --in-memory or --seed";
+            return Err(DevError::ResetUnsupported(message));
+        }
+        let cluster = self.nodes.first().and_then(Node::cluster);
+        if cluster.is_some_and(|(_, development)| !development) {
+            let message = "only a cluster that was created in development mode can be reset";
+            return Err(DevError::ResetUnsupported(message));
+        }
+        if let Some(gateways) = &mut self.gateways {
+            gateways.reset_upstream().await.map_err(DevError::ResetUpstream)?;
+            gateways.stop(RESET_GRACE).await;
+            if let Err(error) = gateways.clear_log() {
+                tracing::error!(%error, "failed to clear the access log");
+            }
+        }
+        self.stop().await;
+        self.layout.rotate_cluster_key()?;
+        self.start_nodes().await?;
+        let cluster = self.nodes.first().and_then(Node::cluster);
+        Ok(cluster.map(|(id, _)| id).unwrap_or_default())
+    }
+
+    /// Waits until any node fails, including one that is started by a later reset.
+    pub(crate) fn failed(&self) -> impl Future<Output = DevError> + use<> {
+        let mut failure = self.failure.subscribe();
+        async move {
+            match failure.wait_for(Option::is_some).await.ok().and_then(|current| current.clone()) {
+                Some((node, source)) => DevError::Failed { node, source },
+                None => core::future::pending().await,
+            }
+        }
+    }
+
+    /// Returns the on-disk layout.
+    pub(crate) fn layout(&self) -> &DevLayout {
+        &self.layout
+    }
+
+    /// Returns the nodes, ordered by ID.
+    pub(crate) fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    /// Stops all nodes once their accepted writes are durable.
+    pub(crate) async fn stop(&mut self) {
+        if let Some(gateways) = &mut self.gateways {
+            gateways.stop(GATEWAY_GRACE).await;
+        }
+        self.monitors.shutdown().await;
+        let mut stopping = JoinSet::new();
+        for node in self.nodes.drain(..) {
+            stopping.spawn(node.shutdown());
+        }
+        stopping.join_all().await;
+    }
+
+    /// Like [`Self::stop`], but consumes the cluster.
+    pub(crate) async fn shutdown(mut self) {
+        self.stop().await;
+    }
+}

@@ -1,0 +1,197 @@
+//! `tidegate dev`: runs a local development cluster.
+
+mod banner;
+mod control;
+mod detached;
+mod gateway;
+
+use std::{net::IpAddr, path::PathBuf, process::ExitCode, sync::Arc};
+
+use rustix::fs::Mode;
+use tidegate_cli::{
+    BoxError,
+    commands::{CommandFuture, GlobalOptions, environment, shutdown_signal},
+    profile,
+};
+use tidegate_cluster::propagation_delay::PropagationModel;
+use tokio::sync::{Mutex, watch};
+
+use crate::cluster::{
+    DevCluster, StorageMode, admin,
+    gateway::DevGateways,
+    layout::{DevLayout, NetworkOptions},
+    seed::Seed,
+};
+
+/// Arguments of `tidegate dev`.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+pub struct DevArgs {
+    /// Data directory; an existing cluster in it is resumed
+    #[arg(long, default_value = "data")]
+    data: PathBuf,
+    /// First port to use, or 0 for any free ports [default: 7400]
+    ///
+    /// An existing cluster keeps its ports.
+    #[arg(long, env = "TIDEGATE_BASE_PORT")]
+    base_port: Option<u16>,
+    /// Address to serve clients on [default: 127.0.0.1]
+    ///
+    /// Use 0.0.0.0 in a container.
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<IpAddr>,
+    /// Host name for remote clients, used in certificates and the profile
+    #[arg(long, value_name = "NAME", requires = "listen")]
+    host: Option<String>,
+    /// Write configs, keys and certificates for five nodes, then exit
+    ///
+    /// Run each node with `tidegate node`.
+    #[arg(long)]
+    write_configs_only: bool,
+    /// Add the config of one more node (`NUMBER:REGION`), then exit
+    #[arg(long)]
+    add_node: Option<String>,
+    /// Propagation delay model for nodes outside the home region
+    ///
+    /// One of: none (a write returns once every node has it), instant, fixed:500ms, aws-like,
+    /// google-like, worst-legal-order.
+    #[arg(long, default_value = "instant", value_name = "MODEL")]
+    propagation: PropagationModel,
+    /// Seed for the propagation model's random delays
+    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
+    propagation_seed: u64,
+    /// TOML file of initial accounts, users, keys, policies and roles
+    ///
+    /// Implies --in-memory. See docs/guides/testing.md.
+    #[arg(long, value_name = "FILE")]
+    seed: Option<PathBuf>,
+    /// Keep all data in memory
+    ///
+    /// Data is discarded on restart and by `tidegate dev reset`.
+    #[arg(long)]
+    in_memory: bool,
+    /// Run in the background until `tidegate dev stop`
+    ///
+    /// Returns once the cluster is ready.
+    #[arg(long)]
+    detach: bool,
+    /// Print `ready` once the cluster is ready
+    #[arg(long)]
+    print_ready: bool,
+    #[command(flatten)]
+    gateway: gateway::DevGatewayArgs,
+    #[command(subcommand)]
+    command: Option<DevCommand>,
+}
+
+/// Subcommands that act on a running cluster.
+#[derive(Debug, clap::Subcommand)]
+enum DevCommand {
+    /// Print environment variables for AWS clients
+    ///
+    /// Usage: eval "$(tidegate dev env)". Use --at to choose a node or region.
+    Env(environment::EnvArgs),
+    /// Reset an in-memory cluster and reload its seed file, if any
+    ///
+    /// With --upstream, this also clears the access log, and deletes all data in the upstream if
+    /// that is moto. Any other upstream keeps its data, and its buckets are inaccessible until
+    /// `tidegate gateway adopt` registers them.
+    Reset,
+    /// Stop the cluster and wait for its process to exit
+    Stop,
+}
+
+/// Runs `tidegate dev` or one of its subcommands.
+pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
+    Box::pin(async move {
+        // The files contain keys, so make them private to the user.
+        rustix::process::umask(Mode::from_raw_mode(0o077));
+        match &args.command {
+            Some(DevCommand::Env(env_args)) => return environment::print(env_args, globals).await,
+            Some(DevCommand::Reset) => return control::reset(globals).await,
+            Some(DevCommand::Stop) => return control::stop(globals).await,
+            None => {}
+        }
+        let layout = DevLayout::new(&args.data);
+        layout.check_format()?;
+        if let Some(node) = &args.add_node {
+            let (number, region) = node
+                .split_once(':')
+                .ok_or("--add-node expects NUMBER:REGION, such as 6:us-east-1")?;
+            layout.add_node(number.parse()?, region)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let network = NetworkOptions {
+            base_port: args.base_port,
+            listen: args.listen,
+            host: args.host.clone(),
+        };
+        if args.write_configs_only {
+            if layout.exists() {
+                return Err(format!("`{}` already contains a cluster", args.data.display()).into());
+            }
+            layout.create(&network)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if args.detach {
+            detached::start(&args.data)?;
+        } else {
+            eprint!("{}", banner::warning(args.listen));
+            Box::pin(serve(&args, &network)).await?;
+        }
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Runs the cluster until it is stopped.
+async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError> {
+    let seed = args.seed.as_deref().map(Seed::read).transpose()?.map(Arc::new);
+    let is_in_memory = args.in_memory || seed.is_some();
+    let storage = if is_in_memory { StorageMode::Memory(seed) } else { StorageMode::Disk };
+    let gateway = args.gateway.options()?;
+    let mut cluster = DevCluster::start(&args.data, network, storage).await?;
+    if let Some(options) = gateway
+        && let Err(error) = cluster.start_gateways(options).await
+    {
+        cluster.shutdown().await;
+        return Err(error.into());
+    }
+    cluster.set_propagation(args.propagation, args.propagation_seed);
+    let path = cluster.layout().profile_path();
+    let mut profile = profile::read(&path)?;
+    let gateways: Vec<_> =
+        cluster.gateways().into_iter().flat_map(DevGateways::endpoints).collect();
+    cluster.layout().update_gateways(&mut profile, &gateways)?;
+    let gateway_text = cluster.gateways().map(|gateways| {
+        banner::gateway_summary(gateways, &cluster.layout().access_log_path(), is_in_memory)
+    });
+    let text = banner::startup_banner(&profile, &path, args.propagation, gateway_text.as_deref())
+        + &banner::console_instructions(&profile, &cluster.layout().root_password()?);
+    let failed = cluster.failed();
+    let cluster = Arc::new(Mutex::new(cluster));
+    let (stop, mut stopped) = watch::channel(false);
+    let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
+    let state = admin::AdminState { cluster: Arc::clone(&cluster), profile, stop };
+    // Bind before printing `ready`, because a client may connect immediately.
+    let admin_server = admin::serve(admin::bind(&admin).await?, state, &admin);
+    tokio::pin!(admin_server);
+    eprint!("{text}");
+    if args.print_ready {
+        println!("ready");
+    }
+    let mut result = Ok(());
+    tokio::select! {
+        biased;
+        error = failed => result = Err(error.into()),
+        signal = shutdown_signal() => signal?,
+        Ok(_) = stopped.wait_for(|stop| *stop) => {}
+        () = &mut admin_server => {}
+    }
+    // Keep the admin endpoint open until exit: `tidegate dev stop` waits for it to close.
+    let mut cluster = cluster.lock().await;
+    tokio::select! {
+        () = cluster.stop() => {}
+        () = admin_server => {}
+    }
+    result
+}

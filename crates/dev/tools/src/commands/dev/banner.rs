@@ -1,0 +1,141 @@
+//! The startup banner of `tidegate dev`: node addresses and suggested next steps.
+
+use std::{
+    fmt::Write as _,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+use tidegate_cli::{commands::environment::shell_quote, profile::Profile};
+use tidegate_cluster::propagation_delay::PropagationModel;
+
+use crate::cluster::{
+    gateway::DevGateways,
+    layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
+};
+
+/// Returns the security warnings printed before startup.
+pub(super) fn warning(listen: Option<IpAddr>) -> String {
+    let mut startup_banner = String::from(
+        "DEVELOPMENT MODE: fault injection is enabled and keys are stored unprotected on disk. \
+         Do not use in production.\n",
+    );
+    if let Some(address) = listen.filter(|a| !a.is_loopback()) {
+        let _written = writeln!(
+            startup_banner,
+            "WARNING: listening on {address}. Anyone who can reach this machine can call the \
+             cluster, and anyone with the profile's token can reset or stop it over plain HTTP."
+        );
+    }
+    startup_banner
+}
+
+/// Returns a command that runs this program from any directory.
+fn program() -> String {
+    let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    match std::env::current_exe() {
+        Ok(path) if argv0.components().count() > 1 => shell_quote(&path.display().to_string()),
+        _ => "tidegate".to_owned(),
+    }
+}
+
+/// Returns the gateways' addresses and their statement of what they enforce.
+pub(super) fn gateway_summary(gateways: &DevGateways, log: &Path, is_in_memory: bool) -> String {
+    let mut text = String::from("\nGateway ready: each node decides the requests to its own.\n\n");
+    for endpoint in gateways.endpoints() {
+        let (node, https, http) = (&endpoint.node, &endpoint.gateway, &endpoint.gateway_http);
+        let _written = writeln!(text, "  {node:<3} {:<15} {https}   {http}", endpoint.region);
+    }
+    text.push('\n');
+    let mut sentences = gateways.statement();
+    sentences.push(if is_in_memory && gateways.resets_upstream() {
+        "If moto has data from an earlier run, delete it with `tidegate dev reset`.".to_owned()
+    } else {
+        "Register buckets that were created elsewhere with `tidegate gateway adopt`.".to_owned()
+    });
+    sentences.push(format!("Access log, for `tidegate policy generate`: {}", log.display()));
+    for sentence in sentences {
+        let _written = writeln!(text, "  {sentence}");
+    }
+    text
+}
+
+/// Returns the node list, the summary of the gateways if there are any, and example commands.
+pub(super) fn startup_banner(
+    profile: &Profile,
+    path: &Path,
+    model: PropagationModel,
+    gateways: Option<&str>,
+) -> String {
+    let mut startup_banner = String::from("\nCluster ready: five nodes in three regions.\n\n");
+    for endpoint in &profile.endpoints {
+        let _written = writeln!(
+            startup_banner,
+            "  {:<3} {:<15} gRPC {}   AWS {}",
+            endpoint.node, endpoint.region, endpoint.address, endpoint.aws
+        );
+    }
+    startup_banner.push_str(gateways.unwrap_or_default());
+    if let Some(delayed) = profile.delayed.as_ref().filter(|_| model.has_delay()) {
+        let _written = writeln!(
+            startup_banner,
+            "\nPropagation model: `{model}`. `dev env` selects {}, where changes are delayed.",
+            delayed.node
+        );
+    }
+    let (program, path) = (program(), path.canonicalize().unwrap_or_else(|_| path.to_path_buf()));
+    let path = shell_quote(&path.display().to_string());
+    let _written = write!(
+        startup_banner,
+        r#"
+Run the first two lines to set up your shell, then try any of the examples:
+
+  export TIDEGATE_PROFILE={path}
+  eval "$({program} dev env)"
+
+  aws iam create-user --user-name ada                            # AWS CLI
+  python3 -c 'import boto3; print(boto3.client("iam").list_users()["Users"])'   # pip install boto3
+  terraform apply                                                # with `provider "aws" {{}}`
+  {program} can-i s3:GetObject arn:aws:s3:::photos/cat.jpg       # authorize over gRPC
+"#
+    );
+    if gateways.is_some() {
+        let command = "aws s3 mb s3://photos";
+        let _written = writeln!(startup_banner, "  {command:<62} # through the gateway");
+    }
+    startup_banner
+}
+
+/// Returns the instructions for signing in to the console, if the profile has one.
+pub(super) fn console_instructions(profile: &Profile, password: &str) -> String {
+    let Some(first) = profile.endpoints.first().filter(|e| !e.console.is_empty()) else {
+        return String::new();
+    };
+    format!(
+        "
+Or open the console and sign in as the root user:
+
+  {}/signin?as=root
+  Email             {OPERATOR_EMAIL}
+  Initial password  {password}
+
+Users you create there can sign in to account {OPERATOR_ACCOUNT} without an access key:
+
+  aws login --profile ada                                        # AWS CLI v2
+  aws iam get-user --profile ada
+",
+        first.console
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_only_for_non_loopback_address() {
+        assert!(!warning(None).contains("WARNING"));
+        assert!(!warning("127.0.0.1".parse().ok()).contains("WARNING"));
+        assert!(warning("0.0.0.0".parse().ok()).contains("WARNING: listening on 0.0.0.0"));
+    }
+}

@@ -1,0 +1,57 @@
+//! `tidegate dev --detach`: runs the cluster in a background process.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use tidegate_cli::BoxError;
+
+/// Log lines to show if the cluster fails to start.
+const LOG_TAIL_LINES: usize = 12;
+
+/// Re-executes this program without `--detach`, and returns once the cluster is ready.
+pub(super) fn start(data: &Path) -> Result<(), BoxError> {
+    fs::create_dir_all(data)?;
+    let path = data.join("dev.log");
+    // Append, because a running cluster may be writing to the same log.
+    let log = fs::File::options().create(true).append(true).open(&path)?;
+    let log_offset = usize::try_from(log.metadata()?.len())?;
+    let args = std::env::args_os().skip(1).filter(|arg| arg != "--detach");
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
+    if !std::env::args_os().any(|arg| arg == "--print-ready") {
+        command.arg("--print-ready");
+    }
+    // Use a new process group so that Ctrl-C in this terminal does not stop the cluster.
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::process_group(&mut command, 0);
+    let mut child = command.spawn()?;
+    let mut line = String::new();
+    if let Some(out) = child.stdout.take() {
+        BufReader::new(out).read_line(&mut line)?;
+    }
+    let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
+    let output = output.get(log_offset..).unwrap_or(&output);
+    if line == "ready\n" {
+        eprint!("{output}");
+        eprintln!(
+            "\nRunning in the background; stop it with `tidegate dev stop`. Log: {}",
+            path.display()
+        );
+        return Ok(());
+    }
+    child.wait()?;
+    let mut tail: Vec<&str> = output.lines().rev().take(LOG_TAIL_LINES).collect();
+    tail.reverse();
+    let mut message = format!("the cluster failed to start:\n{}", tail.join("\n"));
+    if output.contains("Address already in use") {
+        message.push_str(
+            "\nAnother cluster may be running: stop it with `tidegate dev stop`, or use \
+             `--base-port 0` to run both",
+        );
+    }
+    Err(message.into())
+}
