@@ -46,7 +46,7 @@ impl Consistency {
 ///
 /// # Errors
 /// `InvalidToken` if this cluster did not issue one of them.
-pub fn parse_tokens<'t>(
+pub(crate) fn parse_tokens<'t>(
     cluster: &Cluster,
     tokens: impl IntoIterator<Item = &'t str>,
 ) -> Result<Clock, ServiceError> {
@@ -197,7 +197,7 @@ impl ReadView {
 ///
 /// # Errors
 /// `NotYetPropagated` after `timeout`.
-pub async fn wait_for_positions(
+pub(crate) async fn wait_for_positions(
     cluster: &Cluster,
     positions: &Clock,
     timeout: Duration,

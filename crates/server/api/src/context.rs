@@ -193,13 +193,13 @@ impl Context {
 
     /// Returns the region of the endpoint that the client called, which differs from this node's
     /// if the request was forwarded.
-    pub fn endpoint_region(&self) -> &str {
+    pub(crate) fn endpoint_region(&self) -> &str {
         let forwarded = self.head.source.forwarded.as_ref();
         forwarded.map_or(self.node_region(), |forwarded| &forwarded.region)
     }
 
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
-    pub fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
+    pub(crate) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
         let RequestHead { parts, source, .. } = &*self.head;
         self.api.global_keys.for_request(&self.api.cluster, parts, source.address, region)
     }
@@ -242,7 +242,7 @@ impl Context {
     ///
     /// # Errors
     /// As for [`Self::api`] and [`Self::forward_to`].
-    pub fn open_secret(
+    pub(crate) fn open_secret(
         &self,
         account: AccountId,
         owner: &str,

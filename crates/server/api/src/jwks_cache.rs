@@ -205,7 +205,7 @@ impl JwksCache {
     }
 
     /// Sends one request to a provider for a sign-in.
-    pub async fn sign_in_request(
+    pub(crate) async fn sign_in_request(
         &self,
         account: u64,
         url: &str,

@@ -26,11 +26,12 @@ pub mod jwks_cache;
 pub mod limits;
 mod operation;
 pub mod ops;
-pub mod passwords;
+mod passwords;
 pub mod pipeline;
 pub mod registry;
 pub mod relay;
 pub mod request;
+pub mod sign_in;
 mod state;
 pub mod usage;
 

@@ -4,6 +4,7 @@ mod attempts;
 mod parser_pool;
 mod queues;
 mod requests;
+pub(crate) mod sign_in_queue;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -16,12 +17,12 @@ use tidegate_net::{
     fair_limiter::{FairLimiter, FairQueue},
 };
 
-use self::requests::RequestLimiter;
 pub use self::{
     attempts::AttemptLimiter,
     parser_pool::ParserPool,
     queues::{Cancellation, WorkQueues},
 };
+use self::{requests::RequestLimiter, sign_in_queue::SignInQueue};
 use crate::error::ApiError;
 
 /// One account may use at most this fraction (1/n) of `limits.requests_max`.
@@ -53,11 +54,13 @@ pub struct Limits {
     /// Password hashing for authenticated callers, which also takes a lot of memory.
     pub password_hashes: FairQueue,
     /// Parsing of unauthenticated input.
-    pub parsers: ParserPool,
+    pub(crate) parsers: ParserPool,
     /// Failed guesses of MFA codes and passwords.
     pub attempts: AttemptLimiter,
     /// Sign-in tokens issued by the federation endpoint, by access key.
-    pub sign_in_tokens: AttemptLimiter,
+    pub(crate) sign_in_tokens: AttemptLimiter,
+    /// Password checks and code exchanges of unauthenticated clients.
+    pub(crate) sign_in_queue: SignInQueue,
 }
 
 impl Limits {
@@ -77,6 +80,7 @@ impl Limits {
             parsers: ParserPool::default(),
             attempts: AttemptLimiter::default(),
             sign_in_tokens: AttemptLimiter::default(),
+            sign_in_queue: SignInQueue::default(),
         }
     }
 

@@ -130,7 +130,7 @@ pub struct Operation {
 }
 
 /// The audit record of a change to a root user's password, and of a required change during sign-in.
-pub const PASSWORD_UPDATED: Operation =
+pub(crate) const PASSWORD_UPDATED: Operation =
     Operation::new(Service::SignIn, "PasswordUpdated", Kind::Write, &[Flag::Unsigned]);
 
 impl Operation {

@@ -18,7 +18,7 @@ pub mod proxies;
 pub(crate) mod quarantine;
 pub(crate) mod resources;
 pub(crate) mod service_definitions;
-pub mod sign_in;
+pub(crate) mod sign_in;
 pub(crate) mod sts;
 pub mod wire;
 pub(crate) mod workload;

@@ -1,4 +1,4 @@
-//! Hashes and verifies the passwords of authenticated callers, for every front end.
+//! Hashes and verifies the passwords of authenticated callers.
 
 use tidegate_authn::{Secret, hash_password, verify_password};
 use tidegate_model::AccountState;
@@ -28,7 +28,7 @@ async fn run_queued<T: Send + 'static>(
 }
 
 /// Returns true if `password` is one of the user's last `count` passwords.
-pub async fn is_recent(
+pub(crate) async fn is_recent(
     cx: &Context,
     account: &AccountState,
     user: &str,
@@ -45,7 +45,7 @@ pub async fn is_recent(
 }
 
 /// Verifies the user's current password. Returns `None` after too many failed attempts.
-pub async fn is_current(
+pub(crate) async fn is_current(
     cx: &Context,
     account: &AccountState,
     user: &str,
@@ -69,7 +69,7 @@ pub async fn is_current(
 ///
 /// `PasswordPolicyViolation` if it violates the account's password policy or is one of the user's
 /// last `history_size` passwords.
-pub async fn hash(
+pub(crate) async fn hash(
     cx: &Context,
     account: &AccountState,
     user: &str,

@@ -24,78 +24,37 @@ mod session;
 mod step;
 mod switch_role;
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
-use bytes::Bytes;
 use http::{HeaderMap, request::Parts};
-use tidegate_api::request::Source;
 use tidegate_authn::Secret;
 use tidegate_console::switch_role::SwitchedRole;
-use tidegate_net::connection::PeerIdentity;
-use tidegate_service::{Caller, ServiceError};
+use tidegate_service::Caller;
 
-pub use self::passkeys::check_console_name;
-use self::{
-    reply::{HandlerError, Reply},
-    request::Request,
+pub use self::{
+    passkeys::check_console_name,
+    reply::{Reply, error_page},
+    request::check_host,
+    routes::{Rendered, Step},
+    step::CallSts,
 };
-use crate::state::Frontend;
-
-/// The first segments of the paths that this module serves.
-const PATH_ROOTS: [&str; 8] =
-    ["federation", "oauth", "signin", "signout", "switchrole", "me", "saml", "v1"];
-
-/// A browser's request with its buffered body.
-pub(crate) struct BrowserRequest {
-    pub(crate) parts: Parts,
-    pub(crate) body: Bytes,
-    pub(crate) peer: PeerIdentity,
-}
+use self::{reply::HandlerError, request::Request};
+use crate::state::Api;
 
 /// A signed-in user or the role that they have switched to, with temporary credentials that the
 /// browser never receives.
-pub(crate) struct ConsoleUser {
-    pub(crate) caller: Caller,
-    pub(crate) access_key_id: String,
-    pub(crate) secret: Secret,
-    pub(crate) token: String,
-    pub(crate) switched_role: Option<SwitchedRole>,
-}
-
-/// Serves a request for a sign-in path. Returns `None` for any other path.
-pub(crate) async fn serve(
-    frontend: &Arc<Frontend>,
-    browser_request: &BrowserRequest,
-) -> Option<Reply> {
-    if !PATH_ROOTS.contains(&browser_request.parts.uri.path().split('/').nth(1)?) {
-        return None;
-    }
-    let source = Source::direct(Some(&browser_request.peer));
-    Some(
-        routes::handle(
-            frontend,
-            browser_request.parts.clone(),
-            browser_request.body.clone(),
-            source,
-        )
-        .await,
-    )
-}
-
-/// Serves a request that another node has forwarded.
-///
-/// # Errors
-/// This voter cannot serve it, but another one may.
-pub(crate) async fn handle_forwarded(
-    frontend: &Arc<Frontend>,
-    parts: Parts,
-    body: Bytes,
-    source: Source,
-) -> Result<Reply, ServiceError> {
-    let cluster = &frontend.api.cluster;
-    cluster.check_ready()?;
-    request::check_host(&cluster.config, &parts)?;
-    Ok(routes::handle(frontend, parts, body, source).await)
+#[expect(missing_debug_implementations, reason = "it contains a session token")]
+pub struct ConsoleUser {
+    /// The principal that the page acts as.
+    pub caller: Caller,
+    /// The access key ID of the temporary credentials.
+    pub access_key_id: String,
+    /// Their secret access key.
+    pub secret: Secret,
+    /// Their session token.
+    pub token: String,
+    /// The role that the browser has switched to, even if its session has ended.
+    pub switched_role: Option<SwitchedRole>,
 }
 
 /// Authenticates a request for a console page by its session cookie. If the request results from
@@ -103,14 +62,13 @@ pub(crate) async fn handle_forwarded(
 ///
 /// # Errors
 /// A redirect to the sign-in page, or an error page.
-pub(crate) async fn authenticate_user(
-    frontend: &Frontend,
-    browser_request: &BrowserRequest,
+pub async fn authenticate_user(
+    api: &Arc<Api>,
+    parts: &Parts,
+    address: IpAddr,
     is_active: bool,
 ) -> Result<(ConsoleUser, HeaderMap), Reply> {
-    let region = frontend.api.cluster.region.as_str();
-    let req =
-        Request::new(frontend, &browser_request.parts, &[], browser_request.peer.address, region);
+    let req = Request::new(api, parts, &[], address, api.cluster.region.as_str());
     let is_script = !is_active || req.header("sec-fetch-dest") == Some("empty");
     let signed_in = session::authenticate(&req).await.map_err(|failure| match failure {
         // Signing in must not lead to a page that a script requested.

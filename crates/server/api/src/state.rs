@@ -31,7 +31,7 @@ pub struct Api {
     /// Derived Signature Version 4 signing keys.
     pub signing_keys: SigningKeyCache,
     /// The public keys of OIDC providers.
-    pub jwks: JwksCache,
+    pub(crate) jwks: JwksCache,
     /// The condition keys that all requests in the current second share.
     pub global_keys: GlobalKeys,
     /// The followers that are connected to this node.

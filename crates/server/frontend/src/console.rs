@@ -15,7 +15,10 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use tidegate_api::ApiError;
+use tidegate_api::{
+    ApiError,
+    sign_in::{ConsoleUser, authenticate_user},
+};
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
 use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
@@ -30,7 +33,7 @@ use tokio::sync::watch;
 use self::{agent::ConsoleAgent, history::History};
 use crate::{
     http_server,
-    sign_in::{self, BrowserRequest, ConsoleUser},
+    sign_in::{self, BrowserRequest},
     signing::host,
     state::Frontend,
 };
@@ -139,13 +142,12 @@ impl Server {
                 );
             }
         };
-        if let Some(response) = Box::pin(sign_in::serve(&self.frontend, &browser_request)).await {
+        if let Some(response) = Box::pin(sign_in::serve(api, &browser_request)).await {
             return response;
         }
         let is_active = !browser_request.parts.headers.contains_key(PASSIVE_HEADER);
-        match Box::pin(sign_in::authenticate_user(&self.frontend, &browser_request, is_active))
-            .await
-        {
+        let user = authenticate_user(api, &browser_request.parts, peer.address, is_active);
+        match Box::pin(user).await {
             Ok((user, cookies)) => {
                 let mut response = self.page(&browser_request, &user).await;
                 response.headers_mut().extend(cookies);

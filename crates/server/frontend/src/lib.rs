@@ -9,8 +9,7 @@ pub mod console;
 pub mod grpc;
 mod http_server;
 pub mod peer;
-pub mod sign_in;
-mod sign_in_queue;
+mod sign_in;
 mod signing;
 mod state;
 

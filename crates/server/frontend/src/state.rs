@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use tidegate_api::Api;
 
-use crate::sign_in_queue::SignInQueue;
-
 /// The state of one node's front ends.
 #[derive(Debug)]
 pub struct Frontend {
     pub(crate) api: Arc<Api>,
-    pub(crate) sign_in_queue: SignInQueue,
 }
 
 impl Frontend {
     /// Creates front ends that send their requests through the pipeline of `api`.
     pub fn new(api: Arc<Api>) -> Self {
-        Self { api, sign_in_queue: SignInQueue::default() }
+        Self { api }
     }
 }

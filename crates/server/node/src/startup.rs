@@ -18,7 +18,7 @@ use tidegate_controllers::{
     topology::{self, TopologyController},
     upgrade,
 };
-use tidegate_frontend::{Frontend, console, grpc, sign_in};
+use tidegate_frontend::{Frontend, console, grpc};
 use tidegate_net::{platform::Platform, tls::NodeTls};
 use tidegate_policy::catalog;
 use tidegate_replica::NodeId;
@@ -103,7 +103,7 @@ fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), Star
         return Err(StartError::Version { group, version, max });
     }
     node_revocation::check(config, view).map_err(StartError::RevokeNode)?;
-    sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
+    tidegate_api::sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
 }
 
 /// Checks with the peers that the cluster key is theirs and that the node's ID is not in use.

@@ -128,13 +128,13 @@ impl AuditRecord {
     }
 
     /// Sets a member of `additionalEventData`.
-    pub fn note(&self, name: &str, value: impl Display) {
+    pub(crate) fn note(&self, name: &str, value: impl Display) {
         self.with_draft(|draft| draft.event.set_fact(name, value.to_string()));
     }
 
     /// Names the event after another registry row, for a request whose effect is not known until
     /// its handler runs. The request is still handled as its own row specifies.
-    pub fn record_as(&self, operation: &Operation) {
+    pub(crate) fn record_as(&self, operation: &Operation) {
         self.with_draft(|draft| name_event(&mut draft.event, operation));
     }
 
@@ -156,7 +156,7 @@ impl AuditRecord {
     }
 
     /// Returns true if the request has been attributed to a caller or an account.
-    pub fn is_attributed(&self) -> bool {
+    pub(crate) fn is_attributed(&self) -> bool {
         self.with_draft(|draft| !matches!(draft.attribution, Attribution::Unknown)).unwrap_or(false)
     }
 
@@ -231,7 +231,7 @@ impl AuditRecord {
 
     /// Like [`Self::identify`], for a caller whom an identity token, an instance secret or the
     /// recovery key authenticates.
-    pub fn identify_as(&self, account: u64, identity: Identity) -> Result<(), ServiceError> {
+    pub(crate) fn identify_as(&self, account: u64, identity: Identity) -> Result<(), ServiceError> {
         let mut slot = self.draft.lock();
         let Some(draft) = slot.as_deref_mut() else { return Ok(()) };
         let payer = Payer::new(account, &identity, draft.event.time);

@@ -197,7 +197,7 @@ impl Context {
     }
 
     /// Like [`Self::authorize_command`], for a caller with additional condition keys.
-    pub fn authorize_command_as(
+    pub(crate) fn authorize_command_as(
         &self,
         caller: &Caller,
         command: &Command,

@@ -68,7 +68,7 @@ impl Context {
     }
 
     /// Like [`Self::commit`], for a caller with additional condition keys.
-    pub fn commit_as<'a>(
+    pub(crate) fn commit_as<'a>(
         &'a self,
         caller: &'a Caller,
         command: Command,
@@ -211,7 +211,7 @@ impl Context {
     ///
     /// # Errors
     /// As for [`Self::submit`].
-    pub async fn submit_to_account(
+    pub(crate) async fn submit_to_account(
         &self,
         account: AccountId,
         envelope: &Envelope,
@@ -342,13 +342,13 @@ impl Context {
 
     /// Keeps the commits so far out of [`Self::commit_token`]. The response to a failed sign-in
     /// must not reveal, by a token or by waiting for one, that the attempt was counted.
-    pub fn conceal_commits(&self) {
+    pub(crate) fn conceal_commits(&self) {
         self.state.lock().committed = Clock::default();
     }
 
     /// Makes the pipeline finish the request even if the client disconnects. Call it before a side
     /// effect that does not go through [`Self::submit`], so that the effect is always recorded.
-    pub fn run_to_completion(&self) {
+    pub(crate) fn run_to_completion(&self) {
         self.state.lock().has_proposed = true;
     }
 

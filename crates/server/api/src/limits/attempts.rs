@@ -47,7 +47,7 @@ impl AttemptLimiter {
     }
 
     /// Like [`Self::try_attempt`], with a custom limit on failed attempts per period.
-    pub fn try_attempt_with_limit(
+    pub(crate) fn try_attempt_with_limit(
         &self,
         limit: u32,
         account: AccountId,

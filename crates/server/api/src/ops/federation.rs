@@ -6,7 +6,7 @@
 pub(crate) mod outbound;
 mod published;
 pub(crate) mod saml;
-pub mod saml_metadata;
+pub(crate) mod saml_metadata;
 pub(crate) mod web_identity;
 
 use tidegate_audit::Identity;

@@ -3,7 +3,7 @@
 //! A signed-in user needs no permission to see their own profile and sessions, or to revoke those
 //! sessions.
 
-pub mod providers;
+pub(crate) mod providers;
 
 use std::collections::BTreeMap;
 
@@ -293,7 +293,7 @@ fn to_provider(
 }
 
 /// Returns a readable name for a `User-Agent` header, such as `Firefox on Linux`.
-pub fn device_name(user_agent: &str) -> String {
+pub(crate) fn device_name(user_agent: &str) -> String {
     const BROWSERS: &[(&str, &str)] =
         &[("Firefox/", "Firefox"), ("Edg/", "Edge"), ("Chrome/", "Chrome"), ("Safari/", "Safari")];
     const SYSTEMS: &[(&str, &str)] = &[

@@ -1,10 +1,11 @@
 //! Operations that a browser performs without a signature: console reads and sign-in steps.
 //!
-//! Their input and output are pages, so their handlers are in `tidegate-frontend`.
+//! The sign-in handlers are in [`sign_in`](crate::sign_in). The console's reads are codecs in
+//! `tidegate-frontend`.
 
 use super::operation;
 use crate::operation::Operation;
-pub use crate::operation::PASSWORD_UPDATED;
+pub(crate) use crate::operation::PASSWORD_UPDATED;
 
 /// Reads the account for a list of users.
 pub const LIST_USERS: Operation = operation!(Iam, ListUsers, Read);
@@ -27,43 +28,46 @@ pub const EXPLAIN: Operation =
     operation!(Tidegate, Explain, Read, CustomAuthorization, Expensive(Simulations));
 
 /// Renders a sign-in or self-service form. It is not recorded.
-pub const GET_SIGN_IN_PAGE: Operation = operation!(SignIn, GetSignInPage, Read, Unsigned);
+pub(crate) const GET_SIGN_IN_PAGE: Operation = operation!(SignIn, GetSignInPage, Read, Unsigned);
 /// Checks a password, MFA code, passkey or identity provider response, and creates a session.
-pub const CONSOLE_LOGIN: Operation = operation!(SignIn, ConsoleLogin, Session, Unsigned);
+pub(crate) const CONSOLE_LOGIN: Operation = operation!(SignIn, ConsoleLogin, Session, Unsigned);
 /// The record of a [`CONSOLE_LOGIN`] that accepted the password and requires an MFA device.
-pub const CHECK_MFA: Operation = operation!(SignIn, CheckMfa, Write, Unsigned);
+pub(crate) const CHECK_MFA: Operation = operation!(SignIn, CheckMfa, Write, Unsigned);
 /// The record of a [`CONSOLE_LOGIN`] that accepted all credentials, but requires a new password or
 /// the choice of a role.
-pub const CREDENTIAL_VERIFICATION: Operation =
+pub(crate) const CREDENTIAL_VERIFICATION: Operation =
     operation!(SignIn, CredentialVerification, Write, Unsigned);
 /// Exchanges temporary credentials for a token that a [`CONSOLE_LOGIN`] accepts once.
-pub const GET_SIGNIN_TOKEN: Operation =
+pub(crate) const GET_SIGNIN_TOKEN: Operation =
     operation!(SignIn, GetSigninToken, Session, Unsigned, NoPermission);
 /// Ends a browser's session.
-pub const CONSOLE_LOGOUT: Operation = operation!(SignIn, ConsoleLogout, Write, Unsigned);
+pub(crate) const CONSOLE_LOGOUT: Operation = operation!(SignIn, ConsoleLogout, Write, Unsigned);
 /// Switches a browser's session to a role. The handler calls `AssumeRole`.
-pub const SWITCH_ROLE: Operation = operation!(SignIn, SwitchRole, Session, Unsigned, CrossAccount);
+pub(crate) const SWITCH_ROLE: Operation =
+    operation!(SignIn, SwitchRole, Session, Unsigned, CrossAccount);
 /// Switches a browser's session back to the principal that signed in.
-pub const EXIT_ROLE: Operation = operation!(SignIn, ExitRole, Write, Unsigned, CrossAccount);
+pub(crate) const EXIT_ROLE: Operation = operation!(SignIn, ExitRole, Write, Unsigned, CrossAccount);
 /// Adds a passkey or an authenticator app for the signed-in user.
-pub const ENABLE_MFA_DEVICE: Operation = operation!(Iam, EnableMFADevice, Write, Unsigned);
+pub(crate) const ENABLE_MFA_DEVICE: Operation = operation!(Iam, EnableMFADevice, Write, Unsigned);
 /// Removes a passkey or an authenticator app of the signed-in user.
-pub const DEACTIVATE_MFA_DEVICE: Operation = operation!(Iam, DeactivateMFADevice, Write, Unsigned);
+pub(crate) const DEACTIVATE_MFA_DEVICE: Operation =
+    operation!(Iam, DeactivateMFADevice, Write, Unsigned);
 /// Replaces the signed-in user's recovery codes.
-pub const RECOVERY_CODES_UPDATED: Operation =
+pub(crate) const RECOVERY_CODES_UPDATED: Operation =
     operation!(SignIn, RecoveryCodesUpdated, Write, Unsigned);
 /// Changes the signed-in user's password.
-pub const CHANGE_PASSWORD: Operation = operation!(Iam, ChangePassword, Write, Unsigned);
+pub(crate) const CHANGE_PASSWORD: Operation = operation!(Iam, ChangePassword, Write, Unsigned);
 /// Issues an authorization code for `aws login`.
-pub const AUTHORIZE_OAUTH2_ACCESS: Operation =
+pub(crate) const AUTHORIZE_OAUTH2_ACCESS: Operation =
     operation!(SignIn, AuthorizeOAuth2Access, Write, Unsigned);
 /// Exchanges an authorization code or a refresh token for credentials.
-pub const CREATE_OAUTH2_TOKEN: Operation = operation!(SignIn, CreateOAuth2Token, Session, Unsigned);
+pub(crate) const CREATE_OAUTH2_TOKEN: Operation =
+    operation!(SignIn, CreateOAuth2Token, Session, Unsigned);
 /// Starts the recovery of a root user. Raises the `RootRecovery` alarm.
-pub const PASSWORD_RECOVERY_REQUESTED: Operation =
+pub(crate) const PASSWORD_RECOVERY_REQUESTED: Operation =
     operation!(SignIn, PasswordRecoveryRequested, Write, Unsigned);
 /// Completes the recovery of a root user. Raises the `RootRecovery` alarm.
-pub const PASSWORD_RECOVERY_COMPLETED: Operation =
+pub(crate) const PASSWORD_RECOVERY_COMPLETED: Operation =
     operation!(SignIn, PasswordRecoveryCompleted, Write, Unsigned);
 
 /// Every browser operation.

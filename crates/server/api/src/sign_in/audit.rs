@@ -4,12 +4,12 @@
 //! the account.
 
 use serde_json::json;
-use tidegate_api::{Operation, registry::browser};
 use tidegate_audit::{Identity, alarms};
 use tidegate_model::{AccountState, TargetResource};
 use tidegate_service::{Caller, ServiceError};
 
 use super::step::StepContext;
+use crate::{operation::Operation, registry::browser};
 
 /// With this many unfinished sign-ins, a user's `CheckMfa` events count as a flood.
 const PENDING_FLOOD_THRESHOLD: usize = 5;
@@ -82,7 +82,7 @@ pub(super) fn record_success(
     path: &str,
     factor: &str,
 ) -> Result<(), ServiceError> {
-    req.frontend.api.audit_log.check_writable()?;
+    req.api.audit_log.check_writable()?;
     req.cx.audit().identify(caller)?;
     record_login(req, "Success", path, !factor.is_empty());
     req.cx.audit().note("MFAIdentifier", factor);
@@ -131,7 +131,7 @@ pub(super) fn record_failure(req: &StepContext<'_>, failure: SignInFailure) {
         account: failure.account.unwrap_or_default(),
         ..Identity::default()
     });
-    let account = failure.account.unwrap_or_else(|| req.frontend.api.audit_log.operator());
+    let account = failure.account.unwrap_or_else(|| req.api.audit_log.operator());
     req.cx.audit().unauthenticated(failure.is_counted, |event| {
         (event.account, event.identity) = (account, identity);
         message.clone_into(&mut event.error_message);
@@ -165,7 +165,7 @@ pub(super) fn record_mfa_required(req: &StepContext<'_>, state: &AccountState, u
 pub(super) fn record_user_verified(req: &StepContext<'_>, state: &AccountState, user: &str) {
     let (account, identity) = (state.id().as_u64(), identity(state, user));
     // An error here would reveal that the credentials are valid, before any lockout applies.
-    let is_identified = req.frontend.api.audit_log.check_writable().is_ok()
+    let is_identified = req.api.audit_log.check_writable().is_ok()
         && req.cx.audit().identify_as(account, identity.clone()).is_ok();
     if is_identified {
         record_as(req, &browser::CREDENTIAL_VERIFICATION, "Success");

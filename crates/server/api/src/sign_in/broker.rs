@@ -10,10 +10,8 @@
 
 use std::future::ready;
 
-use http::request::Parts;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tidegate_api::registry::browser;
 use tidegate_audit::{Identity, truncate_text};
 use tidegate_authn::{Session as Credentials, SessionKind};
 use tidegate_base::UnixMillis;
@@ -39,6 +37,7 @@ use super::{
     session::{self, NewSession},
     step::StepContext,
 };
+use crate::registry::browser;
 
 const TOKEN_PURPOSE: &str = "sign-in token v1";
 /// The lifetime of a sign-in token in milliseconds, as at AWS.
@@ -82,22 +81,6 @@ struct SignInToken {
     session_token: String,
 }
 
-/// Returns the path of the route for a request to the federation endpoint, which depends on its
-/// `Action`. Returns `None` for any other request.
-pub(super) fn route_path(parts: &Parts, body: &[u8]) -> Option<&'static str> {
-    // AWS's sign-out links use `/oauth`.
-    if !matches!(parts.uri.path(), "/federation" | "/federation/" | "/oauth") {
-        return None;
-    }
-    let fields = input::fields(parts.uri.query().unwrap_or_default(), body);
-    Some(match fields.get("Action").map(String::as_str) {
-        Some("getSigninToken") => "/federation?Action=getSigninToken",
-        Some("login") => "/federation?Action=login",
-        Some("logout") => "/federation?Action=logout",
-        _ => "/federation",
-    })
-}
-
 pub(super) fn unknown_action(_: &StepContext<'_>) -> impl Future<Output = HandlerResult> {
     ready(Err(invalid("Action must be getSigninToken, login or logout.").into()))
 }
@@ -137,7 +120,7 @@ async fn admit(
 ) -> Result<(Caller, SignInSession), ServiceError> {
     req.read_at_voter(account).await?.ok_or_else(|| denied(INVALID_CREDENTIALS))?;
     let (view, now) = (req.cluster.views.load(), req.now());
-    let cache = &req.frontend.api.signing_keys;
+    let cache = &req.api.signing_keys;
     let credentials =
         sign_in::open(&view, &req.cluster.cluster_key, cache, token).map_err(rejected)?;
     let caller = session::caller(req, &credentials).map_err(rejected)?;

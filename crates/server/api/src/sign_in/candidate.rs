@@ -25,7 +25,7 @@ use super::{
     session::NewSession,
     step::StepContext,
 };
-use crate::sign_in_queue::Source;
+use crate::limits::sign_in_queue::Source;
 
 /// A user who has a password.
 pub(super) struct Candidate {
@@ -181,7 +181,7 @@ impl Candidate {
         let Some(token) = req.commit(account, SignInStep::SignInAttempt(attempt)).await? else {
             return Ok(None);
         };
-        req.frontend.sign_in_queue.note_success(&self.source(req), account.as_u64());
+        req.api.limits.sign_in_queue.note_success(&self.source(req), account.as_u64());
         req.set_cookie(Cookie::DEVICE, &self.device);
         req.set_cookie(Cookie::ACCOUNT, account.as_str());
         session.respond(req, token).await.map(Some)

@@ -1,6 +1,5 @@
 //! The pages on which users change their own password and MFA devices.
 
-use tidegate_api::{passwords, registry::browser};
 use tidegate_console::sign_in::{AddPasskey, ChangePasswordPage, Confirm, Notice};
 use tidegate_model::{
     AccountState, Command,
@@ -21,6 +20,7 @@ use super::{
     session::{self, SignedIn},
     step::StepContext,
 };
+use crate::{passwords, registry::browser};
 
 /// A form is shown only while this many milliseconds are left to submit it.
 const FORM_TIME_LEFT_MIN_MS: u64 = 60_000;

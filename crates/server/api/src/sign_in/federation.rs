@@ -7,10 +7,6 @@ use std::{future::ready, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
-use tidegate_api::ops::{
-    federation::saml_metadata,
-    sign_in::providers::{find_in_iam, redirect_url},
-};
 use tidegate_audit::Identity;
 use tidegate_authn::{
     FederatedIdentity, IdentityToken, SamlExpected, SamlRejection, pkce_challenge, verify_saml,
@@ -36,6 +32,10 @@ use super::{
     request::hash,
     session::NewSession,
     step::StepContext,
+};
+use crate::ops::{
+    federation::saml_metadata,
+    sign_in::providers::{find_in_iam, redirect_url},
 };
 
 /// How long a user may spend at the identity provider, in milliseconds.
@@ -328,10 +328,9 @@ impl SelectedProvider {
                 )
             ))
         };
-        let _permit = req.frontend.sign_in_queue.code_exchange(req.address).ok_or_else(busy)?;
+        let _permit = req.api.limits.sign_in_queue.code_exchange(req.address).ok_or_else(busy)?;
         let post = Post { form: with_query("", &form).split_off(1), authorization };
         let response = req
-            .frontend
             .api
             .jwks
             .sign_in_request(
@@ -475,7 +474,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
     let validated = token
         .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))
         .map_err(rejected)?;
-    let keys = req.frontend.api.jwks.keys(
+    let keys = req.api.jwks.keys(
         state.id().as_u64(),
         issuer,
         provider.thumbprints.clone(),

@@ -5,7 +5,6 @@
 
 use std::{future::ready, time::Duration};
 
-use tidegate_api::passwords;
 use tidegate_console::sign_in::{MfaStep, PasswordStep, SignInName};
 use tidegate_model::{
     resource::PasswordState,
@@ -23,7 +22,7 @@ use super::{
     session,
     step::StepContext,
 };
-use crate::sign_in_queue::Source;
+use crate::{limits::sign_in_queue::Source, passwords};
 
 /// A failure is reported this long after its check, which hides whether anything was committed.
 const RESPONSE_DELAY: Duration = Duration::from_millis(250);
@@ -145,7 +144,7 @@ pub(super) async fn password(req: &StepContext<'_>) -> HandlerResult {
     let (account, found) = look_up(req).await?;
     let source =
         found.as_ref().map_or(Source::from_address(req.address), |candidate| candidate.source(req));
-    let permit = req.frontend.sign_in_queue.acquire(&source, req.cx.monotonic()).await;
+    let permit = req.api.limits.sign_in_queue.acquire(&source, req.cx.monotonic()).await;
     let permit = permit.ok_or_else(busy)?;
     // A password that is checked is also counted and recorded, even if the client disconnects.
     req.cx.run_to_completion();

@@ -6,7 +6,6 @@ use base64::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_api::ops::sign_in::device_name;
 use tidegate_audit::alarms::Rule;
 use tidegate_authn::{Secret, Session as Credentials, pkce_challenge, verify_dpop};
 use tidegate_console::sign_in::{Consent, Notice};
@@ -27,6 +26,7 @@ use super::{
     session::{self, Handle, SignedIn},
     step::StepContext,
 };
+use crate::ops::sign_in::device_name;
 
 const AUTHORIZE_ACTION: &str = "signin:AuthorizeOAuth2Access";
 const SAME_DEVICE: &str = "arn:aws:signin:::devtools/same-device";
@@ -243,7 +243,7 @@ impl TokenExchange {
         let template = sign_in::open(
             &cluster.views.load(),
             &cluster.cluster_key,
-            &req.frontend.api.signing_keys,
+            &req.api.signing_keys,
             &grant.template,
         )
         .map_err(|_| self.rejection(&state))?;
@@ -315,7 +315,7 @@ impl TokenExchange {
             "{} reused a {} of {arn}, which suggests that it was stolen; session {} was revoked",
             req.address, self.request.grant_type, session.id
         );
-        req.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
+        req.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
         Ok(error)
     }
 

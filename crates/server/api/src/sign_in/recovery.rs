@@ -3,7 +3,6 @@
 //! The audit log raises the `RootRecovery` alarm from the events of these two steps.
 
 use serde_json::json;
-use tidegate_api::passwords;
 use tidegate_audit::alarms;
 use tidegate_authn::{ROOT_RECOVERY_PURPOSE, payload_hash, verify_signature};
 use tidegate_base::UnixMillis;
@@ -19,6 +18,7 @@ use super::{
     reply::{self, HandlerResult, busy, denied, fail_with, invalid, page, redirect},
     step::StepContext,
 };
+use crate::passwords;
 
 const ALREADY_USED: &str = "This recovery request has already been used.";
 

@@ -13,7 +13,8 @@ use tidegate_service::{Reason, ServiceError};
 
 use super::request::Request;
 
-pub(super) type Reply = Response<Full<Bytes>>;
+/// A page, a redirect or a JSON document.
+pub type Reply = Response<Full<Bytes>>;
 pub(super) type HandlerResult = Result<Reply, HandlerError>;
 
 /// The failure of a handler.
@@ -161,7 +162,7 @@ impl HandlerError {
 }
 
 /// Renders the error of a request for `path` at an endpoint in `region`.
-pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Reply {
+pub fn error_page(path: &str, region: &str, error: &ServiceError) -> Reply {
     let (status, exception, code, mut heading) = match error.reason {
         Reason::Overloaded => (
             StatusCode::TOO_MANY_REQUESTS,

@@ -6,7 +6,6 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tidegate_api::consistency::{parse_tokens, wait_for_positions};
 use tidegate_authn::{ClusterKey, Mac, merkle};
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, config::NodeConfig};
@@ -18,7 +17,10 @@ use super::{
     input,
     reply::{internal, invalid},
 };
-use crate::state::Frontend;
+use crate::{
+    consistency::{parse_tokens, wait_for_positions},
+    state::Api,
+};
 
 /// A cookie's name, and its attributes besides the common ones.
 #[derive(Clone, Copy, Debug)]
@@ -69,11 +71,11 @@ pub(super) fn decrypt(secret: &str, sealed: &[u8]) -> Option<String> {
 
 fn origin(config: &NodeConfig, parts: &Parts) -> String {
     let scheme = config.console.url.split(':').next().unwrap_or_default();
-    format!("{scheme}://{}", tidegate_api::request::header(parts, "host").unwrap_or_default())
+    format!("{scheme}://{}", crate::request::header(parts, "host").unwrap_or_default())
 }
 
 /// Rejects any host but the one in this node's configuration, even in a forwarded request.
-pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), ServiceError> {
+pub fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), ServiceError> {
     if config.console.is_own_origin(&origin(config, parts)) {
         return Ok(());
     }
@@ -81,7 +83,7 @@ pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), Servi
 }
 
 pub(super) struct Request<'a> {
-    pub(super) frontend: &'a Frontend,
+    pub(super) api: &'a Arc<Api>,
     pub(super) cluster: &'a Cluster,
     pub(super) parts: &'a Parts,
     pub(super) body: &'a [u8],
@@ -97,7 +99,7 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     pub(super) fn new(
-        frontend: &'a Frontend,
+        api: &'a Arc<Api>,
         parts: &'a Parts,
         body: &'a [u8],
         address: IpAddr,
@@ -105,8 +107,8 @@ impl<'a> Request<'a> {
     ) -> Self {
         let fields = input::fields(parts.uri.query().unwrap_or_default(), body);
         let request = Self {
-            frontend,
-            cluster: &frontend.api.cluster,
+            api,
+            cluster: &api.cluster,
             parts,
             body,
             address,
@@ -181,7 +183,7 @@ impl<'a> Request<'a> {
 
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
     pub(super) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
-        self.frontend.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
+        self.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
     }
 
     /// Returns 256 random bits in hexadecimal.

@@ -1,28 +1,24 @@
-//! The table of sign-in routes, and the codec that runs them in the request pipeline.
+//! The table of sign-in routes.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderMap, HeaderValue, Method, header::REFERRER_POLICY, request::Parts};
-use parking_lot::Mutex;
-use tidegate_api::{
-    ApiError, Context, Kind,
-    forward::Redirect,
-    pipeline::{self, Codec},
-    registry::{Route, browser},
-    request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
-};
+use http::{HeaderMap, Method};
+use tidegate_service::ServiceError;
 
 use super::{
     broker, credentials, federation, login, oauth, recovery,
     reply::{self, HandlerResult, Reply},
-    request::check_host,
     session,
-    step::StepContext,
+    step::{CallSts, StepContext},
     switch_role,
 };
-use crate::state::Frontend;
+use crate::{
+    context::Context,
+    operation::{Kind, Operation},
+    registry::{Route, browser},
+    state::Api,
+};
 
 type Handler = for<'a> fn(&'a StepContext<'a>) -> BoxFuture<'a, HandlerResult>;
 
@@ -88,47 +84,45 @@ static FALLBACK: Route<Handler> = Route {
     handler: |_| Box::pin(async { Ok(reply::redirect("/signin")) }),
 };
 
-fn find(method: &Method, path: &str) -> &'static Route<Handler> {
-    let matches =
-        |pattern: &str| path == pattern || pattern.ends_with('/') && path.starts_with(pattern);
-    let found = ROUTES.iter().find(|(expected, pattern, _)| expected == method && matches(pattern));
-    found.map_or(&FALLBACK, |(_, _, route)| route)
-}
+/// The operation and handler that a request's method and path select.
+#[derive(Clone, Copy, Debug)]
+pub struct Step(&'static Route<Handler>);
 
 /// The parts of a response that are sent even though the handler failed.
-#[derive(Default)]
-struct Rendered {
-    cookies: HeaderMap,
+#[derive(Debug, Default)]
+pub struct Rendered {
+    /// The `Set-Cookie` headers.
+    pub cookies: HeaderMap,
     /// Replaces the generic error page.
-    error_page: Option<Reply>,
+    pub error_page: Option<Reply>,
 }
 
-struct FormCodec {
-    frontend: Arc<Frontend>,
-    handler: Handler,
-    rendered: Arc<Mutex<Rendered>>,
-}
-
-impl Codec for FormCodec {
-    type Input = Bytes;
-    type Output = Reply;
-
-    fn decode(&self, cx: &Context, payload: Payload) -> Result<Bytes, ApiError> {
-        *self.rendered.lock() = Rendered::default();
-        check_host(cx.config(), &cx.head().parts)?;
-        // The browser's next request depends on this one.
-        cx.update_options(|options| options.read_your_writes = true);
-        Ok(payload.bytes())
+impl Step {
+    /// Returns the step for a request. An unknown path redirects to the sign-in page.
+    pub fn find(method: &Method, path: &str) -> Self {
+        let matches =
+            |pattern: &str| path == pattern || pattern.ends_with('/') && path.starts_with(pattern);
+        let found =
+            ROUTES.iter().find(|(expected, pattern, _)| expected == method && matches(pattern));
+        Self(found.map_or(&FALLBACK, |(_, _, route)| route))
     }
 
-    fn dispatch<'a>(
-        &'a self,
+    /// Returns the step's registry row.
+    pub fn operation(self) -> Operation {
+        self.0.operation
+    }
+
+    /// Calls the handler with the request's `body`.
+    pub fn run<'a>(
+        self,
+        api: &'a Arc<Api>,
         cx: &'a Context,
-        body: Bytes,
-    ) -> BoxFuture<'a, Result<Reply, ApiError>> {
+        body: &'a [u8],
+        call_sts: CallSts,
+    ) -> BoxFuture<'a, (Result<Reply, ServiceError>, Rendered)> {
         Box::pin(async move {
-            let step = StepContext::new(&self.frontend, cx, &body);
-            let (error, page) = match (self.handler)(&step).await {
+            let step = StepContext::new(api, cx, body, call_sts);
+            let (error, page) = match (self.0.handler)(&step).await {
                 Ok(reply) => (None, Some(reply)),
                 // A form that cannot be shown is not a failed authentication.
                 Err(failure) if cx.operation().kind == Kind::Read => {
@@ -143,59 +137,13 @@ impl Codec for FormCodec {
                 Some(page) => Some(Box::pin(switch_role::complete_page(&step, page)).await),
                 None => None,
             };
-            let rendered = &mut *self.rendered.lock();
-            rendered.cookies = step.take_cookies();
-            let Some(error) = error else { return Ok(page.unwrap_or_default()) };
-            rendered.error_page = page;
-            Err(error.into())
+            let cookies = step.take_cookies();
+            match error {
+                None => (Ok(page.unwrap_or_default()), Rendered { cookies, error_page: None }),
+                Some(error) => (Err(error), Rendered { cookies, error_page: page }),
+            }
         })
     }
-}
-
-/// Runs a request through the pipeline and renders its outcome.
-pub(super) async fn handle(
-    frontend: &Arc<Frontend>,
-    parts: Parts,
-    body: Bytes,
-    source: Source,
-) -> Reply {
-    let api = &frontend.api;
-    let broker_path = broker::route_path(&parts, &body);
-    let path = broker_path.unwrap_or(parts.uri.path()).to_owned();
-    let route = find(&parts.method, &path);
-    let forwarded_from = source.forwarded.as_ref().map(|forwarded| forwarded.region.clone());
-    let rendered = Arc::<Mutex<Rendered>>::default();
-    let codec = FormCodec {
-        frontend: Arc::clone(frontend),
-        handler: route.handler,
-        rendered: Arc::clone(&rendered),
-    };
-    let head = RequestHead::new(Protocol::Browser, route.operation, parts, source);
-    let mut response = Box::pin(pipeline::run(api, head, Payload::Buffered(body), codec)).await;
-    let Rendered { cookies, error_page } = core::mem::take(&mut *rendered.lock());
-    let mut reply = match response.outcome {
-        pipeline::Outcome::Forwarded(forwarded) => return forwarded.into_http(),
-        pipeline::Outcome::Success(reply) => reply,
-        pipeline::Outcome::Error(error) => error_page.unwrap_or_else(|| {
-            let region = forwarded_from.as_deref().unwrap_or(api.cluster.region.as_str());
-            reply::error_page(&path, region, error.service())
-        }),
-    };
-    for (name, value) in &cookies {
-        reply.headers_mut().append(name, value.clone());
-    }
-    if broker_path.is_some() {
-        // The URL contains secrets. With `no-referrer`, forms would send `Origin: null`.
-        reply.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
-    }
-    // The pipeline's event ID header is omitted: it would reveal that a password was correct.
-    if let Some(token) = response.headers.remove(TOKEN_HEADER) {
-        reply.headers_mut().insert(TOKEN_HEADER, token);
-    }
-    if let Some(group) = response.redirect {
-        reply.extensions_mut().insert(Redirect(group));
-    }
-    reply
 }
 
 #[cfg(test)]
@@ -212,7 +160,7 @@ mod tests {
 
     #[test]
     fn only_a_trailing_slash_makes_a_prefix() {
-        let operation = |path| find(&Method::POST, path).operation;
+        let operation = |path| Step::find(&Method::POST, path).operation();
         assert_eq!(operation("/saml/000000000001/okta"), browser::CONSOLE_LOGIN);
         assert_eq!(operation("/signout"), browser::CONSOLE_LOGOUT);
         assert_eq!(operation("/signout/now"), FALLBACK.operation);

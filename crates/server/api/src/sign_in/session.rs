@@ -83,7 +83,7 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let state = req.account(handle.account).ok_or_else(ended)?;
     let session = state.sign_in_session(&handle.session, req.now()).ok_or_else(ended)?.clone();
     let token = decrypt(&handle.secret, &session.sealed).ok_or_else(ended)?;
-    let (view, cache) = (cluster.views.load(), &req.frontend.api.signing_keys);
+    let (view, cache) = (cluster.views.load(), &req.api.signing_keys);
     let credentials =
         sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
     let checked = caller(req, &credentials).and_then(|caller| {

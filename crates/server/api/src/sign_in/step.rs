@@ -3,9 +3,11 @@
 use core::ops::Deref;
 use std::{sync::Arc, time::Duration};
 
-use tidegate_api::{Context, consistency::wait_for_positions, request::TOKEN_HEADER};
+use futures::future::BoxFuture;
 use tidegate_audit::Identity;
+use tidegate_authn::Session as Credentials;
 use tidegate_base::AccountId;
+use tidegate_console::node::IamResponse;
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, Reply,
     command::caller_kind,
@@ -15,14 +17,24 @@ use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
 use super::request::Request;
-use crate::state::Frontend;
+use crate::{consistency::wait_for_positions, context::Context, request::TOKEN_HEADER, state::Api};
 
 /// How long a voter waits for a quorum to confirm its state.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(2_500);
 
+/// Signs an STS form with a session's credentials and token, and runs it as a new request from the
+/// context's client. The front end supplies it, because it implements the Query protocol.
+pub type CallSts = for<'a> fn(
+    &'a Arc<Api>,
+    &'a Context,
+    (&'a Credentials, &'a str),
+    String,
+) -> BoxFuture<'a, Result<IamResponse, http::Error>>;
+
 /// The input of a sign-in handler.
 pub(super) struct StepContext<'a> {
     pub(super) cx: &'a Context,
+    pub(super) call_sts: CallSts,
     request: Request<'a>,
 }
 
@@ -35,9 +47,15 @@ impl<'a> Deref for StepContext<'a> {
 }
 
 impl<'a> StepContext<'a> {
-    pub(super) fn new(frontend: &'a Frontend, cx: &'a Context, body: &'a [u8]) -> Self {
+    pub(super) fn new(
+        api: &'a Arc<Api>,
+        cx: &'a Context,
+        body: &'a [u8],
+        call_sts: CallSts,
+    ) -> Self {
         let (head, region) = (cx.head(), cx.endpoint_region());
-        Self { cx, request: Request::new(frontend, &head.parts, body, head.source.address, region) }
+        let request = Request::new(api, &head.parts, body, head.source.address, region);
+        Self { cx, call_sts, request }
     }
 
     /// Attributes the request to `account`, if it exists, so that a request that fails before

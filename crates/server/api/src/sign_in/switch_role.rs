@@ -5,12 +5,9 @@
 //! secret in a second cookie. The session cookie cannot contain the secret: every response renews
 //! that cookie, so a slow page in another tab would undo a switch.
 
-use std::time::Duration;
-
 use http::header;
 use http_body_util::BodyExt as _;
 use serde::{Deserialize, Serialize};
-use tidegate_api::request::Source;
 use tidegate_authn::Session as Credentials;
 use tidegate_base::AccountId;
 use tidegate_console::{
@@ -32,7 +29,6 @@ use super::{
     session::{self, SignedIn},
     step::StepContext,
 };
-use crate::signing::Signer;
 
 const ROLE_COOKIE: &str = "role cookie v1";
 const RECENT_COOKIE: &str = "recent roles v1";
@@ -72,7 +68,7 @@ impl RoleHandle {
         let state = req.account(user.credentials.account)?;
         let record = state.sign_in_session(&user.session.name(), req.now())?;
         let token = decrypt(&self.secret, &record.role)?;
-        let (view, cache) = (req.cluster.views.load(), &req.frontend.api.signing_keys);
+        let (view, cache) = (req.cluster.views.load(), &req.api.signing_keys);
         let credentials = sign_in::open(&view, &req.cluster.cluster_key, cache, &token).ok()?;
         view.check_replayed(view.groups_of(AccountId::from_u64(credentials.account).ok()?)).ok()?;
         let caller = session::caller(req, &credentials).ok()?;
@@ -220,18 +216,8 @@ async fn assume(
         .append_pair("RoleSessionName", &request.session_name)
         .append_pair("DurationSeconds", &request.duration_seconds.to_string())
         .finish();
-    let signer = Signer {
-        api: &req.frontend.api,
-        browser: req.parts,
-        access_key_id: &user.credentials.access_key_id,
-        secret: &user.credentials.secret,
-        token: &user.token,
-        // The rest of the time is for storing the credentials.
-        timeout: (req.cx.remaining() / 2).max(Duration::from_secs(1)),
-    };
-    // This is a new request, which may itself be forwarded to the voters of the role's account.
-    let source = Source { forwarded: None, ..req.cx.head().source.clone() };
-    let response = signer.query("sts", "/", form, source).await.map_err(internal)?;
+    let response = (req.call_sts)(req.api, req.cx, (&user.credentials, &user.token), form);
+    let response = response.await.map_err(internal)?;
     let token = session_token(&response).map_err(|error| match &*error.code {
         "AccessDenied" => denied(format!("AssumeRole was denied: {}", error.message)),
         "Throttling" => ServiceError::new(Reason::Overloaded, error.message),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{header, request::Parts};
-use tidegate_api::{Api, Queue, request::Source};
+use tidegate_api::{Api, Queue, request::Source, sign_in::ConsoleUser};
 use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
@@ -16,7 +16,7 @@ use tidegate_model::{Collection, EntityKind};
 use tidegate_service::{AuthorizationRequest, is_operator};
 
 use super::history::History;
-use crate::sign_in::{BrowserRequest, ConsoleUser};
+use crate::sign_in::BrowserRequest;
 
 /// Acts on behalf of a signed-in user.
 pub(super) struct ConsoleAgent<'a> {

@@ -10,6 +10,7 @@ use tidegate_api::{
     Operation, Service,
     forward::{self, ForwardedResponse},
     request::{Protocol, RequestHead},
+    sign_in::ConsoleUser,
 };
 use tidegate_authn::Secret;
 use tidegate_cluster::Cluster;
@@ -21,7 +22,7 @@ use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 
 use super::agent::ConsoleAgent;
-use crate::{grpc, sign_in::ConsoleUser, signing::Signer};
+use crate::{grpc, signing::Signer};
 
 /// How long a page waits for a request.
 const TIMEOUT: Duration = Duration::from_secs(10);

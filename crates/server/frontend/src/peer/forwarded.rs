@@ -70,11 +70,9 @@ impl ForwardedRequests {
                 return encode_response(Box::pin(grpc::handle(api, request, source)).await).await;
             }
             Protocol::Aws => Box::pin(aws::handle(api, parts, body, source, None)).await,
-            Protocol::Browser => {
-                Box::pin(sign_in::handle_forwarded(&self.frontend, parts, body, source))
-                    .await
-                    .map_err(|error| Status::failed_precondition(error.message))?
-            }
+            Protocol::Browser => Box::pin(sign_in::handle_forwarded(api, parts, body, source))
+                .await
+                .map_err(|error| Status::failed_precondition(error.message))?,
         };
         let Ok(response) = encode_response(response).await;
         Ok(response)

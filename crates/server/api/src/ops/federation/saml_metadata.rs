@@ -24,6 +24,6 @@ pub(crate) fn document(provider: &SamlProvider) -> Result<String, SamlError> {
 ///
 /// # Errors
 /// [`SamlError::Malformed`] if it is corrupt or is not identity provider metadata.
-pub fn parse(provider: &SamlProvider) -> Result<SamlMetadata, SamlError> {
+pub(crate) fn parse(provider: &SamlProvider) -> Result<SamlMetadata, SamlError> {
     SamlMetadata::parse(&document(provider)?)
 }

@@ -20,7 +20,10 @@ use crate::{
 ///
 /// # Errors
 /// `NoSuchEntity` if the account has none.
-pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resource, ServiceError> {
+pub(crate) fn find_in_iam<'a>(
+    account: &'a AccountState,
+    arn: &str,
+) -> Result<&'a Resource, ServiceError> {
     let find = |kind: ResourceKind| {
         account.resources(kind).map(|r| &r.value).find(|r| kind.arn(account, "", &r.name) == arn)
     };
@@ -31,7 +34,7 @@ pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resou
 }
 
 /// Returns the URL that a provider redirects to. Each has its own, which prevents mix-up attacks.
-pub fn redirect_url(
+pub(crate) fn redirect_url(
     origin: &str,
     account: AccountId,
     name: &str,
