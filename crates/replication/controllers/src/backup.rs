@@ -211,12 +211,13 @@ pub fn write(
 
 /// Streams one part with the audit log, one batch of blocks at a time.
 pub fn write_audit_log(
+    cluster: Arc<Cluster>,
     log: Arc<AuditLog>,
     mut export: Export,
     backup_id: String,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     async_stream::try_stream! {
-        let (mut writer, start) = Writer::start(log.cluster(), backup_id)?;
+        let (mut writer, start) = Writer::start(&cluster, backup_id)?;
         yield start;
         while let Some(blocks) = export.next_batch(&log).await? {
             let blocks = blocks.iter().map(|block| block.encode_to_vec().into()).collect();

@@ -1,8 +1,9 @@
 //! The state of one request, and a handler's only route to account state.
 //!
 //! [`Context::read`], [`Context::commit`] and [`Context::authorize`] each check a permission before
-//! they return anything. Wider access, through [`Context::api`], fails until a check has passed,
-//! unless the operation's registry row specifies custom authorization.
+//! they return anything. Wider access, through [`Context::current_view`] or a [`ClusterContext`],
+//! fails until a check has passed, unless the operation's registry row specifies custom
+//! authorization.
 
 mod authorize;
 mod commit;
@@ -10,6 +11,7 @@ mod paging;
 mod resource;
 
 use std::{
+    ops::Deref,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -17,12 +19,13 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
-use tidegate_authn::ClusterKey;
+use tidegate_audit_log::AuditLog;
+use tidegate_authn::{ClusterKey, Session};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::{Cluster, config::NodeConfig};
-use tidegate_net::{fair_limiter::Permit, platform::random_id};
+use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
-use tidegate_service::{Caller, Reason, ServiceError};
+use tidegate_service::{Caller, Reason, ServiceError, View};
 
 pub(crate) use self::commit::encoded_condition_keys;
 pub use self::{
@@ -33,7 +36,8 @@ pub use self::{
 use crate::{
     audit::AuditRecord,
     consistency::{Consistency, ConsistencyMetadata, ReadView},
-    forward::{Target, must_forward},
+    forward::{Target, must_forward, sessions::issuing_group},
+    jwks_cache::JwksCache,
     limits::{Cancellation, Limits},
     operation::{Flag, Kind, Operation},
     request::RequestHead,
@@ -144,21 +148,48 @@ impl Context {
         self.cancellation.get().is_some_and(Cancellation::is_cancelled)
     }
 
-    /// Returns the state that all requests share, including every account.
-    ///
-    /// # Errors
-    /// `Internal` if no permission check has passed yet and the registry row does not exempt the
-    /// operation.
-    pub fn api(&self) -> Result<&Arc<Api>, ServiceError> {
+    fn api(&self) -> Result<&Arc<Api>, ServiceError> {
         if !self.operation().has(Flag::CustomAuthorization) {
             self.require_authorization()?;
         }
         Ok(&self.api)
     }
 
-    /// Returns the cluster, under the same condition as [`Self::api`].
-    pub fn cluster(&self) -> Result<&Arc<Cluster>, ServiceError> {
+    fn cluster(&self) -> Result<&Arc<Cluster>, ServiceError> {
         Ok(&self.api()?.cluster)
+    }
+
+    /// Returns this node's current view of every account, whatever the consistency option.
+    ///
+    /// # Errors
+    /// `Internal` if no permission check has passed yet and the registry row does not exempt the
+    /// operation.
+    pub fn current_view(&self) -> Result<Arc<View>, ServiceError> {
+        Ok(self.cluster()?.views.load())
+    }
+
+    /// Returns the audit log, under the same condition as [`Self::current_view`].
+    pub(crate) fn audit_log(&self) -> Result<&Arc<AuditLog>, ServiceError> {
+        Ok(&self.api()?.audit_log)
+    }
+
+    /// Returns the client for OIDC providers, under the same condition as [`Self::current_view`].
+    pub(crate) fn jwks(&self) -> Result<&JwksCache, ServiceError> {
+        Ok(&self.api()?.jwks)
+    }
+
+    /// Runs `work` on a blocking thread, under the same condition as [`Self::current_view`].
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let output = blocking::run(self.cluster()?.platform.as_ref(), work).await;
+        output.map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))
+    }
+
+    /// Returns true if this node votes in `group`.
+    pub(crate) fn is_voter(&self, group: GroupId) -> bool {
+        self.api.cluster.group(group).is_some()
     }
 
     /// Returns the node's configuration.
@@ -209,6 +240,11 @@ impl Context {
         self.api.cluster.platform.wall()
     }
 
+    /// Returns the machine's wall-clock time, which development mode cannot set.
+    pub(crate) fn real_now(&self) -> UnixMillis {
+        self.api.cluster.platform.real_wall()
+    }
+
     /// Returns the monotonic time.
     pub fn monotonic(&self) -> Duration {
         self.api.cluster.platform.monotonic()
@@ -241,7 +277,7 @@ impl Context {
     /// Decrypts a stored secret. A node that lacks the key forwards the request to a voter.
     ///
     /// # Errors
-    /// As for [`Self::api`] and [`Self::forward_to`].
+    /// As for [`Self::current_view`] and [`Self::forward_to`].
     pub(crate) fn open_secret(
         &self,
         account: AccountId,
@@ -267,10 +303,13 @@ impl Context {
         must_forward()
     }
 
-    /// Makes the pipeline replace the handler's response with that of a voter of `group`, if one
-    /// can be reached.
-    pub fn prefer_voter(&self, group: GroupId) {
-        self.state.lock().forward = Some(Target { group, is_optional: true });
+    /// If only this node would accept `session`, makes the pipeline replace the handler's response
+    /// with that of a voter, provided that one can be reached.
+    pub(crate) fn prefer_voter_for(&self, session: &Session) -> Result<(), ServiceError> {
+        if let Some(group) = issuing_group(self.cluster()?, session, self.head.is_forwarded())? {
+            self.state.lock().forward = Some(Target { group, is_optional: true });
+        }
+        Ok(())
     }
 
     /// Keeps `permit` until the request ends, including while it is forwarded.
@@ -307,10 +346,25 @@ impl Context {
     }
 }
 
-/// The pipeline's side of a context.
-impl Context {
+/// A [`Context`] that also reaches the cluster and the state that all requests share.
+///
+/// The pipeline passes it to codecs. Among handlers, only those that administer the cluster or run
+/// the decision engine take it. It cannot be obtained from a `&Context`, which is all that the
+/// registries of the AWS APIs pass to theirs.
+#[derive(Debug)]
+pub struct ClusterContext(Context);
+
+impl Deref for ClusterContext {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.0
+    }
+}
+
+impl ClusterContext {
     pub(crate) fn new(api: &Arc<Api>, head: &Arc<RequestHead>, deadline: Duration) -> Self {
-        Self {
+        Self(Context {
             audit: AuditRecord::begin(api, head),
             api: Arc::clone(api),
             head: Arc::clone(head),
@@ -318,9 +372,22 @@ impl Context {
             caller: OnceLock::new(),
             cancellation: OnceLock::new(),
             state: Mutex::default(),
-        }
+        })
     }
 
+    /// Returns the shared state, under the same condition as [`Context::current_view`].
+    pub(crate) fn api(&self) -> Result<&Arc<Api>, ServiceError> {
+        self.0.api()
+    }
+
+    /// Returns the cluster, under the same condition as [`Context::current_view`].
+    pub(crate) fn cluster(&self) -> Result<&Arc<Cluster>, ServiceError> {
+        self.0.cluster()
+    }
+}
+
+/// The pipeline's side of a context.
+impl Context {
     pub(crate) fn set_caller(&self, caller: Caller, retry_key: Option<String>) -> &Caller {
         self.state.lock().retry_key = retry_key;
         self.caller.get_or_init(|| caller)

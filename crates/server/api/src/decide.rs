@@ -29,7 +29,7 @@ use tidegate_service::{
 use self::external_id::limit_guesses;
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
-    context::Context,
+    context::ClusterContext,
     operation::Queue,
     state::Api,
 };
@@ -270,7 +270,7 @@ impl Api {
 /// `AccessDenied` without `tidegate:Explain` on the principal; `LimitExceeded` if it takes too much
 /// work or is canceled; the errors of a decision.
 pub async fn explain(
-    cx: &Context,
+    cx: &ClusterContext,
     request: &AuthorizationRequest,
 ) -> Result<ExplainedDecision, ServiceError> {
     let mut view = cx.view().await?;
@@ -300,7 +300,7 @@ pub async fn explain(
 /// Like [`explain`], on a given view and without updating metrics. The console uses it to repeat a
 /// decision on earlier states.
 pub fn explain_in(
-    cx: &Context,
+    cx: &ClusterContext,
     view: &View,
     caller: &Caller,
     request: &AuthorizationRequest,
@@ -309,7 +309,7 @@ pub fn explain_in(
 }
 
 fn explain_with_keys(
-    cx: &Context,
+    cx: &ClusterContext,
     view: &View,
     caller: &Caller,
     request: &AuthorizationRequest,

@@ -35,7 +35,7 @@ pub mod sign_in;
 mod state;
 pub mod usage;
 
-pub use context::Context;
+pub use context::{ClusterContext, Context};
 pub use error::ApiError;
 pub use operation::{Flag, Kind, Operation, Queue, Service};
 pub use ops::propagation::read_followers;

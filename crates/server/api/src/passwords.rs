@@ -2,7 +2,7 @@
 
 use tidegate_authn::{Secret, hash_password, verify_password};
 use tidegate_model::AccountState;
-use tidegate_net::blocking;
+
 use tidegate_service::{Reason, ServiceError};
 
 use crate::context::Context;
@@ -18,13 +18,13 @@ async fn run_queued<T: Send + 'static>(
     password: &str,
     work: impl FnOnce(&Secret) -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let (platform, password) = (&cx.cluster()?.platform, Secret::new(password.to_owned()));
+    let password = Secret::new(password.to_owned());
     let permit = cx.limits().password_hashes.acquire(account.id().as_u64()).await;
-    let job = blocking::run(platform.as_ref(), move || {
+    cx.run_blocking(move || {
         let _permit = permit;
         work(&password)
-    });
-    job.await.map_err(internal)
+    })
+    .await
 }
 
 /// Returns true if `password` is one of the user's last `count` passwords.

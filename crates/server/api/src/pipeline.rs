@@ -37,7 +37,7 @@ use self::{detach::Detachable, metrics::Measurement};
 use crate::{
     authenticate::{self, Authenticated},
     consistency::parse_tokens,
-    context::Context,
+    context::{ClusterContext, Context},
     error::ApiError,
     forward::{self, Target},
     operation::{Flag, Kind},
@@ -59,7 +59,7 @@ pub trait Codec: Send + Sync + 'static {
     /// Calls the operation's handler, records its output for the audit log and encodes it.
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         input: Self::Input,
     ) -> BoxFuture<'a, Result<Self::Output, ApiError>>;
 }
@@ -102,7 +102,7 @@ pub async fn run<C: Codec>(
     let (head, codec) = (Arc::new(head), Arc::new(codec));
     let measurement = Measurement::new(&api.cluster, &head, started);
     loop {
-        let cx = Arc::new(Context::new(api, &head, deadline));
+        let cx = Arc::new(ClusterContext::new(api, &head, deadline));
         let attempt = attempt(Arc::clone(api), Arc::clone(&cx), payload, Arc::clone(&codec));
         match Detachable::new(api, cx, attempt).await {
             Attempt::Finished(response) => {
@@ -122,7 +122,7 @@ enum Attempt<T> {
 
 async fn attempt<C: Codec>(
     api: Arc<Api>,
-    cx: Arc<Context>,
+    cx: Arc<ClusterContext>,
     mut payload: Payload,
     codec: Arc<C>,
 ) -> Attempt<C::Output> {
@@ -219,7 +219,7 @@ fn is_administrator(caller: &Caller) -> bool {
 
 async fn execute<C: Codec>(
     api: &Api,
-    cx: &Arc<Context>,
+    cx: &Arc<ClusterContext>,
     codec: Arc<C>,
     input: C::Input,
 ) -> Result<C::Output, ApiError> {

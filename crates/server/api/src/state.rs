@@ -18,7 +18,7 @@ use crate::{
 
 /// The limits and caches for client requests, and handles to the layers below.
 ///
-/// Handlers do not receive it directly: see [`Context::api`](crate::Context::api).
+/// Handlers do not receive it directly: see [`ClusterContext`](crate::ClusterContext).
 pub struct Api {
     /// Replicated state and routing.
     pub cluster: Arc<Cluster>,

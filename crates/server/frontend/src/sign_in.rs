@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, header::REFERRER_POLICY, request::Parts};
 use parking_lot::Mutex;
 use tidegate_api::{
-    Api, ApiError, Context,
+    Api, ApiError, ClusterContext, Context,
     forward::Redirect,
     pipeline::{self, Codec},
     request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
@@ -91,7 +91,7 @@ impl Codec for FormCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         body: Bytes,
     ) -> BoxFuture<'a, Result<Reply, ApiError>> {
         Box::pin(async move {

@@ -129,7 +129,7 @@ impl Context {
     /// Returns a view of the caller's account without checking a permission.
     ///
     /// # Errors
-    /// As for [`Self::api`] and [`ReadView::for_account`].
+    /// As for [`Self::current_view`] and [`ReadView::for_account`].
     pub async fn view(&self) -> Result<ReadView, ServiceError> {
         self.api()?;
         self.consistent_view().await
@@ -141,6 +141,11 @@ impl Context {
         let view = ReadView::for_groups(cluster, &consistency, groups, self.remaining()).await?;
         self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
         Ok(view)
+    }
+
+    /// Returns a view that has every acknowledged write to `groups`. Fails like [`Self::view`].
+    pub(crate) async fn strong_view(&self, groups: &[GroupId]) -> Result<ReadView, ServiceError> {
+        ReadView::for_groups(self.cluster()?, &Consistency::Strong, groups, self.remaining()).await
     }
 
     /// Authorizes `action` on `resource`: `*`, or an ARN taken from the cluster's own records.

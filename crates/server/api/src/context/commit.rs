@@ -247,7 +247,7 @@ impl Context {
     /// do not trust it to have authenticated the client.
     ///
     /// # Errors
-    /// As for [`Self::api`] and [`Self::commit`].
+    /// As for [`Self::current_view`] and [`Self::commit`].
     pub async fn submit(
         &self,
         group: GroupId,

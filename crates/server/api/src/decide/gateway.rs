@@ -24,7 +24,7 @@ use self::audit::Recorder;
 use super::{AuthorizationRequest, INLINE_STEPS, QUEUED_STEPS, YIELD_STEPS, record};
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
-    context::Context,
+    context::ClusterContext,
     error::ApiError,
     operation::Queue,
     state::Api,
@@ -107,7 +107,7 @@ impl Client {
     /// Authenticates the holder of `credential` in a view that satisfies `consistency`. `verify`
     /// checks its signatures. A node that lacks the secret forwards the call to a voter.
     pub(crate) async fn authenticate(
-        cx: &Context,
+        cx: &ClusterContext,
         credential: &RelayedCredential,
         source: Option<IpAddr>,
         consistency: &Consistency,
@@ -151,7 +151,7 @@ impl Client {
     /// Admits an anonymous client. Its work is charged to the owner of the first registered
     /// resource, whose policy determines the cost.
     pub(crate) async fn anonymous(
-        cx: &Context,
+        cx: &ClusterContext,
         requests: &[Permission],
         consistency: &Consistency,
     ) -> Result<Self, Failure> {
@@ -169,7 +169,7 @@ impl Client {
     /// last-used data, and records the decisions.
     pub(crate) async fn decide(
         self,
-        cx: &Context,
+        cx: &ClusterContext,
         origin: &ClientRequest,
         requests: Vec<Permission>,
     ) -> Result<(Vec<Result<GatewayDecision, ServiceError>>, ConsistencyMetadata), ServiceError>
@@ -212,7 +212,10 @@ impl Client {
     }
 }
 
-async fn directory_view(cx: &Context, consistency: &Consistency) -> Result<ReadView, ServiceError> {
+async fn directory_view(
+    cx: &ClusterContext,
+    consistency: &Consistency,
+) -> Result<ReadView, ServiceError> {
     ReadView::for_groups(cx.cluster()?, consistency, &[GroupId::DIRECTORY], cx.remaining()).await
 }
 

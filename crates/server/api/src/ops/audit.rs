@@ -22,7 +22,10 @@ use tidegate_proto::audit::v1 as pb;
 use tidegate_service::{Reason, ServiceError};
 
 use super::wire::{self, MessageStream};
-use crate::{context::Context, error::ApiError};
+use crate::{
+    context::{ClusterContext, Context},
+    error::ApiError,
+};
 
 const LOOKUP_EVENTS: &str = "cloudtrail:LookupEvents";
 /// The largest page of events.
@@ -42,7 +45,7 @@ fn authorize<'cx>(
     account: &str,
     action: &str,
 ) -> Result<(&'cx Arc<AuditLog>, AuditReader), ServiceError> {
-    let log = &cx.api()?.audit_log;
+    let log = cx.audit_log()?;
     Ok((log, AuditReader::authorize(log, cx.caller()?, account, action, "*")?))
 }
 
@@ -75,14 +78,15 @@ pub(crate) async fn lookup_events(
 }
 
 pub(crate) async fn follow_events(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::FollowEventsRequest,
 ) -> Result<MessageStream<pb::FollowEventsResponse>, ApiError> {
     let pb::FollowEventsRequest { account_id, lookup_attributes } = request;
     let (log, reader) = authorize(cx, &account_id, LOOKUP_EVENTS)?;
     let search = Search { attributes: parse_attributes(lookup_attributes), ..Search::default() };
     let filter = Filter { times: 0..=u64::MAX, ..reader.filter(log, &search)? };
-    let (log, mut caller) = (Arc::clone(log), cx.caller()?.clone());
+    let (log, cluster) = (Arc::clone(log), Arc::clone(cx.cluster()?));
+    let mut caller = cx.caller()?.clone();
     let permit = log.follower_permit(caller.account.as_u64()).ok_or_else(|| {
         ServiceError::new(
             Reason::Overloaded,
@@ -92,7 +96,7 @@ pub(crate) async fn follow_events(
     let mut caveat = coverage::for_decisions(&log, &filter).map(|caveat| caveat.to_string());
     let mut row = log.with_archive(Archive::last_row).await?;
     Ok(Box::pin(async_stream::try_stream! {
-        let (_permit, cluster, mut reported_gaps) = (permit, log.cluster(), None);
+        let (_permit, mut reported_gaps) = (permit, None);
         loop {
             let gaps = gaps(&log);
             if reported_gaps.replace(gaps.clone()).as_ref() != Some(&gaps) {
@@ -150,7 +154,7 @@ pub(crate) async fn list_sinks(
     request: pb::ListSinksRequest,
 ) -> Result<pb::ListSinksResponse, ApiError> {
     let (log, reader) = authorize(cx, &request.account_id, "cloudtrail:DescribeTrails")?;
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     // Keyed by whether the account owns the sink, and by its name.
     let mut sinks = BTreeMap::new();
     let account = view.account(reader.account()).ok();

@@ -4,7 +4,7 @@ use tidegate_authzen::{Evaluation, Principal};
 use tidegate_service::ServiceError;
 
 use crate::{
-    context::Context,
+    context::ClusterContext,
     decide::{AuthorizationRequest, Decisions, ExternalSubject},
 };
 
@@ -13,7 +13,7 @@ use crate::{
 /// # Errors
 /// Those of [`Api::decide`](crate::Api::decide).
 pub async fn evaluate(
-    cx: &Context,
+    cx: &ClusterContext,
     evaluations: Vec<Result<Evaluation, ServiceError>>,
 ) -> Result<Decisions, ServiceError> {
     let (api, mut caller) = (cx.api()?, cx.caller()?.clone());

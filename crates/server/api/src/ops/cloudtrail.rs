@@ -71,7 +71,7 @@ pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, 
 
 pub(crate) async fn list_public_keys(cx: &Context, input: &Value) -> Result<Value, ApiError> {
     let (log, _) = authorize(cx, "*")?;
-    let now = cx.cluster()?.platform.real_wall().0;
+    let now = cx.real_now().0;
     let start = time(input, "StartTime")?.unwrap_or(now);
     let end = time(input, "EndTime")?.unwrap_or(now);
     let keys = log.with_archive(Archive::public_keys).await?.into_iter();
@@ -171,13 +171,13 @@ fn authorize<'cx>(
     cx: &'cx Context,
     resource: &str,
 ) -> Result<(&'cx AuditLog, AuditReader), ServiceError> {
-    let log = &cx.api()?.audit_log;
+    let log = cx.audit_log()?;
     Ok((log, AuditReader::authorize(log, cx.caller()?, "", &cx.operation().action(), resource)?))
 }
 
 /// Returns `output`, and sets [`GAPS_HEADER`] if any node's events may be missing.
 fn respond(cx: &Context, output: Value) -> Result<Value, ApiError> {
-    let gaps = pull::gaps(&cx.api()?.audit_log);
+    let gaps = pull::gaps(cx.audit_log()?);
     if !gaps.is_empty() {
         let nodes: Vec<String> = gaps.iter().map(|(node, ..)| node.to_string()).collect();
         cx.set_header(GAPS_HEADER, &nodes.join(","));
@@ -196,7 +196,7 @@ impl Trail {
         let statuses = sinks.into_iter().map(|(_, status)| status);
         let mut statuses: Vec<_> = statuses.filter(|status| !status.bucket.is_empty()).collect();
         if statuses.is_empty() {
-            let view = cx.cluster()?.views.load();
+            let view = cx.current_view()?;
             let region = view.directory.nodes().next().map(|node| node.region.clone());
             statuses.push(SinkStatus {
                 name: DEFAULT_TRAIL.to_owned(),
@@ -215,7 +215,7 @@ impl Trail {
     /// Finds a trail by name or ARN, and authorizes the operation on it (on `*` if there is none).
     async fn find(cx: &Context, name: &str) -> Result<Self, ServiceError> {
         let find = |trails: Vec<Self>| trails.into_iter().find(|trail| trail.has_name(name));
-        let unredacted = sinks::statuses(&cx.api()?.audit_log, cx.caller()?.account).await?;
+        let unredacted = sinks::statuses(cx.audit_log()?, cx.caller()?.account).await?;
         let arn = find(Self::all(cx, unredacted)?).map(|trail| trail.arn);
         let (log, reader) = authorize(cx, arn.as_deref().unwrap_or("*"))?;
         find(Self::all(cx, reader.sinks(log).await?)?)

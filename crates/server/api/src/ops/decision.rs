@@ -14,13 +14,13 @@ use tidegate_service::ServiceError;
 
 use super::wire::{self, MessageStream};
 use crate::{
-    context::Context,
+    context::ClusterContext,
     decide::{self, AuthorizationRequest, Decisions, ExplainedDecision},
     error::ApiError,
 };
 
 pub(crate) async fn authorize(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::AuthorizeRequest,
 ) -> Result<pb::AuthorizeResponse, ApiError> {
     let Decisions { mut results, metadata } =
@@ -34,7 +34,7 @@ pub(crate) async fn authorize(
 }
 
 pub(crate) async fn batch_authorize(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::BatchAuthorizeRequest,
 ) -> Result<pb::BatchAuthorizeResponse, ApiError> {
     let Decisions { results, metadata } =
@@ -46,14 +46,14 @@ pub(crate) async fn batch_authorize(
 }
 
 pub(crate) async fn authorize_stream(
-    cx: &Context,
+    cx: &ClusterContext,
     input: MessageStream<pb::AuthorizeStreamRequest>,
 ) -> Result<MessageStream<pb::AuthorizeStreamResponse>, ApiError> {
     Ok(stream::responses(Arc::clone(cx.api()?), cx.caller()?.clone(), input).boxed())
 }
 
 pub(crate) async fn explain(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::ExplainRequest,
 ) -> Result<pb::ExplainResponse, ApiError> {
     let request = to_request(input.request.ok_or_else(missing_request)?);
@@ -72,7 +72,7 @@ pub(crate) async fn explain(
 }
 
 pub(crate) async fn plan_resources(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::PlanResourcesRequest,
 ) -> Result<pb::PlanResourcesResponse, ApiError> {
     let request = to_request(input.request.ok_or_else(missing_request)?);
@@ -86,7 +86,7 @@ pub(crate) async fn plan_resources(
 }
 
 async fn decide_all(
-    cx: &Context,
+    cx: &ClusterContext,
     requests: Vec<AuthorizationRequest>,
     consistency: Option<&WireConsistency>,
 ) -> Result<Decisions, ServiceError> {

@@ -60,7 +60,7 @@ async fn view_of_account(
     cx: &Context,
     account: AccountId,
 ) -> Result<(ReadView, [GroupId; 2]), ApiError> {
-    let group = cx.cluster()?.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY);
+    let group = cx.current_view()?.group_of(account).unwrap_or(GroupId::DIRECTORY);
     let groups = [GroupId::DIRECTORY, group];
     Ok((cx.view_of(&groups).await?, groups))
 }

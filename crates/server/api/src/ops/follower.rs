@@ -19,7 +19,7 @@ use self::session::Session;
 use super::wire::MessageStream;
 use crate::{
     consistency::wait_for_positions,
-    context::Context,
+    context::ClusterContext,
     error::ApiError,
     followers::{FollowerStatus, SentView},
 };
@@ -41,7 +41,7 @@ fn public_id(secret: &str) -> String {
 }
 
 pub(crate) async fn follow(
-    cx: &Context,
+    cx: &ClusterContext,
     mut input: MessageStream<pb::FollowRequest>,
 ) -> Result<MessageStream<pb::FollowResponse>, ApiError> {
     cx.authorize(ACTION, "*")?;

@@ -11,7 +11,7 @@ use tidegate_service::{Caller, Reason, ServiceError};
 use super::wire;
 use crate::{
     consistency::Consistency,
-    context::Context,
+    context::ClusterContext,
     decide::{
         AuthorizationRequest,
         gateway::{Client, ClientRequest, Failure, Permission},
@@ -25,7 +25,7 @@ const PERMISSIONS_MAX: usize = 2_048;
 const SIGNATURES_MAX: usize = 1_025;
 
 pub(crate) async fn authorize_signed_request(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::AuthorizeSignedRequestRequest,
 ) -> Result<pb::AuthorizeSignedRequestResponse, ApiError> {
     cx.authorize_operator("tidegate:AuthorizeSignedRequest", "*")?;
@@ -60,7 +60,7 @@ pub(crate) async fn authorize_signed_request(
             if let (Failure::Client(error), Some(key)) = (&failure, access_key) {
                 let (key, error) =
                     (tidegate_audit::truncate_text(&key), ApiError::from(error.clone()));
-                cx.api()?.audit_log.count_failure(&origin.address, &key, error.aws().code);
+                cx.audit_log()?.count_failure(&origin.address, &key, error.aws().code);
             }
             let rejection = Some(to_rejection(failure)?);
             return Ok(pb::AuthorizeSignedRequestResponse { rejection, ..Default::default() });
@@ -86,7 +86,7 @@ pub(crate) async fn authorize_signed_request(
 }
 
 pub(crate) async fn verify_signatures(
-    cx: &Context,
+    cx: &ClusterContext,
     input: pb::VerifySignaturesRequest,
 ) -> Result<pb::VerifySignaturesResponse, ApiError> {
     cx.authorize_operator("tidegate:VerifySignatures", "*")?;
@@ -96,7 +96,7 @@ pub(crate) async fn verify_signatures(
         let message = format!("a request needs a credential and 1 to {SIGNATURES_MAX} signatures");
         return Err(ApiError::invalid(message));
     };
-    let now = cx.cluster()?.platform.real_wall();
+    let now = cx.real_now();
     let verify = |credential: &RelayedCredential, key: &SigningKey| {
         signed.iter().try_for_each(|signed| {
             credential.verify_chunk(key, &signed.string_to_sign, &signed.signature, now)
@@ -108,7 +108,7 @@ pub(crate) async fn verify_signatures(
 }
 
 async fn authenticate(
-    cx: &Context,
+    cx: &ClusterContext,
     credential: pb::Credential,
     source: Option<IpAddr>,
     consistency: &Consistency,

@@ -23,7 +23,12 @@ use tokio::sync::oneshot;
 use self::followers::FollowerUpdate;
 pub use self::followers::read_followers;
 use super::wire::{self, MessageStream};
-use crate::{consistency::parse_tokens, context::Context, error::ApiError, state::Api};
+use crate::{
+    consistency::parse_tokens,
+    context::{ClusterContext, Context},
+    error::ApiError,
+    state::Api,
+};
 
 /// How often coverage is polled. Arrivals that this node learns of from digests raise no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,7 +38,7 @@ const GOSSIP_TIMEOUT: Duration = Duration::from_secs(1);
 const FOLLOWER_IDS_MAX: usize = 4_096;
 
 pub(crate) async fn wait(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::WaitForPropagationRequest,
 ) -> Result<MessageStream<pb::WaitForPropagationResponse>, ApiError> {
     cx.authorize("tidegate:WaitForPropagation", "*")?;
@@ -66,7 +71,7 @@ pub(crate) async fn wait(
 }
 
 pub(crate) async fn watch(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::WatchPropagationRequest,
 ) -> Result<MessageStream<pb::WatchPropagationResponse>, ApiError> {
     cx.authorize(watch::ACTION, "*")?;
@@ -74,7 +79,7 @@ pub(crate) async fn watch(
 }
 
 pub(crate) async fn list_followers(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ListFollowersRequest,
 ) -> Result<pb::ListFollowersResponse, ApiError> {
     cx.authorize("tidegate:ListFollowers", "*")?;
@@ -94,7 +99,7 @@ pub(crate) async fn list_followers(
 
 /// Returns the account whose followers a request is about. Only operators may name another's.
 fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
-    let (view, caller) = (cx.cluster()?.views.load(), cx.caller()?);
+    let (view, caller) = (cx.current_view()?, cx.caller()?);
     if text.is_empty() {
         return Ok(caller.account);
     }
@@ -110,7 +115,7 @@ fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
 }
 
 pub(crate) async fn get_replication_status(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::GetReplicationStatusRequest,
 ) -> Result<pb::GetReplicationStatusResponse, ApiError> {
     cx.authorize("tidegate:GetReplicationStatus", "*")?;

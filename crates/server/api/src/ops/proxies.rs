@@ -10,7 +10,7 @@ use tidegate_service::{AuthorizationResponse, Caller, Reason, ServiceError};
 
 use crate::{
     consistency::{Consistency, ConsistencyMetadata},
-    context::Context,
+    context::ClusterContext,
     decide::{AuthorizationRequest, Decisions},
     error::ApiError,
     pipeline::count_error,
@@ -18,7 +18,7 @@ use crate::{
 
 /// Decides `request` for an authenticated client, within the limits of the client's account.
 async fn decide(
-    cx: &Context,
+    cx: &ClusterContext,
     client: &mut Caller,
     request: AuthorizationRequest,
     consistency: &Consistency,
@@ -50,13 +50,13 @@ fn is_node_failure(error: &ApiError) -> bool {
 }
 
 /// Counts an error that the pipeline does not see, because the protocol reports it as a result.
-fn count_rejection(cx: &Context, error: &ApiError) -> Result<(), ServiceError> {
+fn count_rejection(cx: &ClusterContext, error: &ApiError) -> Result<(), ServiceError> {
     count_error(cx.api()?, error);
     Ok(())
 }
 
 /// Adds a failed authentication to the audit log's aggregated failures.
-fn count_failure(cx: &Context, access_key: &str, error: &ApiError) {
+fn count_failure(cx: &ClusterContext, access_key: &str, error: &ApiError) {
     if let Ok(api) = cx.api() {
         let address = cx.head().source.address.to_string();
         let access_key = tidegate_audit::truncate_text(access_key);

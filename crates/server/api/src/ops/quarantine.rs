@@ -24,14 +24,18 @@ use super::{
     propagation::{Progress, parse_timeout, track, track_with_followers},
     wire::{self, MessageStream},
 };
-use crate::{consistency::ReadView, context::Context, error::ApiError};
+use crate::{
+    consistency::ReadView,
+    context::{ClusterContext, Context},
+    error::ApiError,
+};
 
 /// The number of hexadecimal digits in a quarantine ID.
 const ID_DIGITS: usize = 32;
 
 /// Quarantines a target, and then streams each node's acknowledgment.
 pub(crate) async fn create(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::QuarantineRequest,
 ) -> Result<MessageStream<pb::QuarantineResponse>, ApiError> {
     let (cluster, caller) = (cx.cluster()?, cx.caller()?);
@@ -87,7 +91,7 @@ pub(crate) async fn create(
 }
 
 pub(crate) async fn list(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ListQuarantinesRequest,
 ) -> Result<pb::ListQuarantinesResponse, ApiError> {
     let (view, caller) = (ReadView::current(cx.cluster()?), cx.caller()?);
@@ -114,7 +118,7 @@ pub(crate) async fn lift(
 ) -> Result<pb::LiftQuarantineResponse, ApiError> {
     let caller = cx.caller()?;
     let account = parse_account(&request.account_id)?.unwrap_or(caller.account);
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     let command = service::lift(&view, caller, account, &request.quarantine_ids)?;
     // Another account's Raft group cannot look up the caller when it applies the command.
     let caller = if account == caller.account {
@@ -127,11 +131,11 @@ pub(crate) async fn lift(
 }
 
 pub(crate) async fn revoke_sessions_before(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::RevokeSessionsBeforeRequest,
 ) -> Result<pb::RevokeSessionsBeforeResponse, ApiError> {
     let before = request.issued_before.as_ref().map(wire::parse_timestamp).transpose()?;
-    let (view, node, now) = (cx.cluster()?.views.load(), cx.node(), cx.now());
+    let (view, node, now) = (cx.current_view()?, cx.node(), cx.now());
     let (account, revocation) =
         service::revoke_sessions_before(&view, cx.caller()?, &request.role_arn, before, node, now)?;
     let (account_id, role) = (account.as_u64(), &revocation.role);
@@ -156,7 +160,7 @@ pub(crate) async fn revoke_sessions_before(
 /// Appends a record to the node-local log and returns its position. The record is visible at this
 /// node on return; waiting for other nodes would fail during a partition.
 async fn append(
-    cx: &Context,
+    cx: &ClusterContext,
     key: NodeLocalKey,
     value: &impl Message,
 ) -> Result<Clock, ServiceError> {

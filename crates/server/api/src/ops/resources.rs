@@ -26,7 +26,7 @@ const CLAIM_ID_BYTES_MAX: usize = 64;
 /// Applies the limits of the resource's owner to an operator's request, and the caller's own to any
 /// other. One gateway serves every account, so they would all share its limits.
 fn charge(cx: &Context, owner: Option<AccountId>) -> Result<(), ApiError> {
-    let (view, caller) = (cx.cluster()?.views.load(), cx.caller()?);
+    let (view, caller) = (cx.current_view()?, cx.caller()?);
     let owner = owner.filter(|owner| {
         *owner != caller.account
             && is_operator(&view, caller)
@@ -36,7 +36,7 @@ fn charge(cx: &Context, owner: Option<AccountId>) -> Result<(), ApiError> {
         cx.audit().charge_to(owner.as_u64())?;
     }
     let account = owner.unwrap_or(caller.account);
-    let permit = cx.api()?.limits.registry_calls.try_acquire(account.as_u64());
+    let permit = cx.limits().registry_calls.try_acquire(account.as_u64());
     cx.hold(permit.ok_or_else(ApiError::throttled)?);
     Ok(())
 }
@@ -157,7 +157,7 @@ pub(crate) async fn put_policy(
     let document = request.policy;
     check_resource_policy(&write.arn, &document)?;
     aws::check(&document, PolicyKind::Resource).map_err(|error| Rejection::malformed(&error))?;
-    let analysis = cx.api()?.limits.queues.run(Queue::Analysis, write.owner, |_| async move {
+    let analysis = cx.limits().queues.run(Queue::Analysis, write.owner, |_| async move {
         // The result does not depend on the resource type. An unknown result counts as public.
         let is_public = !matches!(
             checks::no_public_access(&document, "AWS::S3::Bucket"),
@@ -204,9 +204,11 @@ pub(crate) async fn get(
 ) -> Result<pb::GetResourceResponse, ApiError> {
     cx.authorize("tidegate:GetResource", "*")?;
     let arn = ResourceArn::parse(&request.arn)?;
-    let views = &cx.cluster()?.views;
-    let owner =
-        views.load().directory.registered_resource(arn.as_str()).map(RegisteredResource::owner);
+    let owner = cx
+        .current_view()?
+        .directory
+        .registered_resource(arn.as_str())
+        .map(RegisteredResource::owner);
     charge(cx, owner.or_else(|| AccountId::in_arn(arn.as_str())))?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let caller = cx.caller()?;

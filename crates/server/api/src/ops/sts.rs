@@ -15,7 +15,6 @@ use tidegate_service::{
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    forward::sessions::issuing_group,
     ops::{iam::shapes, mfa_codes},
 };
 
@@ -132,9 +131,7 @@ pub(crate) fn credentials(
     session: &Session,
     token: &str,
 ) -> Result<Fields, ApiError> {
-    if let Some(group) = issuing_group(cx.cluster()?, session, cx.head().is_forwarded())? {
-        cx.prefer_voter(group);
-    }
+    cx.prefer_voter_for(session)?;
     Ok(Fields::new()
         .with("AccessKeyId", &*session.access_key_id)
         .with("SecretAccessKey", session.secret.expose())
@@ -150,7 +147,7 @@ pub(crate) fn duration_seconds(input: &Fields) -> u32 {
 
 /// Returns the Raft groups that hold the caller's account and `other`.
 fn groups_of(cx: &Context, other: Option<AccountId>) -> Result<Vec<GroupId>, ApiError> {
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     let mut groups = view.groups_of(cx.caller()?.account);
     for group in other.iter().flat_map(|account| view.groups_of(*account)) {
         if !groups.contains(&group) {

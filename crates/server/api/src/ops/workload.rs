@@ -17,7 +17,6 @@ use super::wire;
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    forward::sessions::issuing_group,
 };
 
 /// The number of hexadecimal digits in an instance ID, as in EC2.
@@ -89,8 +88,7 @@ pub(crate) async fn get_role_credentials(
 ) -> Result<pb::GetRoleCredentialsResponse, ApiError> {
     let secret = InstanceSecret::parse(&request.instance_secret)
         .map_err(|error| ServiceError::new(Reason::InvalidClientTokenId, error.to_string()))?;
-    let cluster = cx.cluster()?;
-    let group = cluster.views.load().group_of(secret.account).unwrap_or(GroupId::DIRECTORY);
+    let group = cx.current_view()?.group_of(secret.account).unwrap_or(GroupId::DIRECTORY);
     let view = cx.view_of(&[GroupId::DIRECTORY, group]).await?;
     let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
     let (now, seconds) = (cx.now(), request.duration_seconds);
@@ -108,9 +106,7 @@ pub(crate) async fn get_role_credentials(
     }
     let issued = issued?;
     let session = &issued.session;
-    if let Some(group) = issuing_group(cluster, session, cx.head().is_forwarded())? {
-        cx.prefer_voter(group);
-    }
+    cx.prefer_voter_for(session)?;
     let (instance_profile_arn, instance_profile_id) = issued.profile;
     Ok(pb::GetRoleCredentialsResponse {
         duration_seconds: u32::try_from(session.expires.saturating_sub(now.0) / 1_000)

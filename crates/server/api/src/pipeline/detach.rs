@@ -9,14 +9,14 @@ use std::{
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 
-use crate::{context::Context, state::Api};
+use crate::{context::ClusterContext, state::Api};
 
 /// A request's future. Dropping it cancels the request, unless it has proposed a change: then the
 /// rest runs as a task. That task still holds the request's permits and ends at its deadline, so
 /// disconnecting gains a client nothing.
 pub(super) struct Detachable<'a, T: 'static> {
     api: &'a Arc<Api>,
-    cx: Arc<Context>,
+    cx: Arc<ClusterContext>,
     /// `None` once it has completed.
     future: Option<BoxFuture<'static, T>>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Detachable<'a, T: 'static> {
 impl<'a, T> Detachable<'a, T> {
     pub(super) fn new(
         api: &'a Arc<Api>,
-        cx: Arc<Context>,
+        cx: Arc<ClusterContext>,
         future: impl Future<Output = T> + Send + 'static,
     ) -> Self {
         Self { api, cx, future: Some(Box::pin(future)) }

@@ -9,7 +9,7 @@ use prost::Message;
 use super::{Route, operation};
 pub use crate::ops::wire::MessageStream;
 use crate::{
-    context::Context,
+    context::ClusterContext,
     error::ApiError,
     operation::Operation,
     ops::{
@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// A handler function from `I` to `O`.
-pub type Call<I, O> = for<'a> fn(&'a Context, I) -> BoxFuture<'a, Result<O, ApiError>>;
+/// A handler function from `I` to `O`. Most handlers take only the [`Context`](crate::Context).
+pub type Call<I, O> = for<'a> fn(&'a ClusterContext, I) -> BoxFuture<'a, Result<O, ApiError>>;
 
 /// A handler that takes and returns encoded messages, without gRPC's length prefix.
 #[derive(Clone, Copy, Debug)]

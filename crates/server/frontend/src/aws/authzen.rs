@@ -6,7 +6,7 @@ use http::{
 };
 use serde_json::Value;
 use tidegate_api::{
-    Api, ApiError, Context, Operation,
+    Api, ApiError, ClusterContext, Context, Operation,
     decide::Decisions,
     ops,
     pipeline::Codec,
@@ -91,7 +91,7 @@ impl Codec for AuthzenCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         Request { mode, evaluations }: Request,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {

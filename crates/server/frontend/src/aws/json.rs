@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use http::{StatusCode, request::Parts};
 use serde_json::{Value, json};
 use tidegate_api::{
-    ApiError, Context, Operation, Service,
+    ApiError, ClusterContext, Context, Operation, Service,
     authenticate::TARGET_HEADER,
     pipeline::Codec,
     registry::{Route, cloudtrail},
@@ -85,7 +85,7 @@ impl Codec for JsonCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         input: Value,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {

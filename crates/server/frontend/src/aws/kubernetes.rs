@@ -5,7 +5,7 @@ use http::{Method, StatusCode, request::Parts};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_api::{
-    ApiError, Context,
+    ApiError, ClusterContext, Context,
     ops::proxies::kubernetes::{self, KubernetesCluster, Review, User},
     pipeline::Codec,
     request::{Payload, split_endpoint_path},
@@ -67,7 +67,7 @@ impl Codec for TokenReviewCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (cluster, review): Self::Input,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts};
 use tidegate_api::{
-    Api, ApiError, Context, Flag, Operation,
+    Api, ApiError, ClusterContext, Context, Flag, Operation,
     pipeline::Codec,
     registry::{Route, aws},
     request::Payload,
@@ -111,7 +111,7 @@ impl Codec for QueryCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (operation_ref, input): Self::Input,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use http::{StatusCode, request::Parts};
 use tidegate_api::{
-    ApiError, Context, Operation, Service,
+    ApiError, ClusterContext, Context, Operation, Service,
     authenticate::read_aws_signature,
     pipeline::Codec,
     registry::{Route, access_analyzer},
@@ -80,7 +80,7 @@ impl Codec for RestJsonCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (handler, input): Self::Input,
     ) -> BoxFuture<'a, Result<HttpResponse, ApiError>> {
         Box::pin(async move {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::BoxFuture;
 use tidegate_api::{
-    ApiError, Context, Kind, Operation, Service,
+    ApiError, ClusterContext, Context, Kind, Operation, Service,
     context::ResourceRef,
     decide::{self, AuthorizationRequest},
     pipeline::{self, Codec, Outcome},
@@ -86,13 +86,13 @@ impl Codec for ReadAccount {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (): (),
     ) -> BoxFuture<'a, Result<Snapshot, ApiError>> {
         Box::pin(async move {
             let (_, account) =
                 cx.read(self.0.map_or(ResourceRef::Account, ResourceRef::All)).await?;
-            Ok(Snapshot::new(account, cx.cluster()?.views.load(), cx.now()))
+            Ok(Snapshot::new(account, cx.current_view()?, cx.now()))
         })
     }
 }
@@ -122,7 +122,7 @@ impl Codec for Explain {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (): (),
     ) -> BoxFuture<'a, Result<ExplainedDecision, ApiError>> {
         Box::pin(async move {
@@ -141,7 +141,7 @@ impl Explain {
     /// Returns whether the request was allowed at an earlier position; `None` if that is unknown.
     fn was_allowed(
         &self,
-        cx: &Context,
+        cx: &ClusterContext,
         view: &View,
         caller: &Caller,
         position: u64,

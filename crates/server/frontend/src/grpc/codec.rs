@@ -7,7 +7,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, Value};
 use tidegate_api::{
-    ApiError, Context, Flag, Kind,
+    ApiError, ClusterContext, Context, Flag, Kind,
     ops::wire::{self, MessageStream},
     pipeline::Codec,
     registry::{aws, rpc},
@@ -66,7 +66,7 @@ impl Codec for GrpcCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         (method, input): Self::Input,
     ) -> BoxFuture<'a, Result<ResponseBody, ApiError>> {
         Box::pin(dispatch(cx, method, input))
@@ -122,7 +122,11 @@ impl GrpcCodec {
     }
 }
 
-async fn dispatch(cx: &Context, method: &Method, input: Input) -> Result<ResponseBody, ApiError> {
+async fn dispatch(
+    cx: &ClusterContext,
+    method: &Method,
+    input: Input,
+) -> Result<ResponseBody, ApiError> {
     match input {
         Input::Unary(handler, request) => {
             let response = handler(cx, request).await?;

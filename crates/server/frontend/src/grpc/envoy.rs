@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use prost::Message as _;
 use tidegate_api::{
-    ApiError, Context,
+    ApiError, ClusterContext, Context,
     consistency::ConsistencyMetadata,
     ops::proxies::envoy::{self, ClientRequest, Verdict},
     pipeline::Codec,
@@ -47,7 +47,7 @@ impl Codec for CheckCodec {
 
     fn dispatch<'a>(
         &'a self,
-        cx: &'a Context,
+        cx: &'a ClusterContext,
         request: Self::Input,
     ) -> BoxFuture<'a, Result<ResponseBody, ApiError>> {
         Box::pin(async move {

@@ -15,7 +15,11 @@ use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View, creators_in_account};
 
 use super::confirm_operator;
-use crate::{context::Context, error::ApiError, ops::wire};
+use crate::{
+    context::{ClusterContext, Context},
+    error::ApiError,
+    ops::wire,
+};
 
 /// The smallest generated account ID.
 const GENERATED_ID_FIRST: u64 = 1_000;
@@ -23,7 +27,7 @@ const GENERATED_ID_FIRST: u64 = 1_000;
 const GENERATED_IDS: u64 = 999_999_999_000;
 
 pub(crate) async fn create(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::CreateAccountRequest,
 ) -> Result<pb::CreateAccountResponse, ApiError> {
     let action = "tidegate:CreateAccount";
@@ -111,7 +115,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn delete(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::DeleteAccountRequest,
 ) -> Result<pb::DeleteAccountResponse, ApiError> {
     let id = parse_account_id(&request.account_id)?;
@@ -142,7 +146,10 @@ pub(crate) fn parse_account_id(text: &str) -> Result<AccountId, ApiError> {
     text.parse().map_err(|error: AccountIdError| ApiError::invalid(error.to_string()))
 }
 
-async fn wait_until_created(cx: &Context, reserved: &AccountPlacement) -> Result<(), ApiError> {
+async fn wait_until_created(
+    cx: &ClusterContext,
+    reserved: &AccountPlacement,
+) -> Result<(), ApiError> {
     let id = AccountId::from_u64(reserved.account)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
@@ -155,7 +162,7 @@ async fn wait_until_created(cx: &Context, reserved: &AccountPlacement) -> Result
 /// Waits until a controller has finished the change, and makes the response's token cover
 /// what it wrote to `groups`. Fails with `timeout_message` if the deadline passes first.
 pub(crate) async fn wait_for_controller(
-    cx: &Context,
+    cx: &ClusterContext,
     is_finished: impl Fn(&View) -> bool,
     groups: &[GroupId],
     timeout_message: String,

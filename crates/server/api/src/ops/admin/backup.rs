@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    context::Context,
+    context::{ClusterContext, Context},
     error::ApiError,
     ops::wire::{self, MessageStream},
 };
@@ -39,7 +39,7 @@ fn not_ready(message: String) -> ApiError {
 }
 
 pub(crate) async fn create(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::CreateBackupRequest,
 ) -> Result<MessageStream<pb::CreateBackupResponse>, ApiError> {
     cx.authorize_operator(ACTION, "*")?;
@@ -70,18 +70,18 @@ pub(crate) async fn record(
 ) -> Result<pb::RecordBackupResponse, ApiError> {
     cx.authorize_operator(ACTION, "*")?;
     let caller = cx.confirm(ACTION, "*").await?;
-    let command = RecordBackup { time: cx.cluster()?.platform.real_wall().0 };
+    let command = RecordBackup { time: cx.real_now().0 };
     let result = cx.commit_to_directory(&caller, Command::RecordBackup(command)).await?;
     Ok(pb::RecordBackupResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
 /// Returns the fields of the first message, and the part with the audit log.
 async fn audit_log(
-    cx: &Context,
+    cx: &ClusterContext,
     since: UnixMillis,
     request: pb::CreateBackupRequest,
 ) -> Result<(pb::CreateBackupResponse, Chunks), ApiError> {
-    let (log, node) = (Arc::clone(&cx.api()?.audit_log), cx.node());
+    let (log, node) = (Arc::clone(cx.audit_log()?), cx.node());
     let export = Export::prepare(&log, since.0.min(u64::MAX / 2)).await?;
     let evicted = export
         .evicted_before(&log)
@@ -95,13 +95,14 @@ async fn audit_log(
     warnings.extend(export.unsynced.iter().map(|peer| {
         format!("the latest audit events of {peer} may be missing: {node} has not synced with it")
     }));
-    let chunks = backup::write_audit_log(log, export, request.backup_id).boxed();
+    let cluster = Arc::clone(cx.cluster()?);
+    let chunks = backup::write_audit_log(cluster, log, export, request.backup_id).boxed();
     Ok((pb::CreateBackupResponse { warnings, ..Default::default() }, chunks))
 }
 
 /// Returns the fields of the first message, and the part with the requested Raft groups.
 async fn raft_groups(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::CreateBackupRequest,
 ) -> Result<(pb::CreateBackupResponse, Chunks), ApiError> {
     let cluster = Arc::clone(cx.cluster()?);

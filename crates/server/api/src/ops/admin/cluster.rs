@@ -13,10 +13,15 @@ use tidegate_replica::GroupId;
 use tidegate_service::check;
 
 use super::{commit_as_operator, confirm_operator, development, disconnects};
-use crate::{consistency::ReadView, context::Context, error::ApiError, ops::wire};
+use crate::{
+    consistency::ReadView,
+    context::{ClusterContext, Context},
+    error::ApiError,
+    ops::wire,
+};
 
 pub(crate) async fn describe(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::DescribeClusterRequest,
 ) -> Result<pb::DescribeClusterResponse, ApiError> {
     cx.authorize("tidegate:DescribeCluster", "*")?;

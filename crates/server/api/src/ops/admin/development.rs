@@ -17,7 +17,7 @@ use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::{Clock, RegionName};
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{consistency::parse_tokens, context::Context, error::ApiError, ops::wire};
+use crate::{consistency::parse_tokens, context::ClusterContext, error::ApiError, ops::wire};
 
 /// The permission for every operation here except `SetClock`.
 const CONFIGURE: &str = "tidegate:ConfigureLinkModel";
@@ -32,7 +32,7 @@ fn check_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
 }
 
 /// Authorizes a change to this node's fault injection, and makes sure that it will be recorded.
-fn begin_change(cx: &Context) -> Result<&Cluster, ServiceError> {
+fn begin_change(cx: &ClusterContext) -> Result<&Cluster, ServiceError> {
     cx.authorize_operator(CONFIGURE, "*")?;
     let cluster = cx.cluster()?;
     check_development_mode(cluster)?;
@@ -41,7 +41,7 @@ fn begin_change(cx: &Context) -> Result<&Cluster, ServiceError> {
 }
 
 pub(crate) async fn set_clock(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetClockRequest,
 ) -> Result<pb::SetClockResponse, ApiError> {
     let action = "tidegate:SetClock";
@@ -93,7 +93,7 @@ pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
 }
 
 pub(crate) async fn set_link(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetLinkRequest,
 ) -> Result<pb::SetLinkResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -105,7 +105,7 @@ pub(crate) async fn set_link(
 }
 
 pub(crate) async fn list_links(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ListLinksRequest,
 ) -> Result<pb::ListLinksResponse, ApiError> {
     cx.authorize_operator(CONFIGURE, "*")?;
@@ -115,7 +115,7 @@ pub(crate) async fn list_links(
 }
 
 pub(crate) async fn clear_links(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ClearLinksRequest,
 ) -> Result<pb::ClearLinksResponse, ApiError> {
     begin_change(cx)?.link.clear();
@@ -162,7 +162,7 @@ fn to_link((from, to, link): (RegionName, RegionName, Link)) -> pb::Link {
 }
 
 pub(crate) async fn set_propagation_model(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetPropagationModelRequest,
 ) -> Result<pb::SetPropagationModelResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -176,7 +176,7 @@ pub(crate) async fn set_propagation_model(
 }
 
 pub(crate) async fn freeze_propagation(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::FreezePropagationRequest,
 ) -> Result<pb::FreezePropagationResponse, ApiError> {
     begin_change(cx)?.propagation_delay.freeze(true);
@@ -184,7 +184,7 @@ pub(crate) async fn freeze_propagation(
 }
 
 pub(crate) async fn thaw_propagation(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ThawPropagationRequest,
 ) -> Result<pb::ThawPropagationResponse, ApiError> {
     begin_change(cx)?.propagation_delay.freeze(false);
@@ -192,7 +192,7 @@ pub(crate) async fn thaw_propagation(
 }
 
 pub(crate) async fn hold_change(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::HoldChangeRequest,
 ) -> Result<pb::HoldChangeResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -212,7 +212,7 @@ pub(crate) async fn hold_change(
 }
 
 pub(crate) async fn release_change(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ReleaseChangeRequest,
 ) -> Result<pb::ReleaseChangeResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -221,7 +221,7 @@ pub(crate) async fn release_change(
 }
 
 pub(crate) async fn list_held_changes(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ListHeldChangesRequest,
 ) -> Result<pb::ListHeldChangesResponse, ApiError> {
     cx.authorize_operator(CONFIGURE, "*")?;

@@ -10,7 +10,7 @@ use tidegate_replica::GroupId;
 
 use super::confirm_operator;
 use crate::{
-    context::{Context, encoded_condition_keys},
+    context::{ClusterContext, encoded_condition_keys},
     error::ApiError,
     ops::wire,
 };
@@ -19,7 +19,7 @@ use crate::{
 /// time, so an operator's session works even if the group considers it expired. The reset then
 /// ends that session.
 pub(crate) async fn reset(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ResetGroupTimeRequest,
 ) -> Result<pb::ResetGroupTimeResponse, ApiError> {
     let caller = confirm_operator(cx, ResetTime::ACTION, "*").await?;

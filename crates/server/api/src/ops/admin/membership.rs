@@ -16,7 +16,10 @@ use tidegate_service::{GetFederationToken, View, get_federation_token, is_operat
 
 use super::{commit_as_operator, confirm_operator, disconnects};
 use crate::{
-    consistency::ReadView, context::Context, error::ApiError, forward::sessions::issuing_group,
+    consistency::ReadView,
+    context::{ClusterContext, Context},
+    error::ApiError,
+    forward::sessions::issuing_group,
     ops::wire,
 };
 
@@ -26,7 +29,7 @@ const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(900);
 const JOIN_TOKEN_ADDRESSES: usize = 5;
 
 pub(crate) async fn describe(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::DescribeMembershipRequest,
 ) -> Result<pb::DescribeMembershipResponse, ApiError> {
     cx.authorize("tidegate:DescribeCluster", "*")?;
@@ -80,7 +83,7 @@ fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::Accoun
 
 /// Issues a federation token that allows nothing but registering one new node.
 pub(crate) async fn create_join_token(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::CreateJoinTokenRequest,
 ) -> Result<pb::CreateJoinTokenResponse, ApiError> {
     let caller = confirm_operator(cx, "tidegate:CreateJoinToken", "*").await?;
@@ -128,7 +131,7 @@ pub(crate) async fn create_join_token(
 }
 
 pub(crate) async fn drain_node(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::DrainNodeRequest,
 ) -> Result<pb::DrainNodeResponse, ApiError> {
     let change = MembershipChange::Drain(DrainNode { node: request.id, undrain: request.end });
@@ -162,7 +165,7 @@ pub(crate) async fn evict_node(
 }
 
 pub(crate) async fn transfer_leader(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::TransferLeaderRequest,
 ) -> Result<pb::TransferLeaderResponse, ApiError> {
     confirm_operator(cx, "tidegate:TransferLeader", "*").await?;

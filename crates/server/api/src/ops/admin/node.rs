@@ -13,13 +13,13 @@ use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, is_operator};
 
-use crate::{context::Context, error::ApiError, ops::wire};
+use crate::{context::ClusterContext, error::ApiError, ops::wire};
 
 /// Maximum number of roles in `roles_trusting_names`.
 const ROLES_MAX: usize = 100;
 
 pub(crate) async fn describe(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::DescribeNodeRequest,
 ) -> Result<pb::DescribeNodeResponse, ApiError> {
     cx.authorize("tidegate:DescribeNode", "*")?;

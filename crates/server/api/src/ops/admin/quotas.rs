@@ -7,10 +7,15 @@ use super::{
     accounts::{authorize_read, parse_account_id},
     confirm_operator,
 };
-use crate::{consistency::ReadView, context::Context, error::ApiError, ops::wire};
+use crate::{
+    consistency::ReadView,
+    context::{ClusterContext, Context},
+    error::ApiError,
+    ops::wire,
+};
 
 pub(crate) async fn list(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ListQuotasRequest,
 ) -> Result<pb::ListQuotasResponse, ApiError> {
     let id = parse_account_id(&request.account_id)?;

@@ -15,10 +15,10 @@ use tidegate_model::{CallerRef, command::caller_kind};
 use tidegate_proto::membership::v1 as pb;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{context::Context, error::ApiError};
+use crate::{context::ClusterContext, error::ApiError};
 
 pub(crate) async fn recover_cluster(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::RecoverClusterRequest,
 ) -> Result<pb::RecoverClusterResponse, ApiError> {
     // There is no quorum that could confirm the caller, so the local view has to suffice.
@@ -28,7 +28,7 @@ pub(crate) async fn recover_cluster(
 
 /// The recovery key authenticates the request, because no access key may be usable any more.
 pub(crate) async fn recover_cluster_with_key(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::RecoverClusterWithKeyRequest,
 ) -> Result<pb::RecoverClusterWithKeyResponse, ApiError> {
     let api = cx.api()?;
@@ -78,7 +78,7 @@ pub(crate) async fn recover_cluster_with_key(
 
 /// Plans or executes a recovery. Its steps have their own timeouts, not the request's deadline.
 async fn recover(
-    cx: &Context,
+    cx: &ClusterContext,
     caller: CallerRef,
     request: pb::RecoverClusterRequest,
 ) -> Result<pb::RecoverClusterResponse, ApiError> {

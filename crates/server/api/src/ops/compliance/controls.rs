@@ -12,8 +12,7 @@ use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, View, control_preview, inactivity::Coverage};
 
 use crate::{
-    consistency::{Consistency, ReadView},
-    context::{Context, ResourceRef},
+    context::{ClusterContext, Context, ResourceRef},
     error::ApiError,
     ops::{admin::accounts::wait_for_controller, iam::support::reply, wire},
 };
@@ -119,18 +118,18 @@ pub(crate) async fn preview_minimum(
 }
 
 pub(crate) async fn set_minimum(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetControlMinimumRequest,
 ) -> Result<pb::SetControlMinimumResponse, ApiError> {
     let action = "tidegate:SetControlMinimum";
     cx.authorize_operator(action, "*")?;
     let caller = cx.confirm(action, "*").await?;
-    let view = strong_view(cx, &[GroupId::DIRECTORY]).await?;
+    let view = cx.strong_view(&[GroupId::DIRECTORY]).await?;
     let (old, update) = (view.directory.control_minimum(), to_update(request.update));
     let new = update.apply(old.controls, Controls::default()).map_err(ServiceError::from)?;
     let groups = all_groups(&view);
     if new.stricter_than(old.controls).any(|control| control == Control::KeyAge) {
-        let view = strong_view(cx, &groups).await?;
+        let view = cx.strong_view(&groups).await?;
         let forced = check_lockouts(&view, new, request.force, cx.now().0)?;
         if !forced.is_empty() {
             cx.audit().note(FORCED_ACCOUNTS, list_accounts(&forced));
@@ -154,10 +153,6 @@ pub(crate) async fn set_minimum(
     let timeout_message = "the minimum is saved, but has not reached every account yet".to_owned();
     wait_for_controller(cx, is_copied, &groups, timeout_message).await?;
     Ok(pb::SetControlMinimumResponse { minimum, metadata: wire::write_metadata(cx, &result)? })
-}
-
-async fn strong_view(cx: &Context, groups: &[GroupId]) -> Result<ReadView, ServiceError> {
-    ReadView::for_groups(cx.cluster()?, &Consistency::Strong, groups, cx.remaining()).await
 }
 
 fn all_groups(view: &View) -> Vec<GroupId> {

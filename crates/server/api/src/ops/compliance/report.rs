@@ -14,7 +14,7 @@ use tidegate_compliance::{
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{
-    context::{Context, ResourceRef},
+    context::{ClusterContext, ResourceRef},
     error::ApiError,
     ops::wire,
 };
@@ -25,7 +25,7 @@ const AUDIT_DAYS_MAX: u32 = 366;
 const STALENESS_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) async fn get(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::GetComplianceReportRequest,
 ) -> Result<pb::GetComplianceReportResponse, ApiError> {
     let (view, state) = cx.read(ResourceRef::Account).await?;

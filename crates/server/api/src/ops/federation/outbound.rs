@@ -8,7 +8,6 @@ use tidegate_model::{
     Command,
     federation::{ChangeOutbound, Outbound, OutboundKey},
 };
-use tidegate_net::blocking;
 use tidegate_service::{CALLER_CLAIM, STS_CLAIM, add_session_context_keys, check, check_tags};
 
 use super::published;
@@ -36,11 +35,11 @@ fn disabled(code: Code) -> ApiError {
 /// Generates and seals a signing key, on a blocking thread because RSA takes up to a second.
 async fn generate_key(cx: &Context, algorithm: JwsAlgorithm) -> Result<OutboundKey, ApiError> {
     let id = hex::encode(cx.random_id());
-    let created = blocking::run(cx.cluster()?.platform.as_ref(), move || {
+    let created = cx.run_blocking(move || {
         let key = TokenKey::generate(algorithm)?;
         Ok::<_, tidegate_authn::SigningError>((key.to_pkcs8()?, key))
     });
-    let (private, key) = created.await.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
+    let (private, key) = created.await?.map_err(ApiError::internal)?;
     let sealed = cx.seal_secret(&id, &private)?;
     let jwk = key.jwk(&id).to_string();
     Ok(OutboundKey { id, algorithm: algorithm.name().to_owned(), sealed, jwk, created: 0 })

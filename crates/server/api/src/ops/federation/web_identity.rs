@@ -56,7 +56,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         .nested_string(STS_CLAIM, CALLER_CLAIM)
         .and_then(|text| open_caller_token(text, cx.cluster_key()));
     let validated = token.check(name, &provider.client_ids, cx.now()).map_err(AwsError::from)?;
-    let keys = cx.api()?.jwks.keys(
+    let keys = cx.jwks()?.keys(
         account.as_u64(),
         &issuer,
         provider.thumbprints.clone(),

@@ -14,7 +14,7 @@ use super::{count_failure, count_rejection, decide, is_node_failure};
 use crate::{
     authenticate::{bearer_token, verify_bearer},
     consistency::ConsistencyMetadata,
-    context::Context,
+    context::ClusterContext,
     decide::AuthorizationRequest,
     error::ApiError,
 };
@@ -77,7 +77,7 @@ fn forbidden() -> Verdict {
 /// # Errors
 /// Only a failure of this node. Envoy can be configured to forward a request after an error, so
 /// everything that a client can cause is a [`Verdict::Reject`].
-pub async fn check(cx: &Context, request: &ClientRequest) -> Result<Verdict, ApiError> {
+pub async fn check(cx: &ClusterContext, request: &ClientRequest) -> Result<Verdict, ApiError> {
     let invalid = |status, message: String| {
         count_rejection(cx, &ApiError::invalid(message.as_str()))?;
         Ok(reject(status, message))
@@ -118,7 +118,7 @@ pub async fn check(cx: &Context, request: &ClientRequest) -> Result<Verdict, Api
     }
 }
 
-fn authenticate(cx: &Context, token: &str, audience: &str) -> Result<Caller, ApiError> {
+fn authenticate(cx: &ClusterContext, token: &str, audience: &str) -> Result<Caller, ApiError> {
     let (api, keys) = (cx.api()?, cx.condition_keys(cx.node_region()));
     Ok(verify_bearer(api, token, audience, keys)?)
 }
@@ -128,7 +128,11 @@ fn unauthorized() -> Verdict {
 }
 
 /// Converts the client's failure to a rejection. The node's failure fails the call.
-fn to_rejection(cx: &Context, error: ApiError, default: Verdict) -> Result<Verdict, ApiError> {
+fn to_rejection(
+    cx: &ClusterContext,
+    error: ApiError,
+    default: Verdict,
+) -> Result<Verdict, ApiError> {
     if is_node_failure(&error) {
         return Err(error);
     }

@@ -16,7 +16,7 @@ use super::{count_failure, count_rejection, decide, is_node_failure};
 use crate::{
     authenticate::{read_aws_signature, verify_signature},
     consistency::ConsistencyMetadata,
-    context::Context,
+    context::ClusterContext,
     decide::AuthorizationRequest,
     error::ApiError,
     operation::{Operation, Service},
@@ -105,7 +105,7 @@ pub enum Review {
 /// # Errors
 /// This node cannot tell whether the token is valid, or the account is throttled.
 pub async fn review(
-    cx: &Context,
+    cx: &ClusterContext,
     cluster: &KubernetesCluster,
     token: &str,
 ) -> Result<Review, ApiError> {
@@ -118,7 +118,11 @@ pub async fn review(
     }
 }
 
-async fn admit(cx: &Context, cluster: &KubernetesCluster, token: &str) -> Result<Review, ApiError> {
+async fn admit(
+    cx: &ClusterContext,
+    cluster: &KubernetesCluster,
+    token: &str,
+) -> Result<Review, ApiError> {
     let mut caller = authenticate(cx, cluster, token).await?;
     if caller.account != cluster.account {
         return Err(denied("the principal is not in the cluster's account"));
@@ -154,7 +158,7 @@ fn denied(message: &str) -> ApiError {
 
 /// Verifies the token like the STS request that it contains.
 async fn authenticate(
-    cx: &Context,
+    cx: &ClusterContext,
     cluster: &KubernetesCluster,
     token: &str,
 ) -> Result<Caller, ApiError> {

@@ -2,7 +2,6 @@
 
 use tidegate_authn::Discovery;
 use tidegate_base::AccountId;
-use tidegate_cluster::Cluster;
 use tidegate_model::{
     AccountState, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody},
@@ -50,7 +49,7 @@ pub(super) async fn resolve_endpoints(
     cx: &Context,
     provider: &mut SignInProvider,
 ) -> Result<(), ApiError> {
-    let is_development = Cluster::is_development(&cx.cluster()?.views.load());
+    let is_development = cx.is_development();
     let resource = find_in_iam(&cx.caller()?.state, &provider.arn)?;
     match &resource.body {
         Some(ResourceBody::OidcProvider(oidc))
@@ -90,7 +89,7 @@ async fn discover(
     oidc: &OidcProvider,
     is_development: bool,
 ) -> Result<Discovery, ApiError> {
-    let (jwks, account) = (&cx.api()?.jwks, cx.caller()?.account.as_u64());
+    let (jwks, account) = (cx.jwks()?, cx.caller()?.account.as_u64());
     let mut failure = String::new();
     for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
         if provider_name(&issuer, is_development).is_some() {

@@ -26,7 +26,7 @@ const RETENTION_DAYS: u32 = 365;
 
 /// Returns a reader, or a message if the caller lacks the permission.
 fn authorize(cx: &Context, action: &str) -> Result<Observed<AuditReader>, ServiceError> {
-    match AuditReader::authorize(&cx.api()?.audit_log, cx.caller()?, "", action, "*") {
+    match AuditReader::authorize(cx.audit_log()?, cx.caller()?, "", action, "*") {
         Err(error) if error.reason == Reason::AccessDenied => {
             Ok(Err(format!("The caller does not have the {action} permission.")))
         }
@@ -36,7 +36,7 @@ fn authorize(cx: &Context, action: &str) -> Result<Observed<AuditReader>, Servic
 
 /// Returns a message if this node has not heard from some of the others recently.
 pub(super) fn unsynchronized(cx: &Context) -> Result<Option<String>, ServiceError> {
-    let gaps = pull::gaps(&cx.api()?.audit_log);
+    let gaps = pull::gaps(cx.audit_log()?);
     let nodes: Vec<_> = gaps.iter().map(|(node, ..)| node.to_string()).collect();
     let message = || format!("This node has not synchronized with {} recently.", nodes.join(", "));
     Ok((!nodes.is_empty()).then(message))
@@ -52,7 +52,7 @@ pub(super) async fn search(
         Ok(reader) => reader,
         Err(reason) => return Ok(Err(reason)),
     };
-    let log = &cx.api()?.audit_log;
+    let log = cx.audit_log()?;
     let start = log.days_ago(days);
     let mut gaps = Vec::from_iter(unsynchronized(cx)?);
     let (covered_since, missing) = coverage(log, reader, start, created, None).await?;
@@ -141,7 +141,7 @@ pub(super) async fn sinks(
         Ok(reader) => reader,
         Err(reason) => return Ok(Err(reason)),
     };
-    let log = &cx.api()?.audit_log;
+    let log = cx.audit_log()?;
     // Keyed by whether the account owns the sink, and by its name.
     let mut sinks = BTreeMap::new();
     let mut add = |is_own: bool, name: &str, kind: &str, alarms_only, health| {

@@ -44,8 +44,7 @@ async fn release(cx: &Context, committed: &CommitResult, retained: String) {
         return;
     };
     // Only a directory voter can propose it, and a committed request must not be forwarded.
-    let is_voter = cx.cluster().is_ok_and(|cluster| cluster.group(GroupId::DIRECTORY).is_some());
-    if committed.position.is_none() || !is_voter {
+    if committed.position.is_none() || !cx.is_voter(GroupId::DIRECTORY) {
         return;
     }
     let account = committed.account.id().as_u64();

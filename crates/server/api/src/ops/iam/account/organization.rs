@@ -55,8 +55,7 @@ async fn change_features(
     command: ChangeFeatures,
 ) -> Result<Fields, ApiError> {
     let caller = Box::pin(cx.confirm(&cx.operation().action(), "*")).await?;
-    let views = &cx.cluster()?.views;
-    if !is_management_account(&views.load(), caller.account) {
+    if !is_management_account(&*cx.current_view()?, caller.account) {
         let message = "The account is not the management account of the organization.";
         return Err(ApiError::new(code, message));
     }
@@ -65,7 +64,7 @@ async fn change_features(
         cx.update_options(|options| options.read_your_writes = true);
         Box::pin(cx.commit_to_directory(&caller, Command::ChangeFeatures(command))).await?;
     }
-    Ok(features(&views.load()))
+    Ok(features(&*cx.current_view()?))
 }
 
 pub(crate) async fn enable_credentials(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {

@@ -31,7 +31,7 @@ async fn hash(
     name: &str,
 ) -> Result<String, ApiError> {
     let Some(password) = input.text("Password") else { return Ok(String::new()) };
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     let account = view.account(cx.caller()?.account)?;
     match passwords::hash(cx, account, name, password, 0).await {
         Err(_) if !name.is_empty() && account.user(name).is_none() => Err(no_such("user", name)),
@@ -124,7 +124,7 @@ pub(crate) async fn change_password(cx: &Context, input: &Fields) -> Result<Fiel
     };
     let mut change = ChangePassword { user: name.to_owned(), ..ChangePassword::default() };
     cx.authorize_command(&Command::ChangePassword(change.clone()))?;
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     let account = view.account(cx.caller()?.account)?;
     change.old_hash.clone_from(&account.password(name).ok_or_else(|| no_password(name))?.hash);
     match passwords::is_current(cx, account, name, &input.text_or_empty("OldPassword")).await? {

@@ -11,7 +11,6 @@ use tidegate_model::{
         Resource, ResourceBody, ResourceChange, ServiceCredential, owned_name, split_owned_name,
     },
 };
-use tidegate_net::blocking;
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{
@@ -100,11 +99,11 @@ impl Password {
         let secret = hex::encode(cx.cluster_key().derive_secret("service credential", &input));
         let password = Secret::new(secret.clone());
         let permit = cx.limits().password_hashes.acquire(cx.caller()?.account.as_u64()).await;
-        let hashed = blocking::run(cx.cluster()?.platform.as_ref(), move || {
+        let hashed = cx.run_blocking(move || {
             let _permit = permit;
             hash_password(&password, &salt)
         });
-        let hash = hashed.await.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
+        let hash = hashed.await?.map_err(ApiError::internal)?;
         Ok(Self { idempotency_key, secret, hash })
     }
 
@@ -172,7 +171,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         return Err(user_first(ApiError::new(Code::ValidationError, message)));
     }
     let now = cx.now().0;
-    let view = cx.cluster()?.views.load();
+    let view = cx.current_view()?;
     let account = view.account(cx.caller()?.account)?;
     let user_name =
         service_user(account, &owned::canonical_user_name(account, &user), &service, &id);
