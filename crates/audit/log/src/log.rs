@@ -19,7 +19,7 @@ use tidegate_audit::{
     alarms::{self, Alarm, AlarmDetector, Rule},
 };
 use tidegate_authn::NodeKey;
-use tidegate_cluster::{Cluster, config::audit::OnFailure};
+use tidegate_cluster::{Cluster, ClusterHandle, config::audit::OnFailure};
 use tidegate_net::{
     egress::Fetcher,
     fair_limiter::{FairLimiter, FairQueue, Permit},
@@ -144,7 +144,7 @@ impl AuditLog {
         let archive = archive.map_err(|e| open_error(e.to_string()))?;
         let (sequence, had_unclean_shutdown) = sequence::resume(&archive, platform.real_wall().0)
             .map_err(|e| open_error(e.to_string()))?;
-        let (ca, reloader) = (settings.ca.as_deref(), &cluster.health.certificates);
+        let (ca, reloader) = (settings.ca.as_deref(), &cluster.health().certificates);
         let egress = |private| Fetcher::new(ca, private, Arc::clone(platform), reloader);
         let log = Self {
             archive: Arc::new(archive),
@@ -189,7 +189,7 @@ impl AuditLog {
     }
 
     /// Returns the cluster that this log records.
-    pub fn cluster(&self) -> &Arc<Cluster> {
+    pub fn cluster(&self) -> &ClusterHandle {
         &self.cluster
     }
 

@@ -53,7 +53,7 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
     for key in put(&mut batch, log.now(), &event.id, rows) {
         undo.delete(Tree::Local, key);
     }
-    let engine = log.cluster.store.engine();
+    let engine = log.cluster.store().engine();
     // A store that cannot sync would accumulate the rows in memory.
     if engine
         .available_bytes()
@@ -63,7 +63,7 @@ pub(crate) async fn persist(log: &AuditLog, event: &Event) -> Result<(), Service
     }
     engine.apply(&batch).map_err(internal)?;
     *log.last_persisted.lock() = Some(log.cluster.platform.monotonic());
-    let Err(error) = log.cluster.store.committer().try_sync().await else { return Ok(()) };
+    let Err(error) = log.cluster.store().committer().try_sync().await else { return Ok(()) };
     engine.apply(&undo).map_err(internal)?;
     Err(internal(error))
 }
@@ -183,12 +183,12 @@ impl Drainer {
         }
         let pass = Pass {
             now: log.now(),
-            uptime: log.cluster.platform.monotonic().saturating_sub(log.cluster.health.started),
+            uptime: log.cluster.platform.monotonic().saturating_sub(log.cluster.health().started),
             grace_period: GRACE_PERIOD
                 + GRACE_STAGGER * u32::try_from(log.cluster.me.0 % 3).unwrap_or(0),
             is_behind: pull::is_behind(log),
         };
-        if let Err(error) = self.drain(&log.cluster.store, log, pass) {
+        if let Err(error) = self.drain(log.cluster.store(), log, pass) {
             tracing::warn!(%error, "failed to drain the audit outbox; will retry");
         }
     }

@@ -182,7 +182,7 @@ async fn send(
     let timeout = if request.wanted.is_empty() { LIST_TIMEOUT } else { FETCH_TIMEOUT };
     let response = log
         .cluster
-        .peers
+        .peers()
         .call(peer, timeout, |mut client| async move { client.pull_audit_log(request).await });
     response.await.map_err(internal)
 }

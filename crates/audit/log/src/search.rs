@@ -68,7 +68,7 @@ impl AuditReader {
         action: &str,
         resource: &str,
     ) -> Result<Self, ServiceError> {
-        let freshness = log.cluster.gossip.freshness.load_full();
+        let freshness = log.cluster.gossip().freshness.load_full();
         let view = log.cluster.views.load();
         log.cluster.check_staleness_ceiling(&freshness, &view.groups_of(caller.account))?;
         let account = if requested_account.is_empty() {
@@ -164,7 +164,7 @@ impl AuditReader {
         search: &Search,
     ) -> Result<SearchResults, ServiceError> {
         let (filter, limit) = (self.filter(log, search)?, search.limit);
-        let mac = Mac::new(&log.cluster.cluster_key, "audit page v1");
+        let mac = Mac::new(log.cluster.cluster_key(), "audit page v1");
         let parameters =
             serde_json::json!([filter.account, search.attributes, search.start, search.end]);
         let parameters = merkle::leaf([parameters.to_string().as_bytes()]);

@@ -83,7 +83,7 @@ pub fn check_allowed(log: &AuditLog, target: &SinkTarget) -> Result<(), String> 
 
 /// Returns the nodes that have been unreachable for [`UNREACHABLE_AFTER`].
 fn unreachable(log: &AuditLog) -> Vec<u64> {
-    let uptime = log.cluster.platform.monotonic().saturating_sub(log.cluster.health.started);
+    let uptime = log.cluster.platform.monotonic().saturating_sub(log.cluster.health().started);
     let age = |complete_at: Option<u64>| {
         complete_at
             .map_or(uptime, |complete_at| Duration::from_millis(log.now().abs_diff(complete_at)))
@@ -177,7 +177,7 @@ fn account_sinks(log: &AuditLog) -> Option<Vec<Sink>> {
         if sink.deletion.as_ref().is_some_and(|deletion| deletion.has_expired(now)) {
             return None;
         }
-        let plaintext = log.cluster.cluster_key.open_secret(&resource.id, &sink.sealed).ok()?;
+        let plaintext = log.cluster.cluster_key().open_secret(&resource.id, &sink.sealed).ok()?;
         let (since, target) = serde_json::from_slice(&plaintext).ok()?;
         Some(Sink {
             id: format!("{account}-{}", resource.id),

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -22,73 +23,78 @@ use tidegate_net::{
 };
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
 use tidegate_service::{Reason, STORE_CATCHING_UP, ServiceError, Token, View};
-use tidegate_store::{Engine, NodeStore};
+use tidegate_store::NodeStore;
 
 use crate::{
-    clock::ClusterClock, config::NodeConfig, gossip::Gossip, histories::Forks, local_log::LocalLog,
-    peer_activity::PeerAuthz, peers::Peers, propagation_delay::PropagationDelay,
-    recovery::Recoveries, signing::Attestation, state_machine::StateHashes, views::Views,
+    clock::ClusterClock,
+    config::NodeConfig,
+    gossip::Gossip,
+    histories::Forks,
+    local_log::LocalLog,
+    peer_activity::PeerAuthz,
+    peers::Peers,
+    propagation_delay::PropagationDelay,
+    recovery::Recoveries,
+    signing::Attestation,
+    state_machine::{MachineContext, StateHashes},
+    views::Views,
 };
 
-/// One node's replicated state, and its routes to the other nodes.
-pub struct Cluster {
+/// The parts of a [`Cluster`] that most code needs: the node's identity, settings, clocks and view.
+///
+/// A `&Cluster` coerces to it. Code that takes the handle cannot reach the store, the Raft groups,
+/// the peers or the keys.
+pub struct ClusterHandle {
     /// The node's configuration.
     pub config: NodeConfig,
     /// This node's id.
     pub me: NodeId,
     /// This node's region.
     pub region: RegionName,
-    /// Sockets, clocks and randomness. Its wall clock is [`Self::clock`].
+    /// Sockets, clocks and randomness. Its wall clock is [`Cluster::clock`].
     pub platform: Arc<dyn Platform>,
-    /// The wall clock and its offsets to the peers' clocks. It can be set in development mode.
-    pub clock: Arc<ClusterClock>,
-    /// Network fault injection, in development mode.
-    pub link: Arc<LinkModel>,
-    /// Delays the visibility of replicated changes, in development mode.
-    pub propagation_delay: Arc<PropagationDelay>,
-    /// Health information about this node.
-    pub health: LocalHealth,
     /// The published view, from which all reads are served.
     pub views: Arc<Views>,
-    /// State hashes of the Raft groups.
-    pub digests: Arc<StateHashes>,
-    /// Handle to the gossip driver.
-    pub gossip: Gossip,
-    /// Records that this node writes without consensus.
-    pub local_log: Arc<LocalLog>,
-    /// Signs and verifies replicated data.
-    pub attestation: Arc<Attestation>,
-    /// Connections to the other nodes.
-    pub peers: Arc<Peers>,
-    /// Per-peer state of the peer authorization checks.
-    pub peer_authz: PeerAuthz,
     /// Prometheus metrics.
     pub metrics: Arc<Metrics>,
-    /// Seals secrets, session tokens and consistency tokens.
-    pub cluster_key: ClusterKey,
+}
+
+/// One node's replicated state, and its routes to the other nodes.
+pub struct Cluster {
+    pub(crate) handle: ClusterHandle,
+    pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) link: Arc<LinkModel>,
+    pub(crate) propagation_delay: Arc<PropagationDelay>,
+    pub(crate) health: LocalHealth,
+    pub(crate) digests: Arc<StateHashes>,
+    pub(crate) gossip: Gossip,
+    pub(crate) local_log: Arc<LocalLog>,
+    pub(crate) attestation: Arc<Attestation>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) peer_authz: PeerAuthz,
+    pub(crate) cluster_key: ClusterKey,
     /// The Raft groups in which this node votes.
-    pub groups: RwLock<BTreeMap<GroupId, Group>>,
+    pub(crate) groups: RwLock<BTreeMap<GroupId, Group>>,
     /// The most recently encoded consistency token, and the positions that it covers.
     pub(crate) last_token: ArcSwap<Option<(Clock, String)>>,
     /// Wall-clock time at which the view was last known to be fresh before this start, if recorded.
-    pub fresh_before_start: Option<UnixMillis>,
-    /// Last known leader of each Raft group.
-    pub leaders: RwLock<BTreeMap<GroupId, NodeId>>,
-    /// Whether this node is serving, leaving or evicted.
-    pub status: tokio::sync::watch::Sender<NodeStatus>,
-    /// The node's durable store.
-    pub store: NodeStore,
-    /// Whether the store is new or an old copy, and has not caught up. No requests are served while
-    /// it is set. It starts as `true`; the voter admission controller maintains it.
-    pub store_incomplete: Arc<AtomicBool>,
-    /// Progress of the recovery of groups that lost their voters.
-    pub recoveries: Arc<Recoveries>,
-    /// Log histories signed by voters, for fork detection.
-    pub forks: Arc<Forks>,
-    /// The public recovery key, if one is configured.
-    pub recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
-    /// Wakes the topology controller for changes that are not in the directory.
-    pub reconcile_now: tokio::sync::Notify,
+    pub(crate) fresh_before_start: Option<UnixMillis>,
+    pub(crate) leaders: RwLock<BTreeMap<GroupId, NodeId>>,
+    pub(crate) status: tokio::sync::watch::Sender<NodeStatus>,
+    pub(crate) store: NodeStore,
+    pub(crate) store_incomplete: Arc<AtomicBool>,
+    pub(crate) recoveries: Arc<Recoveries>,
+    pub(crate) forks: Arc<Forks>,
+    pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
+    pub(crate) reconcile_now: tokio::sync::Notify,
+}
+
+impl Deref for Cluster {
+    type Target = ClusterHandle;
+
+    fn deref(&self) -> &ClusterHandle {
+        &self.handle
+    }
 }
 
 /// A node's participation in its cluster.
@@ -114,13 +120,17 @@ pub struct LocalHealth {
     pub tls: Option<NodeTls>,
     /// Set once a graceful shutdown has begun.
     pub is_stopping: AtomicBool,
-    /// The storage engine.
-    pub engine: Arc<dyn Engine>,
 }
 
 impl core::fmt::Debug for LocalHealth {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("OwnHealth").field("started", &self.started).finish_non_exhaustive()
+    }
+}
+
+impl core::fmt::Debug for ClusterHandle {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ClusterHandle").field("me", &self.me).finish_non_exhaustive()
     }
 }
 
@@ -157,9 +167,90 @@ impl Cluster {
         Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
     }
 
+    /// Returns whether this node is serving, leaving or evicted.
+    pub fn status(&self) -> NodeStatus {
+        *self.status.borrow()
+    }
+
+    /// Changes the node's status. An evicted node cannot return to serving or leaving.
+    pub fn set_status(&self, new_status: NodeStatus) {
+        let is_member = |status| matches!(status, NodeStatus::Serving | NodeStatus::Leaving);
+        self.status.send_if_modified(|current| {
+            let is_changed =
+                *current != new_status && (is_member(*current) || !is_member(new_status));
+            if is_changed {
+                tracing::warn!(?new_status, "node status changed");
+                *current = new_status;
+            }
+            is_changed
+        });
+    }
+
+    /// Waits until the status is [`NodeStatus::RestartRequired`].
+    pub async fn restart_required(&self) {
+        // The sender is a field of `self`, so waiting cannot fail.
+        let _ = self.status.subscribe().wait_for(|s| *s == NodeStatus::RestartRequired).await;
+    }
+
+    /// Returns true if the store was wiped, and the directory's generation is not confirmed yet.
+    pub fn needs_resync_generation(&self) -> bool {
+        self.peer_authz.resync.lock().as_ref().is_some_and(|resync| resync.generation.is_none())
+    }
+
+    /// Sets the generation of the directory that a wiped store may copy from.
+    pub fn set_resync_generation(&self, generation: Option<u32>) {
+        if let Some(resync) = self.peer_authz.resync.lock().as_mut() {
+            resync.generation = generation;
+        }
+    }
+
     /// Returns the handle of a Raft group, if this node votes in it.
     pub fn group(&self, group: GroupId) -> Option<Group> {
         self.groups.read().get(&group).cloned()
+    }
+
+    /// Returns the Raft groups in which this node votes.
+    pub fn groups(&self) -> Vec<Group> {
+        self.groups.read().values().cloned().collect()
+    }
+
+    /// Starts routing requests to a Raft group that this node has started.
+    pub fn add_group(&self, group: Group) {
+        self.groups.write().insert(group.id(), group);
+    }
+
+    /// Stops voting in a Raft group. Returns false if it was not running.
+    pub async fn stop_group(&self, group: GroupId) -> bool {
+        let Some(handle) = self.groups.write().remove(&group) else { return false };
+        handle.shutdown().await;
+        self.attestation.clear_state_hashes(group);
+        true
+    }
+
+    /// Drops the connections to the peers and the stopped Raft groups, at the end of a shutdown.
+    pub fn close(&self) {
+        self.peers.set(&BTreeMap::new());
+        self.groups.write().clear();
+    }
+
+    /// Returns the last known leader of a Raft group.
+    pub fn last_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.leaders.read().get(&group).copied()
+    }
+
+    /// Records that `leader` leads a Raft group.
+    pub fn note_leader(&self, group: GroupId, leader: NodeId) {
+        self.leaders.write().insert(group, leader);
+    }
+
+    /// Wakes the topology controller for a change that is not in the directory.
+    pub fn request_reconcile(&self) {
+        self.reconcile_now.notify_one();
+    }
+
+    /// Waits for [`Self::request_reconcile`].
+    pub async fn reconcile_requested(&self) {
+        self.reconcile_now.notified().await;
     }
 
     /// Returns the origin of a group's current generation.
@@ -170,6 +261,26 @@ impl Cluster {
     /// Returns the number of a group's current generation, as far as this node knows.
     pub fn generation(&self, view: &View, group: GroupId) -> u32 {
         u32::try_from(self.recoveries.ended(view, group).len()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the position and state hash of a group, as this node last published them.
+    pub fn published_hash(&self, group: GroupId) -> Option<(u64, [u8; 32])> {
+        self.digests.published(group)
+    }
+
+    /// Returns the dependencies of a state machine for a group with these ended generations.
+    pub fn machine_context(&self, ended: Vec<u64>) -> MachineContext {
+        MachineContext {
+            store: self.store.clone(),
+            views: Arc::clone(&self.views),
+            digests: Arc::clone(&self.digests),
+            gossip: self.gossip.clone(),
+            metrics: Arc::clone(&self.metrics),
+            platform: Arc::clone(&self.platform),
+            attestation: Arc::clone(&self.attestation),
+            ended,
+            apply_version_max: self.config.raft.apply_version_max,
+        }
     }
 
     /// Returns whether the cluster was created in development mode.
@@ -206,5 +317,79 @@ impl Cluster {
         let (view, groups) = (self.views.load(), self.groups.read());
         groups.is_empty()
             || view.directory.placements().any(|p| !groups.contains_key(&GroupId(p.group)))
+    }
+}
+
+/// The components.
+impl Cluster {
+    /// Returns the wall clock and its offsets to the peers' clocks.
+    pub fn clock(&self) -> &Arc<ClusterClock> {
+        &self.clock
+    }
+
+    /// Returns the network fault injection rules, for development mode.
+    pub fn link(&self) -> &Arc<LinkModel> {
+        &self.link
+    }
+
+    /// Returns the artificial delay of replicated changes, for development mode.
+    pub fn propagation_delay(&self) -> &Arc<PropagationDelay> {
+        &self.propagation_delay
+    }
+
+    /// Returns health information about this node.
+    pub fn health(&self) -> &LocalHealth {
+        &self.health
+    }
+
+    /// Returns the handle to the gossip driver.
+    pub fn gossip(&self) -> &Gossip {
+        &self.gossip
+    }
+
+    /// Returns the log of records that this node writes without consensus.
+    pub fn local_log(&self) -> &LocalLog {
+        &self.local_log
+    }
+
+    /// Returns the signer and verifier of replicated data.
+    pub fn attestation(&self) -> &Attestation {
+        &self.attestation
+    }
+
+    /// Returns the connections to the other nodes.
+    pub fn peers(&self) -> &Arc<Peers> {
+        &self.peers
+    }
+
+    /// Returns the key that seals secrets, session tokens and consistency tokens.
+    pub fn cluster_key(&self) -> &ClusterKey {
+        &self.cluster_key
+    }
+
+    /// Returns the node's durable store.
+    pub fn store(&self) -> &NodeStore {
+        &self.store
+    }
+
+    /// Returns the progress of the recovery of groups that lost their voters.
+    pub fn recoveries(&self) -> &Recoveries {
+        &self.recoveries
+    }
+
+    /// Returns the log histories that voters have signed, for fork detection.
+    pub fn forks(&self) -> &Arc<Forks> {
+        &self.forks
+    }
+
+    /// Returns the flag that rejects requests until a new or outdated store has caught up. It
+    /// starts as `true`; the voter admission controller maintains it.
+    pub fn store_incomplete(&self) -> &Arc<AtomicBool> {
+        &self.store_incomplete
+    }
+
+    /// Returns the public recovery key, if one is configured.
+    pub fn recovery_key(&self) -> Option<[u8; PUBLIC_KEY_BYTES]> {
+        self.recovery_key
     }
 }

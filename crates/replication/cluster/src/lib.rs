@@ -2,7 +2,8 @@
 //!
 //! Raft groups order all writes: one for the cluster directory and many for accounts. Gossip sends
 //! committed records to every node, which serves reads from an immutable snapshot (the *view*).
-//! [`Cluster`] owns these components; [`Storage::open`] and [`Cluster::open`] build it.
+//! [`Cluster`] owns these components; [`Storage::open`] and [`Cluster::open`] build it. Code that
+//! needs only the view, the clocks or the settings takes a [`ClusterHandle`].
 //!
 //! | area | modules |
 //! |---|---|
@@ -56,6 +57,6 @@ pub mod sealing;
 mod staleness;
 mod startup;
 
-pub use cluster::{Cluster, LocalHealth, NodeStatus};
+pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

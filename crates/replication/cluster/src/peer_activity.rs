@@ -10,20 +10,20 @@ use tidegate_replica::NodeId;
 
 /// State that peer authorization keeps about members.
 #[derive(Debug, Default)]
-pub struct PeerAuthz {
+pub(crate) struct PeerAuthz {
     /// Monotonic time of each peer's last gossip message.
     pub(crate) last_seen: Mutex<BTreeMap<NodeId, Duration>>,
     /// Monotonic time up to which each peer's rate limit budget is spent.
     pub(crate) rate_limit_used: Mutex<BTreeMap<NodeId, Duration>>,
     /// Set while a wiped store resyncs.
-    pub resync: Mutex<Option<ResyncState>>,
+    pub(crate) resync: Mutex<Option<ResyncState>>,
 }
 
 /// Resync state of a wiped store. It must not copy from a peer still on a pre-recovery generation.
 #[derive(Debug, Default)]
-pub struct ResyncState {
+pub(crate) struct ResyncState {
     /// The directory's generation, once a quorum has confirmed it.
-    pub generation: Option<u32>,
+    pub(crate) generation: Option<u32>,
     /// The peers known to have that generation.
     pub(crate) sources: BTreeSet<NodeId>,
 }

@@ -23,8 +23,11 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::{TOKEN_POSITIONS_MAX, View};
 use tonic::{Request, Status, Streaming};
 
-pub use crate::peer_activity::{PeerAuthz, ResyncState};
-use crate::{cluster::Cluster, forks, state_machine::joining};
+use crate::{
+    cluster::{Cluster, ClusterHandle},
+    forks,
+    state_machine::joining,
+};
 use tidegate_net::connection::PeerIdentity;
 
 /// Maximum number of frames in one request of a rejoining node.
@@ -143,7 +146,7 @@ pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<Nod
 impl PeerRule for Streaming<GossipRequest> {
     const MEMBERS_ONLY: bool = false;
 
-    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
+    fn check(&self, cluster: &ClusterHandle, peer: NodeId) -> Result<(), Status> {
         gossip::check_not_evicted(&cluster.views.load(), peer)
     }
 }
@@ -181,7 +184,7 @@ impl PeerRule for ForwardRequest {
     }
 }
 
-fn check_group_count(cluster: &Cluster, count: usize) -> Result<(), Status> {
+fn check_group_count(cluster: &ClusterHandle, count: usize) -> Result<(), Status> {
     let known = cluster.views.load().directory.placements().count();
     require(count <= known + gossip::MAX_UNKNOWN, "the request lists more Raft groups than exist")
 }

@@ -92,10 +92,7 @@ impl Cluster {
             // The directory does not list the seed yet.
             voters.push(seed);
         }
-        let known = self
-            .group(group)
-            .and_then(|g| g.leader())
-            .or_else(|| self.leaders.read().get(&group).copied());
+        let known = self.group(group).and_then(|g| g.leader()).or_else(|| self.last_leader(group));
         voters.sort_by_key(|v| (Some(*v) != known, *v));
         voters
     }
@@ -128,7 +125,7 @@ impl Cluster {
                 let entry = proposal.entry.clone();
                 match self.propose_at(node, group, entry, remaining.min(ATTEMPT_TIMEOUT)).await {
                     Ok((index, outcome)) => {
-                        self.leaders.write().insert(group, node);
+                        self.note_leader(group, node);
                         let mut outcome = Outcome::decode(outcome)
                             .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
                         // The earlier attempt was part of this call, so the change is its own.
@@ -137,7 +134,7 @@ impl Cluster {
                     }
                     Err(ProposeFailure::NotLeader(leader)) => {
                         if let Some(leader) = leader {
-                            self.leaders.write().insert(group, leader);
+                            self.note_leader(group, leader);
                         }
                     }
                     Err(ProposeFailure::Leaderless) if proposal.is_system => {}
@@ -337,7 +334,7 @@ impl Cluster {
                     positions.into_iter().map(to_position).collect()
                 };
                 if !positions.is_empty() {
-                    self.leaders.write().insert(group, node);
+                    self.note_leader(group, node);
                     return Ok(positions.into_iter().collect());
                 }
             }

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     clock::ClusterClock,
-    cluster::{Cluster, LocalHealth, NodeStatus},
+    cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus},
     config::NodeConfig,
     gossip::{Gossip, Queues},
     gossip_driver::{ConfirmFn, GossipDriver, PendingMerges, TombstoneGc, read_freshness},
@@ -76,30 +76,24 @@ impl Cluster {
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
         local_log.set_signer(Arc::clone(&attestation));
         attestation.set_context(AttestationContext { recoveries: Arc::clone(&recoveries) });
-        let engine = Arc::clone(store.engine());
+        let metrics = Arc::new(Metrics::new());
         let cluster = Self {
-            config,
-            me,
-            region,
             health: LocalHealth {
                 started: platform.monotonic(),
                 is_stopping: AtomicBool::new(false),
                 certificates,
                 tls,
-                engine,
             },
-            platform,
+            handle: ClusterHandle { config, me, region, platform, views, metrics },
             clock,
             link,
             propagation_delay: Arc::new(PropagationDelay::new(me)),
-            views,
             digests: Arc::new(digests),
             gossip,
             local_log,
             attestation,
             peers,
             peer_authz: PeerAuthz::default(),
-            metrics: Arc::new(Metrics::new()),
             cluster_key,
             groups: RwLock::default(),
             last_token: arc_swap::ArcSwap::default(),

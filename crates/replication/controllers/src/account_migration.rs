@@ -270,7 +270,7 @@ impl Migrator<'_> {
             let after = home.map(|home| home.up_to.clone()).unwrap_or_default();
             let state = view.groups.get(&old.0).ok_or_else(|| account_not_found(*account))?;
             let Part { rows, requests, upto, last, .. } =
-                migration.part(&self.cluster.store, state, &after)?;
+                migration.part(self.cluster.store(), state, &after)?;
             let adopt = AdoptAccount {
                 epoch: placement.epoch,
                 from: old.0,
@@ -307,7 +307,7 @@ impl Migrator<'_> {
         let now = || view.positions_of(&[GroupId::DIRECTORY, *new]);
         let completed_at = self.completed_at.entry(key).or_insert_with(now).clone();
         let (reply, status) = oneshot::channel();
-        self.cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
+        self.cluster.gossip().send(GossipInput::GossipStatus(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
         // This node's own view already covered these positions when they were recorded.
         let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);
@@ -315,7 +315,7 @@ impl Migrator<'_> {
             return Ok(());
         }
         loop {
-            let rows = migration.rows(&self.cluster.store, &[])?;
+            let rows = migration.rows(self.cluster.store(), &[])?;
             if rows.is_empty() {
                 break;
             }

@@ -61,14 +61,14 @@ pub struct Admissions {
 impl Admissions {
     /// Loads the state. A store without a directory is recorded as new.
     pub(crate) async fn open(cluster: &Cluster) -> Result<Self, StoreError> {
-        let (store, view) = (&cluster.store, cluster.views.load());
+        let (store, view) = (cluster.store(), cluster.views.load());
         let stored = store.metadata(STORE_KEY)?.map(Admission::decode).transpose();
         let stored =
             stored.map_err(|e| StoreError::Corrupt(format!("invalid admission state: {e}")))?;
         let admissions = Self {
             store: store.clone(),
             row: RwLock::default(),
-            incomplete: Arc::clone(&cluster.store_incomplete),
+            incomplete: Arc::clone(cluster.store_incomplete()),
         };
         if let Some(row) = stored {
             admissions.set_incomplete(row.is_new || row.is_rolled_back);
@@ -110,7 +110,7 @@ impl Admissions {
                 && u32::try_from(row.ended.len()) == Ok(generation)
         };
         !self.is_waiting_in(group, generation)
-            || cluster.recoveries.row(group).is_some_and(was_seeded_here)
+            || cluster.recoveries().row(group).is_some_and(was_seeded_here)
     }
 
     /// Returns true until the store has learned whether a cluster exists.

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::Stream;
 use prost::Message;
 use tidegate_audit_log::{AuditLog, backup::Export};
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_consensus::Group;
 use tidegate_service::{Reason, ServiceError};
 
@@ -139,7 +139,7 @@ impl Writer {
         let aad = frame_aad(&self.id, self.frames);
         self.frames += 1;
         let to_error = |reason: String| ServiceError::new(Reason::Internal, reason);
-        let sealed = self.cluster.cluster_key.seal(&aad, &frame.encode_to_vec(), nonce);
+        let sealed = self.cluster.cluster_key().seal(&aad, &frame.encode_to_vec(), nonce);
         let sealed = sealed.map_err(|e| to_error(e.to_string()))?;
         let length = u32::try_from(sealed.len()).map_err(|e| to_error(e.to_string()))?;
         Ok([&length.to_be_bytes()[..], &sealed].concat().into())
@@ -148,7 +148,7 @@ impl Writer {
 
 /// Returns each account's group and epoch, or fails during a migration. Groups are read in turn, so
 /// a migrating account could end up in neither or both.
-fn account_placements(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
+fn account_placements(cluster: &ClusterHandle) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
     let view = cluster.views.load();
     if let Some(account) = view.directory.migrating().next() {
         let message = format!(

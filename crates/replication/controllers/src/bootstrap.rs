@@ -152,7 +152,7 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
     cluster.platform.entropy(&mut nonce);
     let key_id = &bootstrap.operator_access_key_id;
     let sealed = cluster
-        .cluster_key
+        .cluster_key()
         .seal_secret(key_id, secret.trim().as_bytes(), nonce, None)
         .map_err(|e| e.to_string())?;
     let nodes = nodes(config);

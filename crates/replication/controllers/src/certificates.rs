@@ -30,7 +30,7 @@ impl Controller for Certificates {
 
     async fn triggered(&mut self, cluster: &Cluster) {
         if self.warned_at.is_some() {
-            cluster.health.certificates.next_check().await;
+            cluster.health().certificates.next_check().await;
         }
     }
 
@@ -38,7 +38,7 @@ impl Controller for Certificates {
         if !cluster.platform.tls() {
             return Ok(Requeue::Done);
         }
-        let (status, now) = (cluster.health.certificates.status(), cluster.platform.monotonic());
+        let (status, now) = (cluster.health().certificates.status(), cluster.platform.monotonic());
         let is_warning_due = self.warned_at.is_none_or(|at| now.saturating_sub(at) > WARN_INTERVAL);
         if is_warning_due {
             self.warned_at = Some(now);

@@ -128,7 +128,7 @@ impl ClockMonitor {
         let mut voters: BTreeSet<NodeId> = own.flat_map(|p| p.members().map(NodeId)).collect();
         voters.extend(groups.iter().flat_map(|clock| &clock.voters));
         voters.retain(|node| *node != cluster.me && !view.directory.is_revoked(node.0));
-        cluster.clock.set_measured_peers(|peer| voters.contains(&peer));
+        cluster.clock().set_measured_peers(|peer| voters.contains(&peer));
         self.probes.retain(|peer, _| voters.contains(peer));
         let interval = match (is_confirmed, cluster.is_read_replica()) {
             (false, _) => RETRY_INTERVAL,
@@ -152,7 +152,8 @@ impl ClockMonitor {
         }
         *due = now + GRACE_PERIOD;
         let can_lead = |node: &&NodeId| {
-            is_reachable(cluster, **node) && cluster.clock.agreement(**node, voters).is_confirmed()
+            is_reachable(cluster, **node)
+                && cluster.clock().agreement(**node, voters).is_confirmed()
         };
         let others = voters.iter().filter(|node| **node != cluster.me);
         let successors: Vec<NodeId> = others.filter(can_lead).copied().collect();
@@ -174,7 +175,7 @@ impl ClockMonitor {
     fn report_skew(&mut self, cluster: &Cluster, groups: &[GroupClock]) {
         let metrics = &cluster.metrics;
         metrics.peer_clock_offset.clear();
-        for (peer, seconds) in cluster.clock.peer_offsets() {
+        for (peer, seconds) in cluster.clock().peer_offsets() {
             let label = NodeLabel { node: peer.to_string() };
             metrics.peer_clock_offset.get_or_create(&label).set(seconds);
         }
@@ -221,7 +222,7 @@ impl ClockMonitor {
 }
 
 fn spawn_read(cluster: &Cluster, peer: NodeId) -> JoinHandle<()> {
-    let (peers, clock) = (Arc::clone(&cluster.peers), Arc::clone(&cluster.clock));
+    let (peers, clock) = (Arc::clone(cluster.peers()), Arc::clone(cluster.clock()));
     let platform = Arc::clone(&cluster.platform);
     tokio::spawn(async move {
         let sent = platform.monotonic();

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_base::AccountId;
 use tidegate_cluster::{
-    Cluster, forks,
+    Cluster, ClusterHandle, forks,
     gossip::{GossipInput, SelfCheck, SelfCheckVerdict},
     peers::PeerCallError,
     state_machine::generations,
@@ -134,17 +134,17 @@ fn digests(
     group: GroupId,
 ) -> Result<Option<(Clock, DigestsByAccount)>, StoreError> {
     let (past, current) =
-        generations(group, &cluster.recoveries.ended(&cluster.views.load(), group));
+        generations(group, &cluster.recoveries().ended(&cluster.views.load(), group));
     let origins: Vec<Origin> = past.into_iter().map(|(o, _)| o).chain([current]).collect();
     let positions = || -> Result<Clock, StoreError> {
-        let pairs = origins.iter().map(|origin| Ok((*origin, cluster.store.position(*origin)?)));
+        let pairs = origins.iter().map(|origin| Ok((*origin, cluster.store().position(*origin)?)));
         pairs.collect()
     };
     for _attempt in 0..DIGEST_ATTEMPTS {
         let before = positions()?;
         let mut accounts: BTreeMap<u64, SetHash> = BTreeMap::new();
         for origin in &origins {
-            for record in cluster.store.page(*origin, 0, usize::MAX)?.records {
+            for record in cluster.store().page(*origin, 0, usize::MAX)?.records {
                 // Skip tombstones, so that a deleted account has no digest.
                 if record.value.is_some() {
                     let account = Key::account(&record.key).unwrap_or_default();
@@ -191,7 +191,7 @@ async fn compare(
 ) -> Result<BTreeSet<u64>, CompareError> {
     let request = AccountDigestsRequest { group: group.0 };
     let theirs = cluster
-        .peers
+        .peers()
         .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
     let theirs = theirs.await?;
     let their_positions: Clock = theirs
@@ -236,13 +236,13 @@ impl Controller for ConsistencyCheck {
 
     async fn triggered(&mut self, cluster: &Cluster) {
         if self.investigations.is_empty() {
-            cluster.gossip.suspicions.wait().await;
+            cluster.gossip().suspicions.wait().await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        for (group, peer) in cluster.gossip.suspicions.take() {
+        for (group, peer) in cluster.gossip().suspicions.take() {
             self.investigations.entry(group).or_insert(Investigation::new(peer)).peer = peer;
         }
         let mut finished = Vec::new();
@@ -294,10 +294,10 @@ impl Investigation {
     async fn start_resync(&mut self, cluster: &Cluster, group: GroupId) {
         let is_resyncing =
             self.resync_started.is_some_and(|started| self.passes < started + RESYNC_PASSES);
-        let one_generation = cluster.recoveries.ended(&cluster.views.load(), group).is_empty();
+        let one_generation = cluster.recoveries().ended(&cluster.views.load(), group).is_empty();
         if cluster.group(group).is_none() && !is_resyncing && one_generation {
             (self.resync_started, self.busy_passes) = (Some(self.passes), 0);
-            cluster.gossip.send(GossipInput::Resync(group)).await;
+            cluster.gossip().send(GossipInput::Resync(group)).await;
         }
     }
 }
@@ -316,7 +316,7 @@ async fn differing(
         }
         Err(error) => error,
     };
-    match cluster.gossip.suspicions.self_check(group) {
+    match cluster.gossip().suspicions.self_check(group) {
         Some(SelfCheck { signer, verdict: SelfCheckVerdict::Intact })
             if signer == investigation.peer
                 && cluster.views.load().directory.is_trusted_voter(signer.0, group) =>
@@ -328,7 +328,7 @@ async fn differing(
             if group != GroupId::DIRECTORY =>
         {
             // A partitioned node does not advance, and keeps its data.
-            let position = cluster.store.position(cluster.origin(group))?;
+            let position = cluster.store().position(cluster.origin(group))?;
             investigation.busy_passes +=
                 u32::from(core::mem::replace(&mut investigation.position, position) != position);
             if investigation.busy_passes >= BUSY_PASSES_MAX {
@@ -356,8 +356,7 @@ async fn check_group(
     let is_voter = cluster.group(group).is_some();
     // Among voters the leader is the reference. The read finds out which node that is.
     let _position = cluster.read_index(group, REQUEST_TIMEOUT).await.ok();
-    let leader = cluster.leaders.read().get(&group).copied();
-    match leader {
+    match cluster.last_leader(group) {
         Some(leader) if leader == cluster.me => return Ok(true),
         Some(leader) => investigation.peer = leader,
         None => {}
@@ -368,7 +367,7 @@ async fn check_group(
         fences.get(&group).into_iter().flatten().map(|f| f.account).collect()
     };
     if before != differing {
-        write_fences(&cluster.store, group, &differing).await?;
+        write_fences(cluster.store(), group, &differing).await?;
         let repaired = before.difference(&differing).count() as u64;
         *fences.repaired.lock() += repaired;
         fence(cluster, fences, group, investigation.peer, &differing, !is_voter);
@@ -400,7 +399,7 @@ async fn check_group(
 
 /// Replaces the fenced accounts of a group.
 fn fence(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     fences: &Fences,
     group: GroupId,
     peer: NodeId,
@@ -422,13 +421,13 @@ fn fence(
 
 /// Restores the fences from before the restart.
 pub fn restore_fences(cluster: &Cluster, fences: &Fences) -> Result<(), StoreError> {
-    let fenced = read_fences(&cluster.store)?;
+    let fenced = read_fences(cluster.store())?;
     for (group, accounts) in &fenced {
         let view = cluster.views.load();
         let voters = view.directory.placement(*group).map(|p| p.voters.clone());
         let peer = voters.and_then(|v| v.into_iter().find(|n| *n != cluster.me.0));
         if let Some(peer) = peer {
-            cluster.gossip.suspicions.add(*group, NodeId(peer));
+            cluster.gossip().suspicions.add(*group, NodeId(peer));
         }
         fence(cluster, fences, *group, NodeId(peer.unwrap_or_default()), accounts, true);
     }

@@ -26,8 +26,8 @@ impl Controller for KeyRegistration {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        if cluster.attestation.is_registered(&view) {
-            cluster.attestation.key().mark_registered();
+        if cluster.attestation().is_registered(&view) {
+            cluster.attestation().key().mark_registered();
             tracing::info!("signing key is registered");
             return Ok(Requeue::Done);
         }
@@ -38,7 +38,7 @@ impl Controller for KeyRegistration {
         // The proposal may take effect before its response arrives.
         tokio::select! {
             biased;
-            () = cluster.attestation.wait_until_registered() => {}
+            () = cluster.attestation().wait_until_registered() => {}
             () = propose_and_wait(cluster) => {}
         }
         Ok(Requeue::NOW)
@@ -46,7 +46,7 @@ impl Controller for KeyRegistration {
 }
 
 async fn propose_and_wait(cluster: &Cluster) {
-    let public = Bytes::copy_from_slice(&cluster.attestation.key().public());
+    let public = Bytes::copy_from_slice(&cluster.attestation().key().public());
     let envelope = Envelope {
         caller: Some(system_caller()),
         command: Some(Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public })),

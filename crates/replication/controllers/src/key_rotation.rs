@@ -121,7 +121,7 @@ fn warn_about_missing_keys(cluster: &Cluster, view: &View, reported: &mut BTreeS
     let nodes = voters.iter().filter_map(|n| view.directory.node(*n));
     for node in nodes {
         let Some(key) = node.sealing_keys.first().copied() else { continue };
-        let has_key = cluster.cluster_key.sealing_keys().any(|local_key| local_key == key);
+        let has_key = cluster.cluster_key().sealing_keys().any(|local_key| local_key == key);
         if !has_key && reported.insert(key) {
             let key = format!("{key:08x}");
             tracing::warn!(%key, voter = node.id, "this node lacks another voter's sealing key; \
@@ -193,7 +193,7 @@ async fn reseal(
     for batch in stale.chunks(SECRET_BATCH_LIMITS.0) {
         let mut secrets = Vec::new();
         for secret in batch {
-            let Ok(plain) = cluster.cluster_key.open_secret(&secret.owner, secret.sealed) else {
+            let Ok(plain) = cluster.cluster_key().open_secret(&secret.owner, secret.sealed) else {
                 progress.undecryptable += 1;
                 continue;
             };

@@ -61,7 +61,7 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
         let mut missing =
             state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
         // If the store cannot be read, nothing expires.
-        missing.expiry_time = Some(cluster.local_log.expiry_time().unwrap_or_default());
+        missing.expiry_time = Some(cluster.local_log().expiry_time().unwrap_or_default());
         let command = Command::ImportLocalRecords(missing);
         let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
         Some(Envelope {

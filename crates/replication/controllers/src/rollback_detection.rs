@@ -99,7 +99,7 @@ pub struct StoreCounters {
 impl StoreCounters {
     /// Loads the counters from the store.
     pub(crate) fn open(cluster: &Cluster, admissions: Arc<Admissions>) -> Result<Self, StoreError> {
-        let (store, platform) = (&cluster.store, &cluster.platform);
+        let (store, platform) = (cluster.store(), &cluster.platform);
         let stored = store.metadata(STORE_KEY)?.map(StoredCounters::decode).transpose();
         let stored =
             stored.map_err(|e| StoreError::Corrupt(format!("invalid store counters: {e}")))?;
@@ -147,8 +147,9 @@ pub fn handle(
     counters: &StoreCounters,
     request: ReportStoreCounterRequest,
 ) -> ReportStoreCounterResponse {
-    let announced =
-        request.counter.filter(|m| m.node == request.node && cluster.attestation.verify_counter(m));
+    let announced = request
+        .counter
+        .filter(|m| m.node == request.node && cluster.attestation().verify_counter(m));
     let now = cluster.platform.monotonic();
     let (mut others, mut last_announced) = (counters.others.lock(), counters.last_announced.lock());
     let known = others.get(&request.node).cloned();
@@ -214,14 +215,13 @@ async fn exchange(
         histories.extend(forks::known_histories(cluster, false));
     }
     let request = ReportStoreCounterRequest { node: cluster.me.0, counter, histories };
-    let peers = cluster.peers.known();
-    let requests =
-        peers.iter().map(|peer| {
-            let request = request.clone();
-            cluster
-                .peers
-                .call(*peer, timeout, |mut c| async move { c.report_store_counter(request).await })
-        });
+    let peers = cluster.peers().known();
+    let requests = peers.iter().map(|peer| {
+        let request = request.clone();
+        cluster
+            .peers()
+            .call(*peer, timeout, |mut c| async move { c.report_store_counter(request).await })
+    });
     let responses =
         peers.iter().zip(join_all(requests).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
     let (reported, histories): (Vec<_>, Vec<_>) = responses
@@ -245,7 +245,7 @@ fn is_own(cluster: &Cluster, peer: NodeId, counter: &SignedStoreCounter) -> bool
     let is_directory_voter =
         view.directory.placement(GroupId::DIRECTORY).is_some_and(|p| p.voters.contains(&peer.0));
     counter.node == cluster.me.0
-        && (is_directory_voter || cluster.attestation.verify_counter(counter))
+        && (is_directory_voter || cluster.attestation().verify_counter(counter))
 }
 
 /// Fetches all peers' histories and checks them for forks.
@@ -324,7 +324,7 @@ fn own_counter(
     counters: &StoreCounters,
     is_final: bool,
 ) -> Option<SignedStoreCounter> {
-    cluster.attestation.sign_counter(&SignedStoreCounter {
+    cluster.attestation().sign_counter(&SignedStoreCounter {
         node: cluster.me.0,
         count: counters.count(),
         run: counters.run,
@@ -350,7 +350,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         // Two nodes have run with this ID concurrently. The one that the peers do not know
         // restarts, and fails to start if the other is still running.
         if !responses.is_connected {
-            cluster.status.send_replace(NodeStatus::RestartRequired);
+            cluster.set_status(NodeStatus::RestartRequired);
         }
         return;
     }
@@ -363,7 +363,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         "this node's store was restored from an old copy, which no peer could report at startup"
     );
     match counters.admissions.mark_rolled_back().await {
-        Ok(()) => drop(cluster.status.send_replace(NodeStatus::RestartRequired)),
+        Ok(()) => cluster.set_status(NodeStatus::RestartRequired),
         Err(error) => tracing::error!(%error, "failed to mark the store as rolled back"),
     }
 }
@@ -411,18 +411,18 @@ impl Controller for RollbackDetection {
         let is_due = |last: Option<Duration>| {
             last.is_none_or(|at| now.saturating_sub(at) >= ANNOUNCE_INTERVAL)
         };
-        let commits = || cluster.store.committer().commits();
-        let has_changed = commits() != self.commits || cluster.forks.has_unsaved();
+        let commits = || cluster.store().committer().commits();
+        let has_changed = commits() != self.commits || cluster.forks().has_unsaved();
         let should_increment = has_changed && is_due(self.last_increment);
         if should_increment {
             let commits = commits();
             // This sync also covers the state that Raft groups have applied, so a node that is idle
             // at a power loss can serve as soon as it restarts.
-            cluster.groups.read().values().for_each(Group::checkpoint);
+            cluster.groups().iter().for_each(Group::checkpoint);
             let view = cluster.views.load();
             let is_member = |node: u64| view.directory.node(node).is_some();
             let mut batch = Batch::default();
-            cluster.forks.save(&mut batch);
+            cluster.forks().save(&mut batch);
             self.counters.write(batch, self.counters.count().saturating_add(1), is_member).await?;
             // Concurrent commits are counted by the next pass.
             self.commits = commits + 1;

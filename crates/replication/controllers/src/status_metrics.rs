@@ -38,12 +38,12 @@ fn export_node(cluster: &Cluster) {
         version: env!("CARGO_PKG_VERSION"),
     };
     status.info.get_or_create(&info).set(1);
-    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health.started);
+    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
     status.uptime.set(uptime.as_secs_f64());
     status.time.set(Duration::from_millis(cluster.platform.real_wall().0).as_secs_f64());
     let last_backup = cluster.views.load().directory.cluster().map_or(0, |c| c.last_backup);
     cluster.metrics.last_backup.set(i64::try_from(last_backup / 1_000).unwrap_or(i64::MAX));
-    let engine = &cluster.health.engine;
+    let engine = cluster.store().engine();
     if let (Some(size), Some(available)) = (engine.total_bytes(), engine.available_bytes()) {
         status.set_disk("store", size, available, cluster.config.store.reserve_bytes);
     }
@@ -64,7 +64,7 @@ impl StatusMetrics {
         }
         for id in &groups {
             let label = GroupLabel { group: id.0 };
-            let staleness = cluster.gossip.staleness(cluster.platform.monotonic(), &[*id]);
+            let staleness = cluster.gossip().staleness(cluster.platform.monotonic(), &[*id]);
             let staleness = staleness.or_else(|| cluster.staleness_since_previous_run());
             let seconds = staleness.map_or(f64::INFINITY, |age| age.as_secs_f64());
             metrics.staleness.get_or_create(&label).set(seconds);

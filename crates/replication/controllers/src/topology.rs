@@ -28,7 +28,6 @@ use crate::{
     admissions::Admissions,
     error::ControllerError,
     membership::rejoin::has_discarded_entries,
-    recovery::steps::machine_context,
     runner::{Controller, Requeue},
 };
 
@@ -94,7 +93,7 @@ pub fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, PeerAd
     // Configured peers are only initial contacts: the directory defines the membership.
     let configured = cluster.config.peers.iter();
     let is_learning =
-        view.directory.cluster().is_none() || cluster.attestation.is_learning_directory();
+        view.directory.cluster().is_none() || cluster.attestation().is_learning_directory();
     for peer in configured.filter(|_| is_learning) {
         if let Ok(region) = RegionName::new(&peer.region) {
             addresses
@@ -124,9 +123,9 @@ impl Controller for TopologyController {
         tokio::select! {
             biased;
             Ok(()) = self.changes.changed() => {}
-            () = cluster.reconcile_now.notified() => {}
+            () = cluster.reconcile_requested() => {}
             () = tokio::time::sleep(POLL_INTERVAL),
-                if cluster.attestation.is_learning_directory() => {}
+                if cluster.attestation().is_learning_directory() => {}
         }
     }
 
@@ -134,7 +133,7 @@ impl Controller for TopologyController {
         let result = self.apply().await;
         self.is_retrying = result.is_err();
         if let Some(error) = result.as_ref().err().and_then(ControllerError::store_failure) {
-            cluster.store.committer().fail(&error);
+            cluster.store().committer().fail(&error);
         }
         result.map(|()| Requeue::NOW)
     }
@@ -202,10 +201,10 @@ impl TopologyController {
     /// logs are kept.
     fn unconfirmed_groups(&self, view: &View) -> Result<BTreeSet<GroupId>, ControllerError> {
         let position = view.positions.get(self.cluster.origin(GroupId::DIRECTORY));
-        let is_behind = joining::read(&self.cluster.store, GroupId::DIRECTORY)? > position;
+        let is_behind = joining::read(self.cluster.store(), GroupId::DIRECTORY)? > position;
         let is_empty = view.directory.cluster().is_none();
         Ok(if is_behind || is_empty {
-            stored_groups(&self.cluster.store)?
+            stored_groups(self.cluster.store())?
         } else {
             BTreeSet::new()
         })
@@ -213,7 +212,7 @@ impl TopologyController {
 
     /// Returns the groups that this node votes in, adjusted for recoveries in progress.
     fn local_groups(&self, view: &View, votes: Vec<GroupId>) -> Vec<GroupId> {
-        let recoveries = &self.cluster.recoveries;
+        let recoveries = self.cluster.recoveries();
         let mut local: BTreeSet<GroupId> = votes.into_iter().collect();
         for placement in view.directory.placements() {
             let group = GroupId(placement.group);
@@ -231,7 +230,7 @@ impl TopologyController {
 
     /// Returns true unless a recovery has halted the group on this node.
     fn may_run(&self, view: &View, group: GroupId) -> bool {
-        let row = self.cluster.recoveries.in_progress(view, group);
+        let row = self.cluster.recoveries().in_progress(view, group);
         row.is_none_or(|row| row.phase >= phase::OPEN && row.seed == self.cluster.me.0)
     }
 
@@ -247,7 +246,7 @@ impl TopologyController {
         }
         for (from, to, link) in links.drain(..) {
             tracing::warn!(%from, %to, ?link, "applying configured network fault injection");
-            if let Err(error) = self.cluster.link.set(from, to, link) {
+            if let Err(error) = self.cluster.link().set(from, to, link) {
                 tracing::error!(%error, "failed to apply network fault injection rule");
             }
         }
@@ -256,22 +255,22 @@ impl TopologyController {
     /// Runs one pass.
     async fn apply(&mut self) -> Result<(), ControllerError> {
         let view = self.cluster.views.load();
-        self.cluster.clock.follow(view.directory.cluster());
+        self.cluster.clock().follow(view.directory.cluster());
         self.set_links(&view);
         let addresses = peer_addresses(&self.cluster, &view);
         let unconfirmed_groups = self.unconfirmed_groups(&view)?;
         let members = self.members(&view, &addresses, &unconfirmed_groups);
-        let ended = self.cluster.recoveries.all_ended(&view);
+        let ended = self.cluster.recoveries().all_ended(&view);
         let current = Some((members.clone(), addresses.clone(), ended.clone()));
         if self.last_applied == current {
             return Ok(());
         }
-        self.cluster.peers.set(&addresses);
+        self.cluster.peers().set(&addresses);
         let local = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
         let before = self.last_applied.as_ref().map(|(_, _, ended)| ended.clone());
         let has_ended = before.unwrap_or_default() != ended;
         if has_ended {
-            self.cluster.gossip.send(GossipInput::GenerationsEnded(ended)).await;
+            self.cluster.gossip().send(GossipInput::GenerationsEnded(ended)).await;
         }
         // Before the handover: a later push must see the gap, or it would be stored across it.
         for (origin, position) in self.stop_left_groups(&view, &local).await? {
@@ -280,17 +279,17 @@ impl TopologyController {
                 position,
                 "left Raft group before its log caught up with gossip; resyncing"
             );
-            self.cluster.gossip.send(GossipInput::LeftEarly { origin, position }).await;
+            self.cluster.gossip().send(GossipInput::LeftEarly { origin, position }).await;
         }
-        self.cluster.gossip.set_own_groups(local.clone()).await;
+        self.cluster.gossip().set_own_groups(local.clone()).await;
         // After the handover: the driver has stored everything it accepted before the end was
         // known.
-        if has_ended && has_discarded_entries(&self.cluster, &self.cluster.store)? {
-            self.cluster.peers.report_eviction();
+        if has_ended && has_discarded_entries(&self.cluster, self.cluster.store())? {
+            self.cluster.peers().report_eviction();
         }
-        self.cluster.gossip.send(GossipInput::Members(members.clone())).await;
+        self.cluster.gossip().send(GossipInput::Members(members.clone())).await;
         for group in local {
-            let is_running = self.cluster.groups.read().contains_key(&group);
+            let is_running = self.cluster.group(group).is_some();
             let is_waiting = unconfirmed_groups.contains(&group)
                 && group != GroupId::DIRECTORY
                 && !view
@@ -306,13 +305,13 @@ impl TopologyController {
                 // Only a new cluster's groups initialize themselves; later voters wait for the
                 // leader.
                 let changed = view.directory.placement(group).is_some_and(|p| p.changes > 0)
-                    || self.cluster.recoveries.row(group).is_some()
+                    || self.cluster.recoveries().row(group).is_some()
                     || self.admissions.predates_store(group)
                     || unconfirmed_groups.contains(&group);
                 let initial_voters = if changed { &[][..] } else { &initial_voters };
                 let handle = self.start_group(group, initial_voters).await?;
                 self.fail_node_if_stopped(&handle);
-                self.cluster.groups.write().insert(group, handle);
+                self.cluster.add_group(handle);
             }
         }
         self.last_applied = current;
@@ -330,27 +329,24 @@ impl TopologyController {
         let placements = view.directory.placements().map(|p| GroupId(p.group));
         // A group in recovery keeps its log until every node has its contents.
         let is_recovering =
-            |group: &GroupId| self.cluster.recoveries.in_progress(view, *group).is_some();
+            |group: &GroupId| self.cluster.recoveries().in_progress(view, *group).is_some();
         for group in placements.filter(|g| !local.contains(g) && !is_recovering(g)) {
-            let handle = self.cluster.groups.write().remove(&group);
-            if let Some(handle) = handle {
+            if self.cluster.stop_group(group).await {
                 tracing::info!(%group, "stopped voting in Raft group");
-                handle.shutdown().await;
-                self.cluster.attestation.clear_state_hashes(group);
-                let view_position = joining::read(&self.cluster.store, group)?;
+                let view_position = joining::read(self.cluster.store(), group)?;
                 let (past, current) =
-                    generations(group, &self.cluster.recoveries.ended(view, group));
+                    generations(group, &self.cluster.recoveries().ended(view, group));
                 let origins = past.into_iter().chain([(current, view_position)]);
                 for (origin, view_position) in origins.filter(|_| view_position > 0) {
-                    let position = self.cluster.store.position(origin)?;
+                    let position = self.cluster.store().position(origin)?;
                     left_early.extend((position < view_position).then_some((origin, position)));
                 }
             }
             // An old copy of a log is kept until the group no longer needs it.
             if !self.admissions.must_keep_log(group)
-                && has_stored_state(group, &self.cluster.store)?
+                && has_stored_state(group, self.cluster.store())?
             {
-                delete_group_state(group, &self.cluster.store).await?;
+                delete_group_state(group, self.cluster.store()).await?;
             }
         }
         Ok(left_early)
@@ -358,7 +354,7 @@ impl TopologyController {
 
     /// Fails the node if the group stops with an error, because its view would become stale.
     fn fail_node_if_stopped(&self, group: &Group) {
-        let (group, committer) = (group.clone(), self.cluster.store.committer().clone());
+        let (group, committer) = (group.clone(), self.cluster.store().committer().clone());
         tokio::spawn(async move {
             if let Some(reason) = group.stopped().await {
                 tracing::error!(group = %group.id(), reason, "Raft group stopped");
@@ -374,13 +370,13 @@ impl TopologyController {
         initial_voters: &[NodeId],
     ) -> Result<Group, ControllerError> {
         let cluster = &self.cluster;
-        if is_partially_deleted(group, &self.cluster.store)? {
-            delete_group_state(group, &self.cluster.store).await?;
+        if is_partially_deleted(group, self.cluster.store())? {
+            delete_group_state(group, self.cluster.store()).await?;
         }
-        let applied = applied_index(group, &self.cluster.store)?;
-        let ended = cluster.recoveries.ended(&cluster.views.load(), group);
+        let applied = applied_index(group, self.cluster.store())?;
+        let ended = cluster.recoveries().ended(&cluster.views.load(), group);
         let generation = u32::try_from(ended.len()).unwrap_or(u32::MAX);
-        let context = machine_context(cluster, &self.cluster.store, ended);
+        let context = cluster.machine_context(ended);
         let machine = GroupMachine::open(group, applied, context)?;
         let raft = &cluster.config.raft;
         let timings = Timings {
@@ -389,7 +385,7 @@ impl TopologyController {
             election_max: Duration::from_millis(raft.election_max_ms),
             snapshot_every: raft.snapshot_every,
         };
-        let clock = Arc::clone(&cluster.clock);
+        let clock = Arc::clone(cluster.clock());
         let config = GroupConfig {
             me: cluster.me,
             group,
@@ -397,12 +393,13 @@ impl TopologyController {
             now: Arc::new(move |voters| clock.confirmed_wall(voters).map(|time| time.0)),
         };
         let transport = Arc::new(PeerTransport {
-            peers: Arc::clone(&cluster.peers),
-            forks: Arc::clone(&cluster.forks),
+            peers: Arc::clone(cluster.peers()),
+            forks: Arc::clone(cluster.forks()),
             generation,
         });
         let handle =
-            Group::start(config, self.cluster.store.clone(), transport, Arc::new(machine)).await?;
+            Group::start(config, self.cluster.store().clone(), transport, Arc::new(machine))
+                .await?;
         // One voter initializes the group, and the others learn of it.
         if initial_voters.iter().min() == Some(&cluster.me) {
             handle.initialize(initial_voters).await?;

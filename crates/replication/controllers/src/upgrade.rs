@@ -87,8 +87,8 @@ async fn propose(
 async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
     let max =
         supported_version(cluster.config.raft.apply_version_max, Cluster::is_development(view));
-    let keys = || cluster.cluster_key.sealing_keys();
-    let standby_proof = sealing::standby_proof(view, &cluster.cluster_key, cluster.me.0)
+    let keys = || cluster.cluster_key().sealing_keys();
+    let standby_proof = sealing::standby_proof(view, cluster.cluster_key(), cluster.me.0)
         .filter(|_| cluster.config.standby);
     let is_outdated = |node: &Node| {
         node.apply_version_max != max

@@ -10,7 +10,7 @@ use tidegate_authn::{
     AuthnError, HttpRequest, RequestSignature, Secret, SigningKey, UNSIGNED_PAYLOAD, payload_hash,
 };
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::ClusterHandle;
 use tidegate_service::{Caller, Reason, ServiceError, authenticate};
 
 pub use self::bearer::{bearer_token, verify_bearer};
@@ -105,7 +105,7 @@ pub async fn verify_signature(
     let now = cluster.platform.wall();
     let look_up = || {
         let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
-        authenticate(&view, &cluster.cluster_key, &api.signing_keys, &signature, now, context)
+        authenticate(&view, cluster.cluster_key(), &api.signing_keys, &signature, now, context)
     };
     let verify = |key: &SigningKey| {
         let now = cluster.platform.real_wall();
@@ -149,7 +149,7 @@ fn as_signed<'a>(
     HttpRequest { method: parts.method.as_str(), path, query, header, body }
 }
 
-fn endpoint_region<'a>(cluster: &'a Cluster, head: &'a RequestHead) -> &'a str {
+fn endpoint_region<'a>(cluster: &'a ClusterHandle, head: &'a RequestHead) -> &'a str {
     head.source.forwarded.as_ref().map_or(cluster.region.as_str(), |from| &from.region)
 }
 
@@ -162,7 +162,7 @@ fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_polic
 
 /// Checks the service and region that an AWS request is signed for.
 fn check_scope(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     head: &RequestHead,
     signature: &RequestSignature,
 ) -> Result<(), AuthnError> {

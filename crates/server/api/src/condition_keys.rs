@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use http::request::Parts;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_policy::Context;
 use tidegate_service::default_context_keys;
 
@@ -25,7 +25,7 @@ struct Keys {
 }
 
 impl GlobalKeys {
-    fn current(&self, cluster: &Cluster) -> Arc<Keys> {
+    fn current(&self, cluster: &ClusterHandle) -> Arc<Keys> {
         let now = cluster.platform.wall();
         let second = now.0 / 1000;
         if let Some(keys) = self.0.load_full().filter(|keys| keys.second == second) {
@@ -49,7 +49,7 @@ impl GlobalKeys {
     /// Returns the keys of a request from `address` to the endpoint of `region`.
     pub fn for_request(
         &self,
-        cluster: &Cluster,
+        cluster: &ClusterHandle,
         parts: &Parts,
         address: IpAddr,
         region: &str,

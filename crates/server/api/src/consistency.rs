@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_base::AccountId;
 use tidegate_cluster::{
-    Cluster,
+    Cluster, ClusterHandle,
     gossip::{GossipInput, max_staleness},
 };
 use tidegate_model::node_local::LastUses;
@@ -53,17 +53,17 @@ pub(crate) fn parse_tokens<'t>(
     let view = cluster.views.load();
     let mut positions = Clock::default();
     for token in tokens {
-        positions.join(&Token::decode_in_view(&cluster.cluster_key, &view, token)?.positions);
+        positions.join(&Token::decode_in_view(cluster.cluster_key(), &view, token)?.positions);
     }
     Ok(positions)
 }
 
-fn too_stale(cluster: &Cluster, message: String) -> ServiceError {
+fn too_stale(cluster: &ClusterHandle, message: String) -> ServiceError {
     ServiceError::new(Reason::TooStale, message).with_detail("node", cluster.me)
 }
 
 /// Returns the error for a view that did not reach `required` in time, with its current position.
-pub fn not_propagated(cluster: &Cluster, required: &Clock) -> ServiceError {
+pub fn not_propagated(cluster: &ClusterHandle, required: &Clock) -> ServiceError {
     let view = cluster.views.load();
     if let Err(dropped) = view.check_positions(required) {
         return dropped;
@@ -115,7 +115,7 @@ pub struct ConsistencyMetadata {
 impl ReadView {
     /// Returns the node's current view.
     pub fn current(cluster: &Cluster) -> Self {
-        let freshness = cluster.gossip.freshness.load_full();
+        let freshness = cluster.gossip().freshness.load_full();
         Self { freshness, view: cluster.views.load() }
     }
 
@@ -168,7 +168,11 @@ impl ReadView {
     }
 
     /// Returns the staleness bound of `groups`, unless it is unknown.
-    pub(crate) fn staleness(&self, cluster: &Cluster, groups: &[GroupId]) -> Option<Duration> {
+    pub(crate) fn staleness(
+        &self,
+        cluster: &ClusterHandle,
+        groups: &[GroupId],
+    ) -> Option<Duration> {
         max_staleness(&self.freshness, cluster.platform.monotonic(), groups)
     }
 
@@ -198,7 +202,7 @@ impl ReadView {
 /// # Errors
 /// `NotYetPropagated` after `timeout`.
 pub(crate) async fn wait_for_positions(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     positions: &Clock,
     timeout: Duration,
 ) -> Result<(), ServiceError> {
@@ -217,7 +221,7 @@ pub(crate) async fn wait_for_all_nodes(
         let (reply, response) = oneshot::channel();
         let positions = positions.clone();
         cluster
-            .gossip
+            .gossip()
             .send(GossipInput::Coverage { positions, scope: CoverageScope::All, reply })
             .await;
         let coverage = response

@@ -209,7 +209,7 @@ impl Context {
 
     /// Returns the key that seals sessions and signs tokens.
     pub fn cluster_key(&self) -> &ClusterKey {
-        &self.api.cluster.cluster_key
+        self.api.cluster.cluster_key()
     }
 
     /// Returns this node's ID.
@@ -285,7 +285,7 @@ impl Context {
         sealed: &[u8],
     ) -> Result<Vec<u8>, ServiceError> {
         let cluster = self.cluster()?;
-        cluster.cluster_key.open_secret(owner, sealed).map_err(|error| {
+        cluster.cluster_key().open_secret(owner, sealed).map_err(|error| {
             if error.is_unknown_key() {
                 self.forward_to(
                     cluster.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY),

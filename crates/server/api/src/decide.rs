@@ -240,7 +240,7 @@ impl Api {
         let is_audited = !cluster.config.audit.decisions.is_empty();
         let evaluate = |request: &AuthorizationRequest| {
             let mut validated = request.validate_with_keys(
-                &cluster.cluster_key,
+                cluster.cluster_key(),
                 &global_keys,
                 provider_keys,
                 budget,

@@ -120,7 +120,7 @@ async fn send_to(
 ) -> Result<ForwardCallResponse, PeerCallError> {
     let request = ForwardCallRequest { call: Some(request.clone()) };
     cluster
-        .peers
+        .peers()
         .call(node, timeout, |mut client| async move { client.forward_call(request).await })
         .await
 }
@@ -143,7 +143,7 @@ fn voters(cluster: &Cluster, group: GroupId, source: Option<&String>) -> Vec<Nod
 
 fn is_partitioned(cluster: &Cluster, group: GroupId) -> bool {
     // In a large cluster, a group's updates may arrive only through relays.
-    let age = cluster.gossip.staleness(cluster.platform.monotonic(), &[group]);
+    let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
     age.is_none_or(|age| age > PARTITIONED_AFTER)
         && !cluster.candidates(group).into_iter().any(|voter| is_reachable(cluster, voter))
 }

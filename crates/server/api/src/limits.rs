@@ -11,7 +11,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tidegate_aws_protocol::Code;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::ClusterHandle;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     fair_limiter::{FairLimiter, FairQueue},
@@ -64,7 +64,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
+    pub(crate) fn new(cluster: &ClusterHandle) -> Self {
         let requests_max = cluster.config.limits.requests_max;
         let account_max = (requests_max / ACCOUNT_FRACTION).max(1);
         Self {

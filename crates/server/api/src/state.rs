@@ -60,7 +60,7 @@ impl Api {
             jwks: JwksCache::new(
                 &cluster.config.federation,
                 Arc::clone(&cluster.platform),
-                &cluster.health.certificates,
+                &cluster.health().certificates,
             )?,
             global_keys: GlobalKeys::default(),
             followers: Arc::default(),

@@ -21,7 +21,7 @@ use tidegate_api::{
 };
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
-use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
+use tidegate_cluster::{Cluster, ClusterHandle, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
     connection::{Connections, Handshake, PeerIdentity},
@@ -207,7 +207,11 @@ impl Server {
 }
 
 /// Redirects or rejects a request that uses another host name, or that another site sent.
-fn check_origin(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<HttpResponse> {
+fn check_origin(
+    cluster: &ClusterHandle,
+    parts: &Parts,
+    peer: &PeerIdentity,
+) -> Option<HttpResponse> {
     let settings = &cluster.config.console;
     if settings.is_plain_http()
         && !peer.address.is_loopback()

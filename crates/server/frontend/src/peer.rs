@@ -101,8 +101,8 @@ fn same_cluster(
     let throttle = Arc::new(LogThrottle::default());
     move |request| {
         let checked = claimed_cluster(request.metadata())
-            .check(&cluster.peers)
-            .and_then(|()| check_key(&cluster.peers, request.metadata()));
+            .check(cluster.peers())
+            .and_then(|()| check_key(cluster.peers(), request.metadata()));
         let Err(error) = checked else { return Ok(request) };
         if throttle.is_due() {
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
@@ -238,14 +238,14 @@ impl PeerHandler {
         let responses = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
-                claimed.check(&cluster.peers)?;
+                claimed.check(cluster.peers())?;
                 // Node-local records take priority over Raft group records.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
                     Some(input) if is_urgent && input.is_urgent() => {
-                        cluster.gossip.send_urgent(input).await;
+                        cluster.gossip().send_urgent(input).await;
                     }
-                    Some(input) if is_urgent => cluster.gossip.try_send(input),
-                    Some(input) => cluster.gossip.send(input).await,
+                    Some(input) if is_urgent => cluster.gossip().try_send(input),
+                    Some(input) => cluster.gossip().send(input).await,
                     None => {}
                 }
             }
@@ -277,7 +277,7 @@ impl PeerHandler {
                     Ok(response) => yield response,
                     Err(request) => match request? {
                         Some(request) => {
-                            claimed.check(&cluster.peers)?;
+                            claimed.check(cluster.peers())?;
                             in_flight.push(handle_raft(Arc::clone(&cluster), from, request));
                         }
                         None => break,

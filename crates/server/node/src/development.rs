@@ -37,7 +37,7 @@ pub(crate) async fn service_session(
     policy: &str,
 ) -> Result<ServiceSession, ServiceError> {
     wait_until_registered(cluster, cluster.wait_max()).await;
-    if !cluster.cluster_key.can_issue() {
+    if !cluster.cluster_key().can_issue() {
         let message = "the node's signing key is not registered with the cluster";
         return Err(ServiceError::new(Reason::NotReady, message));
     }
@@ -69,7 +69,7 @@ pub(crate) async fn service_session(
     };
     let mut nonce = [0; 12];
     platform.entropy(&mut nonce);
-    let sealed = session.seal(&cluster.cluster_key, nonce);
+    let sealed = session.seal(cluster.cluster_key(), nonce);
     Ok(ServiceSession {
         session_token: sealed.map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?,
         access_key_id: session.access_key_id,

@@ -1,7 +1,6 @@
 //! The handle of a running node, and its shutdown sequence.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -10,7 +9,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use tidegate_api::Api;
 use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::AccountId;
-use tidegate_cluster::{Cluster, NodeStatus, propagation_delay::PropagationDelay};
+use tidegate_cluster::{Cluster, propagation_delay::PropagationDelay};
 use tidegate_controllers::{Controllers, membership::decommission, rollback_detection};
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};
@@ -66,7 +65,7 @@ impl Node {
 
     /// Loads changed certificates, keys and CAs now, instead of at the next periodic check.
     pub fn reload_certificates(&self) {
-        self.cluster.health.certificates.request();
+        self.cluster.health().certificates.request();
     }
 
     async fn wait_for_view(&self, condition: impl Fn(&View) -> bool) {
@@ -77,10 +76,7 @@ impl Node {
     /// Waits until the node has been evicted and has handed over the data that only it had. It
     /// must then be shut down, and resyncs on its next start.
     pub async fn evicted(&self) {
-        let mut status = self.cluster.status.subscribe();
-        if status.wait_for(|status| *status == NodeStatus::RestartRequired).await.is_err() {
-            core::future::pending::<()>().await;
-        }
+        self.cluster.restart_required().await;
     }
 
     /// Waits until the store or a supervised task fails. The caller must then stop the node, which
@@ -89,7 +85,7 @@ impl Node {
     /// The future keeps the store open, so drop it before restarting the node in the same process.
     pub fn failed(&self) -> impl Future<Output = NodeFailure> + Send + use<> {
         let (committer, health) =
-            (self.cluster.store.committer().clone(), self.supervisor.health());
+            (self.cluster.store().committer().clone(), self.supervisor.health());
         async move {
             tokio::select! {
                 biased;
@@ -114,7 +110,7 @@ impl Node {
         timeout: Duration,
     ) -> Result<Option<Duration>, ServiceError> {
         let view = self.cluster.views.load();
-        let token = Token::decode_in_view(&self.cluster.cluster_key, &view, token)?;
+        let token = Token::decode_in_view(self.cluster.cluster_key(), &view, token)?;
         let covering = self.cluster.views.wait_for(&token.positions, timeout).await;
         Ok(covering.map(|view| view.published_at))
     }
@@ -166,17 +162,17 @@ impl Node {
     /// Exempts the directory from the artificial propagation delay, for development mode.
     pub fn exempt_directory_from_delay(&self) {
         let directory = self.cluster.origin(GroupId::DIRECTORY);
-        self.cluster.propagation_delay.release(&Clock::from_iter([(directory, u64::MAX)]));
+        self.cluster.propagation_delay().release(&Clock::from_iter([(directory, u64::MAX)]));
     }
 
     /// Returns the network fault injection rules, for development mode.
     pub fn links(&self) -> &Arc<LinkModel> {
-        &self.cluster.link
+        self.cluster.link()
     }
 
     /// Returns the artificial propagation delay, for development mode.
     pub fn propagation_delay(&self) -> &Arc<PropagationDelay> {
-        &self.cluster.propagation_delay
+        self.cluster.propagation_delay()
     }
 
     /// Returns the metrics in Prometheus text format.
@@ -188,7 +184,7 @@ impl Node {
     /// client requests, and then calls [`Node::shutdown`].
     pub fn retire(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.cluster.health.is_stopping.store(true, Ordering::Release);
+            self.cluster.health().is_stopping.store(true, Ordering::Release);
             decommission::before_stop(&self.cluster).await;
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
@@ -208,16 +204,14 @@ impl Node {
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
             self.listeners.stop_peers();
-            let groups: Vec<_> = self.cluster.groups.read().values().cloned().collect();
-            for group in groups {
+            for group in self.cluster.groups() {
                 group.shutdown().await;
             }
             self.supervisor.abort_all().await;
             writer::shutdown(&self.audit_log, self.audit_writer).await;
             let counters = &self.controllers.store_counters;
             rollback_detection::announce_shutdown(&self.cluster, counters).await;
-            self.cluster.peers.set(&BTreeMap::new());
-            self.cluster.groups.write().clear();
+            self.cluster.close();
         })
     }
 }

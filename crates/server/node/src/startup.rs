@@ -46,7 +46,7 @@ impl Node {
 
             let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
             let controllers = Arc::new(Controllers::open(&cluster).await?);
-            let node_key = Arc::clone(cluster.attestation.key());
+            let node_key = Arc::clone(cluster.attestation().key());
             let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
             tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
             let api =
@@ -54,12 +54,12 @@ impl Node {
             let api = Arc::new(api);
             let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
 
-            cluster.peers.set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+            cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
             check_with_peers(&cluster, &controllers).await?;
             cluster.record_keys().await.map_err(StartError::Store)?;
             let mut supervisor = Supervisor::default();
             supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
-            let peers = Arc::clone(&cluster.peers);
+            let peers = Arc::clone(cluster.peers());
             supervisor.spawn(
                 "peer_streams",
                 TaskKind::Service,

@@ -101,14 +101,14 @@ async fn load<T: DeserializeOwned + Default>(
 
 async fn store_digest_key(log: &AuditLog, pkcs8: &[u8]) -> Result<(), DeliveryError> {
     let [_, _, _, _, nonce @ ..] = log.random_id();
-    let fact = (DIGEST_KEY.to_owned(), log.cluster.cluster_key.seal(DIGEST_KEY, pkcs8, nonce)?);
+    let fact = (DIGEST_KEY.to_owned(), log.cluster.cluster_key().seal(DIGEST_KEY, pkcs8, nonce)?);
     log.with_archive(|archive| archive.append(&[], &[fact], 0)).await?;
     Ok(())
 }
 
 /// Returns the stored key that signs digests, and re-encrypts it if the cluster key has changed.
 pub(super) async fn load_digest_key(log: &AuditLog) -> Result<Option<TokenKey>, DeliveryError> {
-    let keys = &log.cluster.cluster_key;
+    let keys = log.cluster.cluster_key();
     let sealed = log.with_archive(|archive| archive.fact(DIGEST_KEY)).await?.unwrap_or_default();
     let Ok(pkcs8) = keys.open(DIGEST_KEY, &sealed) else { return Ok(None) };
     if cluster_key_id(&sealed) != Some(keys.active_id()) {

@@ -52,7 +52,7 @@ async fn seal_target(log: &AuditLog, sink: &SinkConfig) -> Result<Vec<u8>, Servi
     }
     let [_, _, _, _, nonce @ ..] = log.random_id();
     let plaintext = serde_json::to_vec(&target).map_err(internal)?;
-    log.cluster.cluster_key.seal(FACT, &plaintext, nonce).map_err(internal)
+    log.cluster.cluster_key().seal(FACT, &plaintext, nonce).map_err(internal)
 }
 
 /// Reports the sinks of this node that were added, changed or removed. The first run reports none.
@@ -74,7 +74,7 @@ pub(super) async fn report_changes(log: &AuditLog) -> Result<Vec<SinkTarget>, Se
             log.report(Rule::SinkChanged, log.operator(), message);
         }
         let open = |sealed: &Vec<u8>| -> Option<SinkTarget> {
-            serde_json::from_slice(&log.cluster.cluster_key.open(FACT, sealed).ok()?).ok()
+            serde_json::from_slice(&log.cluster.cluster_key().open(FACT, sealed).ok()?).ok()
         };
         removed.extend(old.targets.iter().filter_map(open));
         removed.retain(|target| configured.iter().all(|sink| sink.address != target.address));

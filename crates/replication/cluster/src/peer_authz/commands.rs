@@ -12,7 +12,10 @@ use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 
 use super::{check_is_self, is_reachable, is_voter, rate_limit, require};
-use crate::{cluster::Cluster, sealing::is_standby_proof};
+use crate::{
+    cluster::{Cluster, ClusterHandle},
+    sealing::is_standby_proof,
+};
 
 /// The size limit of a command that a node issues about itself.
 const SELF_COMMAND_BYTES_MAX: usize = 1_024;
@@ -90,7 +93,11 @@ fn is_agreed_recovery(cluster: &Cluster, peer: NodeId, command: &RecoverGroups) 
 /// Returns the group whose voters may send this command to the group `to`: the completion of its
 /// voter change, the continuation of its time reset, or a migration step for an account that is
 /// leaving it.
-fn authoritative_group(cluster: &Cluster, to: GroupId, envelope: &Envelope) -> Option<GroupId> {
+fn authoritative_group(
+    cluster: &ClusterHandle,
+    to: GroupId,
+    envelope: &Envelope,
+) -> Option<GroupId> {
     let view = cluster.views.load();
     let source_group = |account: u64, epoch: u64| {
         let placement = view.directory.account(AccountId::from_u64(account).ok()?)?;

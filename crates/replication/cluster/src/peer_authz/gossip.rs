@@ -13,8 +13,12 @@ use tonic::{Status, metadata::MetadataValue};
 
 use super::{check_trusted, membership};
 use crate::{
-    cluster::Cluster, forks, gossip::GossipInput, local_log::are_records_obsolete,
-    peers::EVICTED_HEADER, signing::RejectedFrame,
+    cluster::{Cluster, ClusterHandle},
+    forks,
+    gossip::GossipInput,
+    local_log::are_records_obsolete,
+    peers::EVICTED_HEADER,
+    signing::RejectedFrame,
 };
 
 /// Maximum number of Raft groups or directory generations that a peer may be ahead by.
@@ -80,7 +84,7 @@ fn owns_key(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bo
 }
 
 /// Returns true for an apply version that would prevent this node from restarting.
-fn is_unsupported_version(cluster: &Cluster, record: &Record) -> bool {
+fn is_unsupported_version(cluster: &ClusterHandle, record: &Record) -> bool {
     let version = || ApplyVersion::decode(record.value.clone()?).ok();
     Key::account(&record.key).is_none()
         && matches!(Key::decode(&record.key), Some(Key::ApplyVersion(_)))

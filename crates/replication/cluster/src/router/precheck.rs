@@ -12,12 +12,12 @@ use tidegate_service::{
     is_operator,
 };
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterHandle;
 
 /// Rejects a proposal from a quarantined caller, and unauthorized quarantine lifts, quota changes
 /// and time resets. An unknown caller is left to the state machine, except for those three: they
 /// can cross accounts, and nothing else checks them.
-pub(super) fn check(cluster: &Cluster, envelope: &Envelope) -> Result<(), ServiceError> {
+pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), ServiceError> {
     let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
         return Ok(());
     };

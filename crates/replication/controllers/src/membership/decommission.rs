@@ -62,14 +62,18 @@ impl Controller for Decommission {
         let has_left =
             view.directory.departed(cluster.me.0).is_some_and(|departed| !departed.can_rejoin);
         let is_leaving = state == node_state::LEAVING && !is_member(&view, cluster.me.0);
-        set_leaving(cluster, has_left || is_leaving);
+        cluster.set_status(if has_left || is_leaving {
+            NodeStatus::Leaving
+        } else {
+            NodeStatus::Serving
+        });
         let departing = view.directory.nodes().any(|n| n.state == node_state::LEAVING);
         // A leader that cannot write blocks every write. Transfers are rate-limited because the
         // other voters' disks may be full too.
         let now = cluster.platform.monotonic();
         let is_recent = |at| now.saturating_sub(at) < FULL_DISK_TRANSFER_INTERVAL;
         let is_disk_full = !self.last_full_disk_transfer.is_some_and(is_recent)
-            && cluster.health.engine.is_nearly_full();
+            && cluster.store().engine().is_nearly_full();
         if state == node_state::ACTIVE && !is_disk_full && !(is_leader && departing) {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
@@ -87,18 +91,16 @@ impl Controller for Decommission {
 
 async fn status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
-    cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
+    cluster.gossip().send(GossipInput::GossipStatus(reply)).await;
     status.await.ok()
 }
 
 /// Transfers all groups that this node leads, before it stops.
 pub async fn before_stop(cluster: &Cluster) {
-    let is_leader = || cluster.groups.read().values().any(Group::is_leading);
+    let is_leader = || cluster.groups().iter().any(Group::is_leading);
     let all = async {
         // A successor may lag behind, and leadership may return in the meantime.
-        while is_leader()
-            && cluster.groups.read().values().any(|group| group.status().voters.len() > 1)
-        {
+        while is_leader() && cluster.groups().iter().any(|group| group.status().voters.len() > 1) {
             let Some(status) = status(cluster).await else { return };
             transfer_all(cluster, &cluster.views.load(), &status).await;
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
@@ -121,7 +123,7 @@ pub async fn wait_for_leadership_transfer(
         let group = GroupId(placement.group);
         // Only the leader responds to a read.
         while cluster.read_index(group, STEP_TIMEOUT).await.is_err()
-            || cluster.leaders.read().get(&group) == Some(&node)
+            || cluster.last_leader(group) == Some(node)
         {
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
         }
@@ -134,20 +136,6 @@ pub async fn wait_for_leadership_transfer(
 
 fn is_member(view: &View, node: u64) -> bool {
     view.directory.placements().any(|p| p.members().any(|n| n == node))
-}
-
-/// Switches between serving and leaving. An evicted node stays evicted.
-fn set_leaving(cluster: &Cluster, is_leaving: bool) {
-    let new_status = if is_leaving { NodeStatus::Leaving } else { NodeStatus::Serving };
-    cluster.status.send_if_modified(|current| {
-        let is_changed =
-            matches!(current, NodeStatus::Serving | NodeStatus::Leaving) && *current != new_status;
-        if is_changed {
-            tracing::warn!(?new_status, "node status changed");
-            *current = new_status;
-        }
-        is_changed
-    });
 }
 
 /// Picks another active, reachable voter, spreading the groups over the eligible ones.
@@ -178,7 +166,7 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &GossipStatus) {
         let group = GroupId(placement.group);
         let all = cluster.group(group).map(|group| group.status().voters).unwrap_or_default();
         let mut voters = all.clone();
-        voters.retain(|voter| !cluster.clock.agreement(*voter, &all).is_outvoted());
+        voters.retain(|voter| !cluster.clock().agreement(*voter, &all).is_outvoted());
         let Some(successor) = successor(view, status, placement, &voters, cluster.me) else {
             return;
         };
@@ -246,7 +234,7 @@ pub async fn transfer_leader_here(
     if !voters.contains(&to) {
         return Err(format!("{to} is not a voter of {group}"));
     }
-    if cluster.clock.agreement(to, &voters).is_outvoted() {
+    if cluster.clock().agreement(to, &voters).is_outvoted() {
         return Err(format!("the clock of {to} is too far from those of the voters of {group}"));
     }
     handle.transfer_leader(to).await.map_err(|e| e.to_string())?;
@@ -275,7 +263,7 @@ pub async fn transfer_leader(
             } else {
                 let request = TransferLeaderRequest { group: group.0, to: to.0 };
                 let response = cluster
-                    .peers
+                    .peers()
                     .call(node, remaining, |mut c| async move { c.transfer_leader(request).await });
                 match response.await {
                     Ok(response) if !response.error.is_empty() => Err(response.error),
@@ -285,7 +273,7 @@ pub async fn transfer_leader(
             };
             match response {
                 Ok(Some(leader)) if leader == to => {
-                    cluster.leaders.write().insert(group, leader);
+                    cluster.note_leader(group, leader);
                     return Ok(());
                 }
                 Ok(_) => {}

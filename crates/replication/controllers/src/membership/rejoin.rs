@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Cluster, NodeStatus, gossip::GossipInput, peer_authz, peers::PeerCallError,
+    Cluster, ClusterHandle, NodeStatus, gossip::GossipInput, peer_authz, peers::PeerCallError,
     state_machine::generations,
 };
 use tidegate_model::{
@@ -61,16 +61,14 @@ impl Controller for Rejoin {
     const RETRY_DELAY: Duration = CHECK_INTERVAL;
 
     async fn triggered(&mut self, cluster: &Cluster) {
-        let needs_generation =
-            cluster.peer_authz.resync.lock().as_ref().is_some_and(|r| r.generation.is_none());
-        if !needs_generation {
-            cluster.peers.wait_for_eviction_report().await;
+        if !cluster.needs_resync_generation() {
+            cluster.peers().wait_for_eviction_report().await;
         }
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        let result = step(cluster, &cluster.store).await;
-        if *cluster.status.borrow() == NodeStatus::RestartRequired {
+        let result = step(cluster, cluster.store()).await;
+        if cluster.status() == NodeStatus::RestartRequired {
             return Ok(Requeue::Done);
         }
         result.map_err(|error| ControllerError::Other(error.into()))?;
@@ -82,7 +80,7 @@ impl Controller for Rejoin {
     }
 }
 
-fn base_request(cluster: &Cluster) -> RejoinRequest {
+fn base_request(cluster: &ClusterHandle) -> RejoinRequest {
     RejoinRequest { node: cluster.me.0, ..RejoinRequest::default() }
 }
 
@@ -92,7 +90,7 @@ async fn send_request(
     base_request: RejoinRequest,
 ) -> Result<RejoinResponse, PeerCallError> {
     cluster
-        .peers
+        .peers()
         .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.rejoin(base_request).await })
         .await
 }
@@ -102,14 +100,14 @@ async fn send_request(
 fn is_trusted(cluster: &Cluster, peer: NodeId, response: &RejoinResponse) -> bool {
     let view = cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY);
-    if cluster.attestation.is_bootstrap_peer(peer)
+    if cluster.attestation().is_bootstrap_peer(peer)
         || voters.is_none()
         || view.directory.is_trusted_voter(peer.0, GroupId::DIRECTORY)
     {
         return true;
     }
     let generation = cluster.generation(&view, GroupId::DIRECTORY);
-    let Some(key) = &cluster.recovery_key else { return false };
+    let Some(key) = cluster.recovery_key() else { return false };
     let signed =
         SignedPlan { plan: response.plan.clone(), signature: response.plan_signature.clone() };
     signed_plan::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|plan| {
@@ -122,7 +120,7 @@ fn is_trusted(cluster: &Cluster, peer: NodeId, response: &RejoinResponse) -> boo
 }
 
 async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
-    let peers = cluster.peers.known();
+    let peers = cluster.peers().known();
     let responses = peers
         .iter()
         .map(|peer| async { (*peer, send_request(cluster, *peer, base_request(cluster)).await) });
@@ -145,15 +143,13 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
             }
             MembershipStatus::Member => Ok(()),
             MembershipStatus::Removed => {
-                cluster.status.send_replace(NodeStatus::Evicted);
+                cluster.set_status(NodeStatus::Evicted);
                 return Err(RejoinError::Removed);
             }
             MembershipStatus::Evicted => resync(cluster, store, peer, &response.positions).await,
         };
         if result.is_ok() {
-            if let Some(refill) = cluster.peer_authz.resync.lock().as_mut() {
-                refill.generation = newest;
-            }
+            cluster.set_resync_generation(newest);
             break;
         }
     }
@@ -163,7 +159,7 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
 /// Returns true if the store has entries past the end of a generation, received from a node that
 /// did not know about the recovery yet.
 pub(crate) fn has_discarded_entries(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     store: &NodeStore,
 ) -> Result<bool, StoreError> {
     let view = cluster.views.load();
@@ -179,10 +175,10 @@ pub(crate) fn has_discarded_entries(
 }
 
 async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
-    cluster.status.send_replace(NodeStatus::Evicted);
+    cluster.set_status(NodeStatus::Evicted);
     store.mark_for_wipe().await?;
     tracing::error!("wiping this node's store to resync");
-    cluster.status.send_replace(NodeStatus::RestartRequired);
+    cluster.set_status(NodeStatus::RestartRequired);
     Ok(())
 }
 
@@ -237,10 +233,10 @@ async fn resync(
         tracing::warn!(status = ?response.status(), "rejoining with an empty store");
         return Ok(());
     }
-    cluster.status.send_replace(NodeStatus::Evicted);
+    cluster.set_status(NodeStatus::Evicted);
     tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
-    cluster.local_log.incarnation().await;
+    cluster.local_log().incarnation().await;
     let local_clock = node_local(&store.clock()?);
     let mut peer_clock = decode_positions(positions);
     while !peer_clock.covers_clock(&local_clock) {
@@ -292,7 +288,7 @@ pub async fn handle(
         sequence,
     };
     let positions = positions.iter().map(position).collect();
-    let row = cluster.recoveries.row(GroupId::DIRECTORY).unwrap_or_default();
+    let row = cluster.recoveries().row(GroupId::DIRECTORY).unwrap_or_default();
     Ok(RejoinResponse {
         status: membership.into(),
         positions,
@@ -324,13 +320,13 @@ async fn merge_frames(
         let is_accepted = !view.positions.supersedes(origin)
             && frame.after <= view.positions.get(origin).max(reached.get(origin))
             && peer_authz::gossip::check_frame(cluster, &view, &frame).is_ok()
-            && cluster.attestation.check_transferred(from, &mut frame);
+            && cluster.attestation().check_transferred(from, &mut frame);
         if !is_accepted || frame.upto < offered {
             tracing::warn!(%from, %origin, "skipping uploaded records that cannot be verified");
         }
         if is_accepted {
             reached.advance(origin, frame.upto);
-            cluster.gossip.send_urgent(GossipInput::Transferred(frame)).await;
+            cluster.gossip().send_urgent(GossipInput::Transferred(frame)).await;
         }
     }
     let merged = cluster.views.wait_for(&reached, RESPONSE_TIMEOUT).await;

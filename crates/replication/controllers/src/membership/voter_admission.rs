@@ -20,7 +20,7 @@ use std::{
 
 use futures::future::{join, join_all};
 use tidegate_cluster::{
-    Cluster, NodeStatus,
+    Cluster, ClusterHandle, NodeStatus,
     gossip::max_staleness,
     peers::{PeerCallError, dial::WRONG_CLUSTER_KEY},
 };
@@ -109,10 +109,10 @@ async fn check_key(cluster: &Cluster, timeout: Duration) -> Result<(), StartupEr
     let is_trusted = |peer: &NodeId| {
         placement.is_none_or(|p| p.voters.contains(&peer.0) && !view.directory.is_revoked(peer.0))
     };
-    let peers: Vec<NodeId> = cluster.peers.known().into_iter().filter(is_trusted).collect();
+    let peers: Vec<NodeId> = cluster.peers().known().into_iter().filter(is_trusted).collect();
     let requested = peers.iter().map(|peer| {
         let request = IntroduceRequest { node: cluster.me.0, ..IntroduceRequest::default() };
-        cluster.peers.call(*peer, timeout, |mut c| async move { c.introduce(request).await })
+        cluster.peers().call(*peer, timeout, |mut c| async move { c.introduce(request).await })
     });
     let responses = join_all(requested).await;
     let is_accepted = responses.iter().flatten().any(|response| response.has_cluster);
@@ -168,7 +168,7 @@ pub(crate) struct VoterAdmission {
 
 impl VoterAdmission {
     pub(crate) fn new(
-        cluster: &Cluster,
+        cluster: &ClusterHandle,
         admissions: Arc<Admissions>,
         counters: Arc<StoreCounters>,
     ) -> Self {
@@ -204,7 +204,7 @@ impl Controller for VoterAdmission {
             self.last_key_check = now;
             if check_key(cluster, RESPONSE_TIMEOUT).await.is_err() {
                 // The next start fails with the reason.
-                cluster.status.send_replace(NodeStatus::RestartRequired);
+                cluster.set_status(NodeStatus::RestartRequired);
             }
         }
         if let Err(reason) = &result
@@ -227,11 +227,11 @@ impl Controller for VoterAdmission {
 }
 
 /// Returns the lowest configured voter, which bootstraps a new cluster.
-fn bootstrap_node(cluster: &Cluster) -> Option<u64> {
+fn bootstrap_node(cluster: &ClusterHandle) -> Option<u64> {
     cluster.config.bootstrap.as_ref()?.voters.iter().min().copied()
 }
 
-fn leads_bootstrap(cluster: &Cluster) -> bool {
+fn leads_bootstrap(cluster: &ClusterHandle) -> bool {
     bootstrap_node(cluster) == Some(cluster.me.0)
 }
 
@@ -241,14 +241,15 @@ async fn introduce(
     request: IntroduceRequest,
 ) -> Option<IntroduceResponse> {
     let request = IntroduceRequest { node: cluster.me.0, ..request };
-    let call =
-        cluster.peers.call(to, RESPONSE_TIMEOUT, |mut c| async move { c.introduce(request).await });
+    let call = cluster
+        .peers()
+        .call(to, RESPONSE_TIMEOUT, |mut c| async move { c.introduce(request).await });
     call.await.inspect_err(|error| tracing::debug!(%to, %error, "Introduce request failed")).ok()
 }
 
 /// Bootstraps a cluster if no configured node knows an existing one.
 async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), AdmissionBlocked> {
-    let peers = cluster.peers.known();
+    let peers = cluster.peers().known();
     let initial_voters =
         cluster.config.bootstrap.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
     // Query every node before starting any.
@@ -258,7 +259,7 @@ async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), Adm
             .bootstrap
             .as_ref()
             .is_some_and(|bootstrap_config| !bootstrap_config.development);
-        if begin && is_production && cluster.recovery_key.is_none() {
+        if begin && is_production && cluster.recovery_key().is_none() {
             return Err(AdmissionBlocked::NoRecoveryKey);
         }
         let to = peers.iter().filter(|peer| !begin || initial_voters.contains(&peer.0));
@@ -276,7 +277,7 @@ async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), Adm
         }
     }
     admissions.write(Admission::default()).await?;
-    cluster.reconcile_now.notify_one();
+    cluster.request_reconcile();
     Ok(())
 }
 
@@ -297,7 +298,7 @@ async fn discover_memberships(
     let check = rollback_detection::check_store(cluster, counters).await;
     if check == StoreCheck::DuplicateNode {
         // The next start knows the directory, and fails with the reason.
-        cluster.status.send_replace(NodeStatus::RestartRequired);
+        cluster.set_status(NodeStatus::RestartRequired);
         return Err(AdmissionBlocked::DuplicateNode);
     }
     let votes = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
@@ -318,14 +319,14 @@ async fn discover_memberships(
     admissions
         .write(Admission { is_new: false, preexisting, needs_counter_skip: true, is_rolled_back })
         .await?;
-    cluster.reconcile_now.notify_one();
+    cluster.request_reconcile();
     Ok(())
 }
 
 /// Returns true once every group has been fresh here. A group with its own voters only blocks its
 /// own accounts, so that a compromised node or a lost region cannot block all others.
 fn is_caught_up(cluster: &Cluster, admissions: &Admissions, view: &View) -> bool {
-    let (fresh, now) = (cluster.gossip.freshness.load(), cluster.platform.monotonic());
+    let (fresh, now) = (cluster.gossip().freshness.load(), cluster.platform.monotonic());
     let is_serving = !admissions.is_incomplete();
     let is_stale = |placement: &&Placement| {
         let group = GroupId(placement.group);
@@ -414,7 +415,7 @@ async fn request_readmission(
             remaining.push(group.to_string());
             continue;
         }
-        cluster.reconcile_now.notify_one();
+        cluster.request_reconcile();
     }
     if remaining.is_empty() { Ok(()) } else { Err(AdmissionBlocked::Waiting(remaining.join(", "))) }
 }
@@ -430,7 +431,7 @@ pub async fn handle(
     request: IntroduceRequest,
 ) -> Result<IntroduceResponse, Status> {
     let view = cluster.views.load();
-    let running: Vec<_> = cluster.groups.read().values().cloned().collect();
+    let running: Vec<_> = cluster.groups();
     let knows_cluster = view.directory.cluster().is_some() || running.iter().any(Group::has_log);
     if request.bootstrap && !knows_cluster && admissions.is_new() {
         if bootstrap_node(cluster) != Some(request.node) {
@@ -440,7 +441,7 @@ pub async fn handle(
         }
         let result = admissions.write(Admission::default()).await;
         result.map_err(|e| Status::unavailable(e.to_string()))?;
-        cluster.reconcile_now.notify_one();
+        cluster.request_reconcile();
     }
     let is_member = |group: &GroupId| {
         let placement = view.directory.placement(*group);

@@ -75,7 +75,7 @@ async fn step(cluster: &Cluster, settled: &mut SettledPositions) {
             continue;
         };
         // The directory still lists the lost voters, with which there would be no quorum.
-        if cluster.recoveries.in_progress(&view, group.id()).is_some() {
+        if cluster.recoveries().in_progress(&view, group.id()).is_some() {
             continue;
         }
         steps.push(reconcile_group(
@@ -178,7 +178,7 @@ async fn remove_learners(
     }
     if group.id() == GroupId::DIRECTORY {
         let (reply, status) = oneshot::channel();
-        cluster.gossip.send(GossipInput::GossipStatus(reply)).await;
+        cluster.gossip().send(GossipInput::GossipStatus(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
         let has_seen_removal = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);

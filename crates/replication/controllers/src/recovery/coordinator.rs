@@ -8,7 +8,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use tidegate_cluster::recovery::is_revoked_voter;
-use tidegate_cluster::{Cluster, forks};
+use tidegate_cluster::{Cluster, ClusterHandle, forks};
 use tidegate_model::{
     CallerRef, Command, Envelope,
     recovery::{RecoverGroups, RecoveredGroup},
@@ -93,7 +93,7 @@ async fn step(
         let timeout = if step == RecoveryStep::Inspect { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
         let call = local
             .cluster
-            .peers
+            .peers()
             .call(NodeId(node), timeout, |mut c| async move { c.recover(request).await });
         call.await.map_err(|e| e.to_string())
     };
@@ -198,7 +198,7 @@ fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
 /// Fails if a new voter lacks a sealing key, unless the request accepts that. Then it returns a
 /// description of the loss.
 fn check_sealing_keys(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     survey: &Survey,
     request: &RecoveryRequest,
 ) -> Result<Option<String>, ServiceError> {
@@ -333,7 +333,7 @@ fn response(
         executed: done,
         cluster_id: view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default(),
         coordinator: cluster.me.0,
-        requires_signed_plan: cluster.recovery_key.is_some(),
+        requires_signed_plan: cluster.recovery_key().is_some(),
     }
 }
 
@@ -343,7 +343,7 @@ fn check_signed_plan(
     request: &RecoveryRequest,
     plans: &[GroupPlan],
 ) -> Result<(), ServiceError> {
-    let Some(key) = &cluster.recovery_key else { return Ok(()) };
+    let Some(key) = cluster.recovery_key() else { return Ok(()) };
     let view = cluster.views.load();
     let cluster_id = Cluster::cluster_id(&view);
     let allowed = signed_plan::verify_unexpired(
@@ -525,7 +525,7 @@ async fn wait_for_convergence(
 }
 
 /// Returns the ends of a group's generations after the plan is applied.
-fn ended(cluster: &Cluster, plan: &GroupPlan) -> Vec<u64> {
+fn ended(cluster: &ClusterHandle, plan: &GroupPlan) -> Vec<u64> {
     let view = cluster.views.load();
     let placement = view.directory.placement(GroupId(plan.group));
     let past = placement.map(|p| p.generation_ends.clone()).unwrap_or_default();

@@ -7,7 +7,7 @@ use tidegate_cluster::recovery::{RecoveryRecord, phase};
 use tidegate_cluster::{
     Cluster,
     gossip::GossipInput,
-    state_machine::{GroupMachine, MachineContext, generations, joining},
+    state_machine::{GroupMachine, generations, joining},
 };
 use tidegate_consensus::{
     StateMachine, commit_tail, delete_group_state, log_end, reinitialize_at, unapplied_entries,
@@ -16,7 +16,6 @@ use tidegate_proto::peer::v1::{
     RecoverGroup, RecoverRequest, RecoverResponse, RecoveryState, RecoveryStep,
 };
 use tidegate_replica::{GroupId, NodeId};
-use tidegate_store::NodeStore;
 use tonic::Status;
 
 use super::{
@@ -29,25 +28,6 @@ use crate::admissions::Admissions;
 const MIN_OUTAGE: Duration = Duration::from_mins(2);
 /// How long to wait for a quorum of the group, whose response aborts the recovery.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Returns the dependencies of a state machine for a group with these ended generations.
-pub(crate) fn machine_context(
-    cluster: &Cluster,
-    store: &NodeStore,
-    ended: Vec<u64>,
-) -> MachineContext {
-    MachineContext {
-        store: store.clone(),
-        views: Arc::clone(&cluster.views),
-        digests: Arc::clone(&cluster.digests),
-        gossip: cluster.gossip.clone(),
-        metrics: Arc::clone(&cluster.metrics),
-        platform: Arc::clone(&cluster.platform),
-        attestation: Arc::clone(&cluster.attestation),
-        ended,
-        apply_version_max: cluster.config.raft.apply_version_max,
-    }
-}
 
 fn internal(error: impl core::fmt::Display) -> Status {
     Status::internal(error.to_string())
@@ -78,7 +58,7 @@ pub fn handle<'a>(
         let quorums = target.iter().map(|g| async {
             // Never end a working Raft group, unless this recovery restarted it.
             let is_restarted =
-                cluster.recoveries.seed(&cluster.views.load(), GroupId(g.group)).is_some();
+                cluster.recoveries().seed(&cluster.views.load(), GroupId(g.group)).is_some();
             let is_healthy = is_mutating && !is_restarted;
             is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT).await.is_ok()
         });
@@ -125,10 +105,10 @@ fn authorize(
         return Ok(());
     }
     let view = cluster.views.load();
-    let Some(key) = cluster.recovery_key.as_ref() else {
+    let Some(key) = &cluster.recovery_key() else {
         let now = cluster.platform.monotonic();
-        let staleness = cluster.gossip.staleness(now, &[GroupId(target.group)]);
-        let outage = staleness.unwrap_or(now.saturating_sub(cluster.health.started));
+        let staleness = cluster.gossip().staleness(now, &[GroupId(target.group)]);
+        let outage = staleness.unwrap_or(now.saturating_sub(cluster.health().started));
         return if Cluster::is_development(&view) {
             Ok(())
         } else {
@@ -153,33 +133,33 @@ fn inspect(
     group: GroupId,
 ) -> Result<RecoveryState, Status> {
     let view = cluster.views.load();
-    let row = cluster.recoveries.in_progress(&view, group);
+    let row = cluster.recoveries().in_progress(&view, group);
     let ended =
         view.directory.placement(group).map(|p| p.generation_ends.clone()).unwrap_or_default();
     let (_, origin) = generations(group, &ended);
-    let log = log_end(group, &cluster.store).map_err(internal)?;
-    let merged = cluster.store.position(origin).map_err(internal)?;
+    let log = log_end(group, cluster.store()).map_err(internal)?;
+    let merged = cluster.store().position(origin).map_err(internal)?;
     let published = view.positions.get(origin);
-    let digest = cluster.digests.published(group).filter(|(position, _)| *position == published);
+    let digest = cluster.published_hash(group).filter(|(position, _)| *position == published);
     let digest = digest.map(|(_, digest)| digest.to_vec()).unwrap_or_default();
     // A voter that is still rebuilding the group from its log has nothing that others lack.
-    let is_complete = joining::read(&cluster.store, group).map_err(internal)? == 0;
+    let is_complete = joining::read(cluster.store(), group).map_err(internal)? == 0;
     Ok(RecoveryState {
         group: group.0,
-        ended: cluster.recoveries.ended(&view, group),
+        ended: cluster.recoveries().ended(&view, group),
         seed: row.as_ref().map_or(0, |row| row.seed),
         open: row.as_ref().is_some_and(|row| row.phase >= phase::OPEN),
         merged: merged.max(published),
         published,
         digest: digest.into(),
-        sealing_keys: cluster.cluster_key.sealing_keys().collect(),
+        sealing_keys: cluster.cluster_key().sealing_keys().collect(),
         voter: log.last > 0 && is_complete,
         term: log.term,
         last: log.last,
         applied: log.applied,
         error: String::new(),
         lost_state: !admissions.may_vote(cluster, &view, group),
-        fork: cluster.forks.fork_index(origin).unwrap_or_default(),
+        fork: cluster.forks().fork_index(origin).unwrap_or_default(),
     })
 }
 
@@ -196,7 +176,7 @@ async fn run_step(
         return Ok(format!("{group} is unknown to this node"));
     };
     let generation = placement.generation();
-    let row = cluster.recoveries.in_progress(&view, group);
+    let row = cluster.recoveries().in_progress(&view, group);
     let current_phase = row.as_ref().map_or(0, |row| row.phase);
     match step {
         RecoveryStep::Halt | RecoveryStep::Salvage if current_phase >= phase::CLOSED => {
@@ -225,20 +205,17 @@ async fn halt(
 ) -> Result<String, Status> {
     if current_phase != phase::HALTED {
         let row = RecoveryRecord { phase: phase::HALTED, generation, ..RecoveryRecord::default() };
-        cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
+        cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     }
-    let handle = cluster.groups.write().remove(&group);
-    if let Some(handle) = handle {
+    if cluster.stop_group(group).await {
         tracing::warn!(%group, "stopped voting: Raft group is in recovery");
-        handle.shutdown().await;
-        cluster.attestation.clear_state_hashes(group);
         let origin = cluster.origin(group);
-        let position = cluster.store.position(origin).map_err(internal)?;
-        if position < joining::read(&cluster.store, group).map_err(internal)? {
-            cluster.gossip.send(GossipInput::LeftEarly { origin, position }).await;
+        let position = cluster.store().position(origin).map_err(internal)?;
+        if position < joining::read(cluster.store(), group).map_err(internal)? {
+            cluster.gossip().send(GossipInput::LeftEarly { origin, position }).await;
         }
     }
-    cluster.reconcile_now.notify_one();
+    cluster.request_reconcile();
     Ok(String::new())
 }
 
@@ -249,14 +226,13 @@ async fn commit_log(
     generation: u32,
     target: &RecoverGroup,
 ) -> Result<String, Status> {
-    let ended = cluster.recoveries.ended(&cluster.views.load(), group);
-    let applied = log_end(group, &cluster.store).map_err(internal)?.applied;
-    let machine =
-        GroupMachine::open(group, applied, machine_context(cluster, &cluster.store, ended));
+    let ended = cluster.recoveries().ended(&cluster.views.load(), group);
+    let applied = log_end(group, cluster.store()).map_err(internal)?.applied;
+    let machine = GroupMachine::open(group, applied, cluster.machine_context(ended));
     let machine = Arc::new(machine.map_err(internal)?);
     let shared = || -> Arc<dyn StateMachine> { Arc::<GroupMachine>::clone(&machine) };
     if target.position > applied {
-        let mut entries = unapplied_entries(group, &cluster.store, shared()).map_err(internal)?;
+        let mut entries = unapplied_entries(group, cluster.store(), shared()).map_err(internal)?;
         entries.retain(|entry| entry.position.index <= target.position);
         let reaches = entries.last().is_some_and(|entry| entry.position.index == target.position);
         if !reaches || machine.digest_after(&entries).map_err(internal)? != *target.digest {
@@ -267,9 +243,9 @@ async fn commit_log(
         }
     }
     let row = RecoveryRecord { phase: phase::HARVESTED, generation, ..RecoveryRecord::default() };
-    cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
-    cluster.reconcile_now.notify_one();
-    let last = commit_tail(group, &cluster.store, shared()).await.map_err(internal)?;
+    cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
+    cluster.request_reconcile();
+    let last = commit_tail(group, cluster.store(), shared()).await.map_err(internal)?;
     tracing::warn!(%group, applied, last, "committed the remaining log of the lost Raft group");
     Ok(String::new())
 }
@@ -288,7 +264,7 @@ async fn close(
     if let Some(row) = closed.filter(|row| row.ended == target.ended && row.seed == target.seed) {
         // The operator is retrying, perhaps with other voters.
         let row = RecoveryRecord { plan, plan_signature: order_signature, ..row.clone() };
-        cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
+        cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
         return Ok(String::new());
     }
     if closed.is_some_and(|row| row.phase >= phase::OPEN) {
@@ -298,7 +274,7 @@ async fn close(
     let Some((origin, base)) = past.last().copied() else {
         return Ok("the close step does not specify an end position".to_owned());
     };
-    let local_position = cluster.store.position(origin).map_err(internal)?;
+    let local_position = cluster.store().position(origin).map_err(internal)?;
     if past.len() != usize::try_from(generation).unwrap_or(usize::MAX).saturating_add(1) {
         return Ok(format!("{group} is in generation {generation} on this node"));
     }
@@ -317,12 +293,12 @@ async fn close(
         plan,
         plan_signature: order_signature,
     };
-    cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
+    cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     if target.seed != cluster.me.0 {
         // The log's contents are in the records of every node that has closed the generation.
-        delete_group_state(group, &cluster.store).await.map_err(internal)?;
+        delete_group_state(group, cluster.store()).await.map_err(internal)?;
     }
-    cluster.reconcile_now.notify_one();
+    cluster.request_reconcile();
     Ok(String::new())
 }
 
@@ -344,11 +320,11 @@ async fn open(
         return Ok(format!("{group} was closed at {base} on this node"));
     }
     let now = cluster.platform.wall().0;
-    reinitialize_at(group, &cluster.store, cluster.me, base, now).await.map_err(internal)?;
+    reinitialize_at(group, cluster.store(), cluster.me, base, now).await.map_err(internal)?;
     let row = RecoveryRecord { phase: phase::OPEN, ..row };
-    cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
+    cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     tracing::warn!(%group, base, "restarting lost Raft group on this node");
-    cluster.reconcile_now.notify_one();
+    cluster.request_reconcile();
     Ok(String::new())
 }
 

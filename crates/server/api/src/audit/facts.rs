@@ -4,7 +4,7 @@ use core::fmt::Display;
 
 use tidegate_audit::{Check, Event, Identity, alarms, resource_type, truncate_text};
 use tidegate_audit_log::DAY_MILLIS;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::ClusterHandle;
 use tidegate_model::{AccountState, EntityKind, TargetResource};
 use tidegate_policy::{Effect, PrincipalKind};
 use tidegate_service::{Caller, PermissionCheck};
@@ -46,7 +46,7 @@ pub(crate) fn identity(caller: &Caller) -> Identity {
 }
 
 /// Returns how many days the caller's access key went unused, if that is long enough for an alarm.
-pub(super) fn unused_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
+pub(super) fn unused_days(cluster: &ClusterHandle, caller: &Caller) -> Option<u64> {
     let (key, now) =
         (caller.state.access_key(&caller.reference.access_key)?, cluster.platform.wall().0);
     let days = |since: u64| {

@@ -27,7 +27,7 @@ pub fn verify_bearer(
     context: Context,
 ) -> Result<Caller, ServiceError> {
     let (cluster, now) = (&api.cluster, api.cluster.platform.wall());
-    let parsed = BearerToken::parse(token, audience, &cluster.cluster_key, now)?;
+    let parsed = BearerToken::parse(token, audience, cluster.cluster_key(), now)?;
     let is_signed_by = |jwk: &str| {
         let digest = merkle::leaf([jwk.as_bytes(), token.as_bytes()]);
         if api.bearer_signatures.lock().contains(&digest) {

@@ -111,7 +111,7 @@ impl Context {
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
         if tidegate_cluster::Cluster::is_development(&view) {
             let author = &caller.resolved.principal.arn;
-            cluster.propagation_delay.record_change(position.group, position.index, author);
+            cluster.propagation_delay().record_change(position.group, position.index, author);
         }
         self.state.lock().last_commit = Some((idempotency_key.clone(), reply.revision));
         self.wait_until_visible().await?;
@@ -283,7 +283,7 @@ impl Context {
             return Ok(());
         }
         let committed = self.state.lock().committed.clone();
-        if cluster.propagation_delay.settings().0 == PropagationModel::Settled {
+        if cluster.propagation_delay().settings().0 == PropagationModel::Settled {
             Box::pin(wait_for_all_nodes(cluster, &committed, self.remaining())).await
         } else if self.reads_own_writes() {
             self.wait_for_write(&committed).await
@@ -300,7 +300,7 @@ impl Context {
 
     pub(crate) fn reads_own_writes(&self) -> bool {
         let is_requested = self.state.lock().options.read_your_writes;
-        is_requested || !self.api.cluster.propagation_delay.is_active()
+        is_requested || !self.api.cluster.propagation_delay().is_active()
     }
 
     pub(crate) async fn wait_for_write(&self, positions: &Clock) -> Result<(), ServiceError> {
@@ -317,7 +317,7 @@ impl Context {
     /// Declares that the request changes a resource of `kind`. [`Self::commit`] does this itself;
     /// a handler that may be forwarded before it gets there calls it first.
     pub fn changes_resource(&self, kind: ResourceKind) {
-        let model = self.api.cluster.propagation_delay.settings().0;
+        let model = self.api.cluster.propagation_delay().settings().0;
         if model == PropagationModel::AwsLike && READ_BACK_BY_AWS_CLIENTS.contains(&kind) {
             self.state.lock().options.read_your_writes = true;
         }

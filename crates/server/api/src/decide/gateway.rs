@@ -132,7 +132,7 @@ impl Client {
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
         // The key is never cached: clients choose the region and service that it is derived for.
         let (keys, now) = (&api.signing_keys, cx.now());
-        let found = authenticate(&view, &cluster.cluster_key, keys, scope, now, Keys::default());
+        let found = authenticate(&view, cluster.cluster_key(), keys, scope, now, Keys::default());
         let (signer, key) = found.map_err(|error| match error.reason {
             Reason::NotReady => Failure::Node(match view.group_of(account) {
                 Ok(group) => cx.forward_to(group),

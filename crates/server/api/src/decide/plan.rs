@@ -70,7 +70,7 @@ impl Api {
         detail_level(caller, budget)?;
         let global_keys = self.global_keys.for_decisions(cluster);
         let validated =
-            request.validate_with_keys(&cluster.cluster_key, &global_keys, keys, budget)?;
+            request.validate_with_keys(cluster.cluster_key(), &global_keys, keys, budget)?;
         request.check_declared_keys(caller.state.service_definitions())?;
         let plan = plan_resources(&view.view, caller, &validated, now, budget)?;
         budget.check()?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, truncate_text};
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, config::audit as config};
+use tidegate_cluster::{Cluster, ClusterHandle, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
 use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
 use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, Plan, open_caller_token};
@@ -18,7 +18,7 @@ pub(super) fn count(cluster: &Cluster, decision: &Decision) {
     count_effect(cluster, decision.effect, 1);
 }
 
-fn count_effect(cluster: &Cluster, effect: Effect, count: usize) {
+fn count_effect(cluster: &ClusterHandle, effect: Effect, count: usize) {
     let effect = match effect {
         Effect::Allow => "allow",
         Effect::ImplicitDeny => "implicit_deny",
@@ -55,7 +55,7 @@ pub(super) fn batch<'a>(
 }
 
 /// Returns true if the setting `audit.decisions` selects a decision on `resource`.
-pub(super) fn is_selected(cluster: &Cluster, decision: &Decision, resource: &str) -> bool {
+pub(super) fn is_selected(cluster: &ClusterHandle, decision: &Decision, resource: &str) -> bool {
     let effect = if decision.is_allowed() { config::Effect::Allow } else { config::Effect::Deny };
     cluster.config.audit.decisions.iter().any(|filter| {
         filter.effect.is_none_or(|selected| selected == effect)
@@ -163,7 +163,7 @@ fn data_event(
         value.map(|text| truncate_text(text)).unwrap_or_default()
     };
     // A caller token lets its holder query the session, so only its access key ID is recorded.
-    let principal = open_caller_token(&request.principal, &cluster.cluster_key)
+    let principal = open_caller_token(&request.principal, cluster.cluster_key())
         .map_or_else(|| truncate_text(&request.principal), |session| session.access_key);
     let (action, resource) = (truncate_text(&request.action), truncate_text(&request.resource));
     let mut parameters = json!({ "principal": principal, "action": action, "resource": resource });

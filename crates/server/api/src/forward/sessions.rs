@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tidegate_authn::Session;
 use tidegate_base::AccountId;
-use tidegate_cluster::{Cluster, peer_authz::is_reachable};
+use tidegate_cluster::{Cluster, ClusterHandle, peer_authz::is_reachable};
 use tidegate_proto::peer::v1::{ForwardCallResponse, ForwardedCall};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// `ValidationError` if the request `is_forwarded`: its client cannot use a session that is valid
 /// only here.
 pub fn issuing_group(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     session: &Session,
     is_forwarded: bool,
 ) -> Result<Option<GroupId>, ServiceError> {

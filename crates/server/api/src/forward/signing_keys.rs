@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, peer_authz::is_reachable, peers::PeerCallError};
+use tidegate_cluster::{Cluster, ClusterHandle, peer_authz::is_reachable, peers::PeerCallError};
 use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
@@ -24,7 +24,7 @@ const DAYS_AHEAD: u64 = 2;
 pub fn derive(cluster: &Cluster, signature: &RequestSignature) -> Option<Vec<DayKey>> {
     let (view, id) = (cluster.views.load(), &signature.access_key_id);
     let stored = view.account(view.directory.account_of_key(id)?).ok()?.access_key(id)?;
-    let secret = cluster.cluster_key.open_secret(id, &stored.sealed_secret).ok()?;
+    let secret = cluster.cluster_key().open_secret(id, &stored.sealed_secret).ok()?;
     let secret = Secret::new(String::from_utf8(secret).ok()?);
     let now = cluster.platform.real_wall().0;
     let date = |days: u64| amz_date(UnixMillis(now + days * DAY_MILLIS)).chars().take(8).collect();
@@ -38,7 +38,7 @@ pub fn derive(cluster: &Cluster, signature: &RequestSignature) -> Option<Vec<Day
 }
 
 /// Returns the Raft group of an access key's account, and the key's creation time.
-fn locate(cluster: &Cluster, id: &str) -> Option<(GroupId, u64)> {
+fn locate(cluster: &ClusterHandle, id: &str) -> Option<(GroupId, u64)> {
     let view = cluster.views.load();
     let account = view.directory.account_of_key(id)?;
     let stored = view.account(account).ok()?.access_key(id)?;
@@ -78,7 +78,7 @@ pub(crate) async fn fetch(
         }
         let request = GrantRequest { call: Some(request.clone()) };
         let grant =
-            cluster.peers.call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
+            cluster.peers().call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
                 client.grant(request).await
             });
         match grant.await {

@@ -158,8 +158,8 @@ fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
     let id = GroupId(placement.group);
     let leader = cluster.group(id).and_then(|group| group.leader());
     // Read together, because a digest is meaningless without its position.
-    let (published, digest) = cluster.digests.published(id).unwrap_or_default();
-    let staleness = cluster.gossip.staleness(cluster.platform.monotonic(), &[id]);
+    let (published, digest) = cluster.published_hash(id).unwrap_or_default();
+    let staleness = cluster.gossip().staleness(cluster.platform.monotonic(), &[id]);
     pb::GroupStatus {
         group: placement.group,
         region: placement.region.clone(),
@@ -192,14 +192,14 @@ pub(super) fn track(
     let view = cluster.views.load();
     let regions: BTreeMap<u64, String> =
         view.directory.nodes().map(|node| (node.id, node.region.clone())).collect();
-    let mut events = cluster.gossip.events.subscribe();
+    let mut events = cluster.gossip().events.subscribe();
     let dots: BTreeSet<Dot> =
         positions.iter().map(|(origin, sequence)| Dot { origin, sequence }).collect();
     let deadline = cluster.platform.monotonic() + timeout;
     async_stream::try_stream! {
         let remaining = || deadline.saturating_sub(cluster.platform.monotonic());
         let mut reported: BTreeSet<NodeId> = BTreeSet::new();
-        for event in cluster.gossip.recent_events(&dots) {
+        for event in cluster.gossip().recent_events(&dots) {
             if reported.insert(event.node) {
                 yield Progress::Arrival(measured_arrival(&event));
             }
@@ -336,7 +336,7 @@ async fn query_gossip<T>(
 ) -> Result<T, ServiceError> {
     let (sender, receiver) = oneshot::channel();
     let reply = async {
-        cluster.gossip.send(query(sender)).await;
+        cluster.gossip().send(query(sender)).await;
         receiver.await
     };
     let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {

@@ -167,7 +167,7 @@ async fn append(
     // Other nodes would consider a record with a wrong time expired or not yet in effect.
     clock_status::check(cx.cluster()?).await?;
     cx.run_to_completion();
-    let dot = cx.cluster()?.local_log.append(vec![(key, value.encode_to_vec().into())]).await?;
+    let dot = cx.cluster()?.local_log().append(vec![(key, value.encode_to_vec().into())]).await?;
     let position = Clock::from_iter([(dot.origin, dot.sequence)]);
     cx.add_committed(&position);
     Ok(position)

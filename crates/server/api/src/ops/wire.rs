@@ -1,7 +1,7 @@
 //! Conversions between protobuf messages and internal types that several gRPC services share.
 
 use futures::stream::BoxStream;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ClusterHandle};
 pub use tidegate_decision_protocol::{duration, timestamp};
 pub(crate) use tidegate_decision_protocol::{parse_duration, parse_timestamp};
 use tidegate_proto::common::v1::{self as pb, consistency::Mode};
@@ -53,7 +53,7 @@ pub(crate) fn read_metadata_for(
 
 /// Converts consistency metadata to its protobuf message.
 pub fn to_wire_metadata(
-    cluster: &Cluster,
+    cluster: &ClusterHandle,
     metadata: ConsistencyMetadata,
 ) -> pb::ConsistencyMetadata {
     wire_metadata(cluster.me.to_string(), cluster.region.as_str(), metadata)

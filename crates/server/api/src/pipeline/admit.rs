@@ -61,7 +61,7 @@ pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
     Box::pin(wait_for_positions(cluster, &positions, cx.remaining())).await?;
     // During a key rotation, the join of a single token renews it under the active key. The union
     // may span too many groups for one token.
-    if (count > 1 || cluster.cluster_key.is_rotating())
+    if (count > 1 || cluster.cluster_key().is_rotating())
         && let Ok(joined) = cluster.token(&cluster.views.load(), positions)
     {
         cx.set_header(JOINED_HEADER, &joined);
@@ -141,7 +141,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     let account = view.directory.account_of_key(id).map(|account| view.account(account));
     let is_fenced = matches!(&account, Some(Err(error)) if error.reason == Reason::AccountFenced);
     let session = header(parts, "x-amz-security-token")
-        .map(|token| Session::open(&cluster.cluster_key, token, cluster.platform.wall().0));
+        .map(|token| Session::open(cluster.cluster_key(), token, cluster.platform.wall().0));
     if matches!(account, Some(Ok(account)) if account.access_key(id).is_some())
         || matches!(session, Some(Ok(_)))
     {

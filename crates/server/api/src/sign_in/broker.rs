@@ -87,7 +87,7 @@ pub(super) fn unknown_action(_: &StepContext<'_>) -> impl Future<Output = Handle
 
 /// Decrypts a session token of an existing account, without checking its issuer or expiration.
 fn decrypt_token(req: &StepContext<'_>, token: &str) -> Option<Credentials> {
-    let credentials = Credentials::open(&req.cluster.cluster_key, token, 0).ok();
+    let credentials = Credentials::open(req.cluster.cluster_key(), token, 0).ok();
     credentials.filter(|credentials| req.account(credentials.account).is_some())
 }
 
@@ -122,7 +122,7 @@ async fn admit(
     let (view, now) = (req.cluster.views.load(), req.now());
     let cache = &req.api.signing_keys;
     let credentials =
-        sign_in::open(&view, &req.cluster.cluster_key, cache, token).map_err(rejected)?;
+        sign_in::open(&view, req.cluster.cluster_key(), cache, token).map_err(rejected)?;
     let caller = session::caller(req, &credentials).map_err(rejected)?;
     sign_in::check_brokered(&view, &caller, UnixMillis(now))?;
     let asserted_by = credentials.federation.as_ref().map(|federation| &federation.provider);

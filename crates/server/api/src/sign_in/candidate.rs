@@ -199,7 +199,7 @@ impl Candidate {
             !factor.is_empty(),
             UnixMillis(req.now()),
             &mut |bytes| req.cx.fill_random(bytes),
-            &req.cluster.cluster_key,
+            req.cluster.cluster_key(),
         )?;
         let owner = SignInSession {
             entity: self.entity.clone(),

@@ -179,7 +179,7 @@ impl SelectedProvider {
             &request,
             UnixMillis(req.now()),
             &mut |bytes| cluster.platform.entropy(bytes),
-            &cluster.cluster_key,
+            cluster.cluster_key(),
         )
         .ok()
     }

@@ -101,7 +101,7 @@ async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, Ser
     let code = Handle::new(req, template.account, &session);
     session.grant = Some(CliGrant {
         client: req.field("client_id").to_owned(),
-        template: template.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?,
+        template: template.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?,
         challenge: hash(&[req.field("code_challenge"), req.field("redirect_uri")]),
         current: hash(&[&code.secret]),
         rotated: req.now(),
@@ -242,7 +242,7 @@ impl TokenExchange {
             session.grant.as_ref().filter(is_holder).ok_or_else(|| self.rejection(&state))?;
         let template = sign_in::open(
             &cluster.views.load(),
-            &cluster.cluster_key,
+            cluster.cluster_key(),
             &req.api.signing_keys,
             &grant.template,
         )
@@ -330,7 +330,7 @@ impl TokenExchange {
         // (OpenID Connect Core 3.1.3.7).
         let id_token = [json!({ "alg": "none" }), json!({ "iss": req.origin(), "sub": arn })]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".");
-        let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
+        let token = credentials.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?;
         Ok(json!({
             "accessToken": {
                 "accessKeyId": credentials.access_key_id,

@@ -37,7 +37,7 @@ async fn commit(
 pub(super) async fn request(req: &StepContext<'_>) -> HandlerResult {
     let cluster = req.cluster;
     let state = req.read_at_voter(req.field("account").parse().unwrap_or_default()).await?;
-    let key = cluster.recovery_key.ok_or_else(|| {
+    let key = cluster.recovery_key().ok_or_else(|| {
         denied("The cluster has no recovery key. Set recovery_key on every voter.")
     })?;
     let signed = [

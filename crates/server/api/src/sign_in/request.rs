@@ -124,7 +124,7 @@ impl<'a> Request<'a> {
     /// that nodes with different active keys derive the same values from it. The first page of a
     /// sign-in replaces a flow whose key is not the active one.
     fn current_or_new_flow(&self) -> String {
-        let active = format!("{:08x}", self.cluster.cluster_key.active_id());
+        let active = format!("{:08x}", self.cluster.cluster_key().active_id());
         let mut flow = self.cookie_or_random(Cookie::FLOW);
         let is_first_page = !self.is_post() && self.parts.uri.path() == "/signin";
         if is_first_page || self.cookie(Cookie::FLOW) != Some(flow.as_str()) {
@@ -199,11 +199,11 @@ impl<'a> Request<'a> {
 
     /// Returns a hash that only nodes can compute.
     pub(super) fn keyed_hash(&self, parts: &[&str]) -> Vec<u8> {
-        self.hash_with_key(self.cluster.cluster_key.active_id(), parts)
+        self.hash_with_key(self.cluster.cluster_key().active_id(), parts)
     }
 
     fn hash_with_key(&self, key_id: u32, parts: &[&str]) -> Vec<u8> {
-        let mac = Mac::new(&self.cluster.cluster_key, "sign-in v1");
+        let mac = Mac::new(self.cluster.cluster_key(), "sign-in v1");
         hash(&[&mac.encode_with_key(key_id, &hash(parts))])
     }
 
@@ -226,14 +226,14 @@ impl<'a> Request<'a> {
         value: &impl Serialize,
     ) -> Result<String, ServiceError> {
         let plain = serde_json::to_vec(value).map_err(internal)?;
-        let sealed = self.cluster.cluster_key.seal(purpose, &plain, self.nonce());
+        let sealed = self.cluster.cluster_key().seal(purpose, &plain, self.nonce());
         Ok(URL_SAFE_NO_PAD.encode(sealed.map_err(internal)?))
     }
 
     /// Reverses [`Self::seal`].
     pub(super) fn open<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
         let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
-        serde_json::from_slice(&self.cluster.cluster_key.open(purpose, &sealed).ok()?).ok()
+        serde_json::from_slice(&self.cluster.cluster_key().open(purpose, &sealed).ok()?).ok()
     }
 
     /// Encrypts text for a record. A node can read it only while a client presents `secret`.

@@ -85,7 +85,7 @@ async fn open(req: &Request<'_>, handle: &Handle) -> Result<SignedIn, HandlerErr
     let token = decrypt(&handle.secret, &session.sealed).ok_or_else(ended)?;
     let (view, cache) = (cluster.views.load(), &req.api.signing_keys);
     let credentials =
-        sign_in::open(&view, &cluster.cluster_key, cache, &token).map_err(|_| ended())?;
+        sign_in::open(&view, cluster.cluster_key(), cache, &token).map_err(|_| ended())?;
     let checked = caller(req, &credentials).and_then(|caller| {
         if session.is_brokered() {
             sign_in::check_brokered(&view, &caller, UnixMillis(req.now()))?;
@@ -184,7 +184,7 @@ impl NewSession {
         let mut caller = caller(req, &credentials)?;
         credentials.lineage.push(session.lineage_entry());
         let handle = Handle::new(req, credentials.account, &session);
-        let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
+        let token = credentials.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?;
         session.sealed = req.encrypt(&handle.secret, &token)?;
         let next = req.cookie(Cookie::NEXT).and_then(|next| req.open(NEXT_COOKIE, next));
         let next = req.next_page().map(str::to_owned).or(next);

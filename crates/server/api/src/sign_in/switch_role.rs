@@ -69,7 +69,7 @@ impl RoleHandle {
         let record = state.sign_in_session(&user.session.name(), req.now())?;
         let token = decrypt(&self.secret, &record.role)?;
         let (view, cache) = (req.cluster.views.load(), &req.api.signing_keys);
-        let credentials = sign_in::open(&view, &req.cluster.cluster_key, cache, &token).ok()?;
+        let credentials = sign_in::open(&view, req.cluster.cluster_key(), cache, &token).ok()?;
         view.check_replayed(view.groups_of(AccountId::from_u64(credentials.account).ok()?)).ok()?;
         let caller = session::caller(req, &credentials).ok()?;
         let is_valid = !derived::lacks_required_mfa(req, &user.session, &credentials)
@@ -189,7 +189,7 @@ fn assume_request(
         if caller.resolved.principal.kind != PrincipalKind::AssumedRole {
             request.duration_seconds = role.session_seconds_max;
         }
-        let (view, key) = (req.cluster.views.load(), &req.cluster.cluster_key);
+        let (view, key) = (req.cluster.views.load(), req.cluster.cluster_key());
         let caller = Caller { checks: None, ..caller.clone() };
         let mut entropy = |bytes: &mut [u8]| req.cx.fill_random(bytes);
         let trial = assume_role(&view, &caller, &request, req.cx.now(), &mut entropy, key);
@@ -249,7 +249,7 @@ async fn switch_to(
     let started = req.now();
     let (token, role_position) = assume(req, user, &request).await?;
     // Only a caller that the role trusts may learn that its account requires MFA.
-    let credentials = Credentials::open(&req.cluster.cluster_key, &token, 0).map_err(internal)?;
+    let credentials = Credentials::open(req.cluster.cluster_key(), &token, 0).map_err(internal)?;
     if derived::lacks_required_mfa(req, &user.session, &credentials) {
         return Err(denied("The role's account requires MFA, which this sign-in did not use."));
     }

@@ -77,8 +77,8 @@ impl Writer {
         let (monotonic, now) = (cluster.platform.monotonic(), cluster.platform.wall().0);
         let is_confirmed = self.check_clock(now);
         // A leaving node must still report the uses that it served.
-        let is_leaving = *cluster.status.borrow() == NodeStatus::Leaving
-            && !cluster.store_incomplete.load(Ordering::Acquire);
+        let is_leaving = cluster.status() == NodeStatus::Leaving
+            && !cluster.store_incomplete().load(Ordering::Acquire);
         if self.is_misdated || (cluster.check_ready().is_err() && !is_leaving) {
             return;
         }
@@ -129,7 +129,7 @@ impl Writer {
     /// Returns the checkpoint to write at `now`, unless the last one is recent enough.
     async fn next_checkpoint(&self, now: u64) -> Option<UsageCheckpoint> {
         let node = self.cluster.me;
-        let own = Origin::Node { node, incarnation: self.cluster.local_log.incarnation().await };
+        let own = Origin::Node { node, incarnation: self.cluster.local_log().incarnation().await };
         let view = self.cluster.views.load();
         let last = view.region.checkpoints(node).find(|(origin, _)| *origin == own);
         let last = last.map(|(_, stored)| stored.checkpoint);
@@ -201,7 +201,7 @@ impl Writer {
 
     async fn append(&self, writes: &[(NodeLocalKey, Bytes)]) {
         for batch in writes.chunks(BATCH_SIZE) {
-            if let Err(error) = self.cluster.local_log.append(batch.to_vec()).await {
+            if let Err(error) = self.cluster.local_log().append(batch.to_vec()).await {
                 tracing::warn!(%error, "failed to persist last-used data");
                 break;
             }

@@ -152,7 +152,7 @@ pub(super) fn encode_error(
     if let Some(denial) = &error.denial {
         let mut nonce = [0; 12];
         api.cluster.platform.entropy(&mut nonce);
-        if let Some(message) = denial.encode(&api.cluster.cluster_key, nonce) {
+        if let Some(message) = denial.encode(api.cluster.cluster_key(), nonce) {
             set_header(&mut response, "x-tidegate-authorization-message", message);
         }
     }

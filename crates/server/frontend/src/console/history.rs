@@ -12,7 +12,7 @@ use tidegate_model::GroupState;
 use tidegate_replica::{GroupId, Origin};
 
 use super::replication::gossip_status;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ClusterHandle};
 
 /// How often the view is sampled. A shorter-lived state may be missed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,7 +66,7 @@ impl History {
     }
 
     /// Records the current states. Returns true if earlier ones are also retained.
-    fn record(&self, cluster: &Cluster) -> bool {
+    fn record(&self, cluster: &ClusterHandle) -> bool {
         let (now, view) = (cluster.platform.monotonic(), cluster.views.load());
         let mut groups = self.0.lock();
         groups

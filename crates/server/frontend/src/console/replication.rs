@@ -21,7 +21,7 @@ const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn gossip_status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
-    cluster.gossip.try_send(GossipInput::GossipStatus(reply));
+    cluster.gossip().try_send(GossipInput::GossipStatus(reply));
     tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()
 }
 
@@ -32,7 +32,7 @@ fn covers(clock: &Clock, required: &Clock) -> bool {
 impl ConsoleAgent<'_> {
     pub(super) async fn replication_status(&self, token: &str) -> ReplicationState {
         let (cluster, caller) = (self.cluster, &self.user.caller);
-        let token = Token::decode_in_view(&cluster.cluster_key, &cluster.views.load(), token);
+        let token = Token::decode_in_view(cluster.cluster_key(), &cluster.views.load(), token);
         let saved = token.ok().map(|token| token.positions);
         if let Some(saved) = &saved {
             cluster.views.wait_for(saved, STATUS_TIMEOUT).await;
@@ -41,7 +41,7 @@ impl ConsoleAgent<'_> {
         let mut summary = ReplicationState {
             node: cluster.me.0,
             region: cluster.region.to_string(),
-            staleness: cluster.gossip.staleness(now, &view.groups_of(caller.account)),
+            staleness: cluster.gossip().staleness(now, &view.groups_of(caller.account)),
             has_saved_change: saved.as_ref().map(|saved| covers(&view.positions, saved)),
             ..ReplicationState::default()
         };
@@ -70,7 +70,8 @@ impl ConsoleAgent<'_> {
         let published = if is_local { &view.positions } else { &peer.published };
         let position = published.get(origin);
         let behind = (position < view.positions.get(origin)).then(|| {
-            let since = self.history.current_at(origin, position).unwrap_or(cluster.health.started);
+            let since =
+                self.history.current_at(origin, position).unwrap_or(cluster.health().started);
             cluster.platform.monotonic().saturating_sub(since)
         });
         let missing = view.positions.iter().filter(|(origin, at)| published.get(*origin) < *at);

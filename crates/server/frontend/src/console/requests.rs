@@ -115,7 +115,7 @@ impl ConsoleAgent<'_> {
         let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
         let request =
             ForwardCallRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
-        let response = cluster.peers.forward_without_faults(node, FORWARD_TIMEOUT, request).await;
+        let response = cluster.peers().forward_without_faults(node, FORWARD_TIMEOUT, request).await;
         let response = ForwardedResponse::decode(response.map_err(unavailable)?);
         Ok(response
             .ok_or_else(|| unavailable(format!("The response of {node} is malformed.")))?

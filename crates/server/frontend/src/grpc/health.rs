@@ -35,6 +35,6 @@ fn is_fresh(cluster: &Cluster) -> bool {
     let view = cluster.views.load();
     let groups: Vec<_> = view.directory.placements().map(|p| GroupId(p.group)).collect();
     let soft_limit = Duration::from_millis(cluster.config.limits.staleness_soft_ms);
-    let staleness = cluster.gossip.staleness(cluster.platform.monotonic(), &groups);
+    let staleness = cluster.gossip().staleness(cluster.platform.monotonic(), &groups);
     staleness.is_some_and(|staleness| staleness <= soft_limit)
 }

@@ -106,11 +106,11 @@ async fn raft_groups(
     request: pb::CreateBackupRequest,
 ) -> Result<(pb::CreateBackupResponse, Chunks), ApiError> {
     let cluster = Arc::clone(cx.cluster()?);
-    let is_included = |group: &&Group| {
+    let is_included = |group: &Group| {
         group.status().voters.contains(&cluster.me)
             && (request.groups.is_empty() || request.groups.contains(&group.id().0))
     };
-    let groups: Vec<Group> = cluster.groups.read().values().filter(is_included).cloned().collect();
+    let groups: Vec<Group> = cluster.groups().into_iter().filter(is_included).collect();
     if groups.is_empty() {
         return Err(not_ready(format!(
             "{} is not a voter of any of these Raft groups: send the request to a voter",

@@ -7,7 +7,7 @@ mod summary;
 use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, propagation_delay::UnknownPropagationModel};
+use tidegate_cluster::{Cluster, ClusterHandle, propagation_delay::UnknownPropagationModel};
 use tidegate_model::{
     Command,
     command::{SetClock, clock_run},
@@ -59,11 +59,14 @@ pub(crate) async fn set_clock(
         .map(|position| (cluster.origin(position.group), position.index))
         .collect();
     let view = cluster.views.wait_for(&positions, cx.remaining()).await;
-    cluster.clock.follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
+    cluster.clock().follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
     Ok(pb::SetClockResponse { clock: clock(cluster), metadata: wire::write_metadata(cx, &result)? })
 }
 
-fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<SetClock, ApiError> {
+fn clock_command(
+    cluster: &ClusterHandle,
+    request: &pb::SetClockRequest,
+) -> Result<SetClock, ApiError> {
     let run = match (request.freeze, request.thaw) {
         (true, true) => return Err(ApiError::invalid("freeze and thaw are mutually exclusive")),
         (true, false) => clock_run::FROZEN,
@@ -77,7 +80,7 @@ fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<Set
 }
 
 /// Returns the cluster's simulated clock; `None` if the nodes use their own.
-pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
+pub(super) fn clock(cluster: &ClusterHandle) -> Option<pb::Clock> {
     let setting = cluster.views.load().directory.cluster()?.clock?;
     let real = cluster.platform.real_wall();
     let now = UnixMillis(setting.time_at(real.0));
@@ -100,7 +103,7 @@ pub(crate) async fn set_link(
     let link = request.link.ok_or_else(|| ApiError::invalid("the request must specify a link"))?;
     let (from, to, link) = parse_link(&link)?;
     tracing::warn!(%from, %to, ?link, "changing a link of the development cluster");
-    cluster.link.set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
+    cluster.link().set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(pb::SetLinkResponse {})
 }
 
@@ -110,7 +113,7 @@ pub(crate) async fn list_links(
 ) -> Result<pb::ListLinksResponse, ApiError> {
     cx.authorize_operator(CONFIGURE, "*")?;
     Ok(pb::ListLinksResponse {
-        links: cx.cluster()?.link.links().into_iter().map(to_link).collect(),
+        links: cx.cluster()?.link().links().into_iter().map(to_link).collect(),
     })
 }
 
@@ -171,7 +174,7 @@ pub(crate) async fn set_propagation_model(
         .parse()
         .map_err(|error: UnknownPropagationModel| ApiError::invalid(error.to_string()))?;
     tracing::warn!(%model, seed, "changing the development cluster's propagation model");
-    cluster.propagation_delay.set(model, seed);
+    cluster.propagation_delay().set(model, seed);
     Ok(pb::SetPropagationModelResponse {})
 }
 
@@ -206,7 +209,7 @@ pub(crate) async fn hold_change(
             cluster.me
         )));
     }
-    let result = cluster.propagation_delay.hold(&positions, &cluster.views.load().positions);
+    let result = cluster.propagation_delay().hold(&positions, &cluster.views.load().positions);
     result.map_err(|error| too_late(error.to_string()))?;
     Ok(pb::HoldChangeResponse {})
 }
@@ -216,7 +219,7 @@ pub(crate) async fn release_change(
     request: pb::ReleaseChangeRequest,
 ) -> Result<pb::ReleaseChangeResponse, ApiError> {
     let cluster = begin_change(cx)?;
-    cluster.propagation_delay.release(&parse_tokens(cluster, [request.token.as_str()])?);
+    cluster.propagation_delay().release(&parse_tokens(cluster, [request.token.as_str()])?);
     Ok(pb::ReleaseChangeResponse {})
 }
 
@@ -227,7 +230,7 @@ pub(crate) async fn list_held_changes(
     cx.authorize_operator(CONFIGURE, "*")?;
     let cluster = cx.cluster()?;
     let (now, view) = (cx.monotonic(), cluster.views.load());
-    let recorded = cluster.propagation_delay.recent_changes();
+    let recorded = cluster.propagation_delay().recent_changes();
     let authors: BTreeMap<(u32, u64), &str> = recorded
         .iter()
         .map(|note| ((note.group.0, note.sequence), note.principal.as_str()))
@@ -235,7 +238,7 @@ pub(crate) async fn list_held_changes(
     let mut changes: Vec<pb::HeldChange> = Vec::new();
     // Whether each key exists after the earlier held changes.
     let mut exists = BTreeMap::new();
-    for step in cluster.propagation_delay.delayed_changes() {
+    for step in cluster.propagation_delay().delayed_changes() {
         let due = wire::duration(step.due.saturating_sub(now));
         for record in step.records {
             let summary = summary::summarize(&view, exists.get(&record.key).copied(), &record);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tidegate_base::UnixMillis;
 use tidegate_cluster::{
-    Cluster, clock_status, config::audit::Keep, forks, propagation_delay::PropagationModel,
+    Cluster, ClusterHandle, clock_status, config::audit::Keep, forks,
+    propagation_delay::PropagationModel,
 };
 use tidegate_controllers::{consistency_check::FencedAccount, key_rotation};
 use tidegate_model::GroupState;
@@ -30,7 +31,7 @@ pub(crate) async fn describe(
     }
     // These fields reveal other accounts, and how their secrets are stored.
     let (fenced, repaired) = api.controllers.fences.snapshot();
-    let cas = cluster.health.tls.iter().flat_map(NodeTls::trusted_cas);
+    let cas = cluster.health().tls.iter().flat_map(NodeTls::trusted_cas);
     let last_backup = cluster.views.load().directory.cluster().map_or(0, |c| c.last_backup);
     let audit_log = pb::AuditLogUsage {
         bytes: cluster.metrics.audit_log_bytes.get().unsigned_abs(),
@@ -40,21 +41,21 @@ pub(crate) async fn describe(
     Ok(pb::DescribeNodeResponse {
         last_backup: (last_backup > 0).then(|| wire::timestamp(UnixMillis(last_backup))),
         audit_log: Some(audit_log),
-        cluster_keys: cluster.cluster_key.ids().map(key_name).collect(),
-        sealing_keys: cluster.cluster_key.sealing_keys().map(key_name).collect(),
+        cluster_keys: cluster.cluster_key().ids().map(key_name).collect(),
+        sealing_keys: cluster.cluster_key().sealing_keys().map(key_name).collect(),
         standby: cluster.config.standby,
         sealed_secrets: if cluster.is_read_replica() {
             Vec::new()
         } else {
             sealed_secrets(cluster)
         },
-        recovery_key: cluster.recovery_key.map(hex::encode).unwrap_or_default(),
+        recovery_key: cluster.recovery_key().map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(cluster),
         forks: forks::describe(cluster),
         clocks: clocks(cluster)?,
         fenced: fenced.iter().map(to_fenced_account).collect(),
         repaired,
-        tls_reload_errors: cluster.health.certificates.status().errors,
+        tls_reload_errors: cluster.health().certificates.status().errors,
         trusted_cas: cas.map(|(name, issuer)| pb::TrustedCa { name, issuer }).collect(),
         ..public_health(cluster)
     })
@@ -62,10 +63,10 @@ pub(crate) async fn describe(
 
 /// Returns the fields that callers of any account may see.
 fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
-    let (model, seed, frozen) = cluster.propagation_delay.settings();
-    let certificates = cluster.health.certificates.status();
+    let (model, seed, frozen) = cluster.propagation_delay().settings();
+    let certificates = cluster.health().certificates.status();
     let expiration = |label| certificates.expiration(label).map(wire::timestamp);
-    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health.started);
+    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
     let staleness_soft = Duration::from_millis(cluster.config.limits.staleness_soft_ms);
     pb::DescribeNodeResponse {
         node: cluster.me.to_string(),
@@ -77,7 +78,7 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         certificate_expires: expiration("node"),
         ca_expires: expiration("ca"),
         client_certificate_expires: expiration("client"),
-        disk_available: cluster.health.engine.available_bytes(),
+        disk_available: cluster.store().engine().available_bytes(),
         disk_reserve: cluster.config.store.reserve_bytes,
         alarms: cluster.metrics.alarms.get(),
         digest_mismatches: cluster.metrics.digest_mismatches.get(),
@@ -89,7 +90,7 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         },
         propagation_seed: seed,
         propagation_frozen: frozen,
-        held_changes: cluster.propagation_delay.delayed_changes().len() as u64,
+        held_changes: cluster.propagation_delay().delayed_changes().len() as u64,
         learning: learning_groups(cluster),
         ..pb::DescribeNodeResponse::default()
     }
@@ -121,7 +122,7 @@ fn to_fenced_account(fenced: &FencedAccount) -> pb::FencedAccount {
     }
 }
 
-fn sealed_secrets(cluster: &Cluster) -> Vec<pb::SealedSecrets> {
+fn sealed_secrets(cluster: &ClusterHandle) -> Vec<pb::SealedSecrets> {
     let counts = key_rotation::count_secrets_by_key(&cluster.views.load()).into_iter();
     counts
         .map(|(key, secrets)| pb::SealedSecrets {
@@ -131,7 +132,7 @@ fn sealed_secrets(cluster: &Cluster) -> Vec<pb::SealedSecrets> {
         .collect()
 }
 
-fn roles_trusting_names(cluster: &Cluster) -> Vec<String> {
+fn roles_trusting_names(cluster: &ClusterHandle) -> Vec<String> {
     let view = cluster.views.load();
     let accounts = view.groups.values().flat_map(GroupState::accounts);
     let roles = accounts.filter(|a| a.account().is_some()).flat_map(|a| a.roles_trusting_names());

@@ -36,7 +36,7 @@ pub(crate) async fn recover_cluster_with_key(
         let message = format!("{} rejected the recovery: {reason}", cx.node());
         ServiceError::new(Reason::AccessDenied, message)
     };
-    let key = api.cluster.recovery_key.ok_or_else(|| rejected("it has no `recovery_key`"))?;
+    let key = api.cluster.recovery_key().ok_or_else(|| rejected("it has no `recovery_key`"))?;
     let signed = request.clone();
     let verify = move || {
         let parts = [&signed.challenge[..], &signed.request[..]];

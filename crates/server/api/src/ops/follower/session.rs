@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
-use tidegate_cluster::{Cluster, config::audit::Effect};
+use tidegate_cluster::{ClusterHandle, config::audit::Effect};
 use tidegate_policy::{Principal, catalog};
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
@@ -71,7 +71,7 @@ pub(super) struct Session {
     revocation: Option<Cursor>,
 }
 
-fn settings(cluster: &Cluster) -> NodeSettings {
+fn settings(cluster: &ClusterHandle) -> NodeSettings {
     let audited = cluster.config.audit.decisions.iter().map(|selector| AuditSelector {
         is_allowed: selector.effect.map(|effect| effect == Effect::Allow),
         resource: selector.resource.clone(),

@@ -82,7 +82,7 @@ impl Session {
         };
         let delta = self.cursor.delta_after(&view, id).map(|after| {
             let upto = sent.positions.get(after.origin);
-            Delta::new(cluster.store.clone(), Arc::clone(&account), after, upto)
+            Delta::new(cluster.store().clone(), Arc::clone(&account), after, upto)
         });
 
         let missing = || ServiceError::new(Reason::Internal, "an earlier update has failed");

@@ -91,7 +91,7 @@ async fn report_of(
     };
     let positions = positions.iter().map(position).collect();
     let request = ReadFollowersRequest { account: account.as_u64(), positions };
-    let response = api.cluster.peers.call(node, REPORT_TIMEOUT, |mut client| async move {
+    let response = api.cluster.peers().call(node, REPORT_TIMEOUT, |mut client| async move {
         client.read_followers(request).await
     });
     response.await.ok().filter(is_within_limits)

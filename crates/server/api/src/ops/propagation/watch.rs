@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::Stream;
 use tidegate_cluster::{
-    Cluster,
+    Cluster, ClusterHandle,
     gossip::{self, GossipInput},
 };
 use tidegate_proto::propagation::v1 as pb;
@@ -64,7 +64,7 @@ impl Reported {
 
 /// Authorizes the caller on the current view. Returns the only group that it may watch; `None` for
 /// an operator, who may watch all.
-fn reauthorize(cluster: &Cluster, caller: &Caller) -> Result<Option<GroupId>, ServiceError> {
+fn reauthorize(cluster: &ClusterHandle, caller: &Caller) -> Result<Option<GroupId>, ServiceError> {
     let (view, mut caller) = (cluster.views.load(), caller.clone());
     caller.revalidate(&view, cluster.platform.wall())?;
     check(&caller, ACTION, "*")?;
@@ -101,7 +101,7 @@ pub(super) fn arrivals(
     cluster: Arc<Cluster>,
     caller: Caller,
 ) -> impl Stream<Item = Result<pb::WatchPropagationResponse, ApiError>> + Send {
-    let mut events = cluster.gossip.events.subscribe();
+    let mut events = cluster.gossip().events.subscribe();
     async_stream::try_stream! {
         let mut skipped = 0;
         let mut reported = Reported::default();
