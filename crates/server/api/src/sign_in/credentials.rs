@@ -35,6 +35,8 @@ struct CurrentUser {
     caller: Caller,
     /// The user's name; empty for the root user.
     user: String,
+    /// The user's unique ID.
+    entity: String,
 }
 
 impl CurrentUser {
@@ -54,7 +56,7 @@ impl CurrentUser {
         if !session.is_fresh(req.now() + if req.is_post() { 0 } else { FORM_TIME_LEFT_MIN_MS }) {
             return Err(HandlerError::SignIn(SignInReason::NotRecent));
         }
-        Ok(Self { caller, user })
+        Ok(Self { caller, user, entity: session.entity })
     }
 
     fn state(&self) -> &AccountState {
@@ -131,8 +133,7 @@ pub(super) async fn recovery_codes(req: &StepContext<'_>) -> HandlerResult {
     let current = CurrentUser::authenticate(req).await?;
     let code = |_| req.cx.random_id().chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
     let codes: Vec<String> = (0..10).map(code).collect();
-    let entity = current.state().user_id(&current.user).unwrap_or_default();
-    let hashes = codes.iter().map(|code| recovery_hash(entity, code)).collect();
+    let hashes = codes.iter().map(|code| recovery_hash(&current.entity, code)).collect();
     let command = current.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
     let form = |error_message: &str| {
         page(&Confirm {
@@ -181,8 +182,7 @@ pub(super) async fn remove_mfa_device(req: &StepContext<'_>) -> HandlerResult {
     };
     current.note_serial(req, serial);
     let is_last = state.factor_count(&current.user) == 1;
-    let entity = state.user_id(&current.user).unwrap_or_default();
-    if is_last && !req.is_post() && state.requires_mfa(entity, req.now()) {
+    if is_last && !req.is_post() && state.requires_mfa(&current.entity, req.now()) {
         return page(&Notice {
             heading: "You cannot remove your last MFA device",
             text: "Your sign-in requires MFA. Add another device first.",

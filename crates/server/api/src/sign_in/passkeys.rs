@@ -143,7 +143,8 @@ fn registration(
     user: &str,
     time: u64,
 ) -> Result<[Value; 2], ServiceError> {
-    let handle = format!("{}/{}", account.id(), account.user_id(user).unwrap_or_default());
+    let entity = account.user_id(user).ok_or_else(|| internal("the user does not exist"))?;
+    let handle = format!("{}/{entity}", account.id());
     let name =
         format!("{} in {}", if user.is_empty() { "The root user" } else { user }, account.id());
     let existing = account

@@ -70,7 +70,8 @@ pub(crate) async fn create(
     };
     wait_until_created(cx, reserved).await?;
     // A retry gets the first attempt's key, whose secret this attempt does not have.
-    let key = reserved.root_key.clone().unwrap_or_default();
+    let key = reserved.root_key.clone();
+    let key = key.ok_or_else(|| ApiError::internal("the reserved account has no root key"))?;
     Ok(pb::CreateAccountResponse {
         account: Some(to_account(&AccountPlacement { active: true, ..reserved.clone() })),
         root_access_key: Some(pb::CreatedAccessKey {
