@@ -42,7 +42,7 @@ use self::{
     authzen::Routed, json::JsonCodec, kubernetes::TokenReviewCodec, query::QueryCodec,
     rest_json::RestJsonCodec,
 };
-use crate::{http_server, state::Frontend};
+use crate::http_server;
 
 type HttpResponse = Response<Full<Bytes>>;
 
@@ -53,14 +53,14 @@ const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-
 
 /// Serves AWS clients until the node stops.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     incoming: Connections,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.requests_max));
+        let permits = Arc::new(Semaphore::new(api.cluster.config.limits.requests_max));
         let handler: http_server::Handler = Arc::new(move |request, peer| {
-            let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
+            let (api, permits) = (Arc::clone(&api), Arc::clone(&permits));
             Box::pin(async move {
                 let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
                 let mut response = receive(&api, permits, request, &peer).await;

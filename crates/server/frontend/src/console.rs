@@ -16,7 +16,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::
 use http_body_util::Full;
 use hyper::body::Incoming;
 use tidegate_api::{
-    ApiError,
+    Api, ApiError,
     sign_in::{ConsoleUser, authenticate_user},
 };
 use tidegate_audit::Attribute;
@@ -35,7 +35,6 @@ use crate::{
     http_server,
     sign_in::{self, BrowserRequest},
     signing::host,
-    state::Frontend,
 };
 
 /// Maximum form size. The largest policy fits even if fully percent-encoded.
@@ -66,7 +65,7 @@ type HttpResponse = Response<Full<Bytes>>;
 
 /// The state that all console requests share.
 struct Server {
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     history: Arc<History>,
     account_pages: Arc<FairLimiter>,
     principal_pages: Arc<FairLimiter>,
@@ -90,13 +89,13 @@ pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Hands
 
 /// Serves browsers until the node stops.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     incoming: Connections,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let server = Arc::new(Server {
-            frontend,
+            api,
             history: Arc::default(),
             account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
             principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
@@ -104,7 +103,7 @@ pub fn serve(
         tokio::select! {
             biased;
             () = http_server::serve(handler(Arc::clone(&server)), incoming, stop) => {}
-            () = server.history.follow(&server.frontend.api.cluster) => {}
+            () = server.history.follow(&server.api.cluster) => {}
         }
     })
 }
@@ -113,7 +112,7 @@ fn handler(server: Arc<Server>) -> http_server::Handler {
     Arc::new(move |request, peer| {
         let server = Arc::clone(&server);
         Box::pin(async move {
-            let settings = &server.frontend.api.cluster.config.console;
+            let settings = &server.api.cluster.config.console;
             with_security_headers(server.handle(request, &peer).await, settings)
         })
     })
@@ -121,7 +120,7 @@ fn handler(server: Arc<Server>) -> http_server::Handler {
 
 impl Server {
     async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
-        let api = &self.frontend.api;
+        let api = &self.api;
         let (parts, body) = request.into_parts();
         if let Some(rejection) = check_origin(&api.cluster, &parts, peer) {
             return rejection;
@@ -187,7 +186,7 @@ impl Server {
         };
         let query = parts.uri.query().unwrap_or_default();
         let request = tidegate_console::Request::new(parts.uri.path(), query, form);
-        let agent = ConsoleAgent::new(&self.frontend.api, &self.history, browser_request, user);
+        let agent = ConsoleAgent::new(&self.api, &self.history, browser_request, user);
         match tidegate_console::handle(&agent, &request).await {
             Reply::Page { status, html } => {
                 let status =

@@ -1,4 +1,4 @@
-//! A node's listeners: the AWS, gRPC, console and peer front ends, which share a `Frontend`.
+//! A node's listeners: the AWS, gRPC, console and peer front ends.
 //!
 //! A front end only translates its protocol: it looks up the request's operation and calls
 //! [`tidegate_api::pipeline::run`], which authenticates, rate-limits and audits the request. The
@@ -11,6 +11,3 @@ mod http_server;
 pub mod peer;
 mod sign_in;
 mod signing;
-mod state;
-
-pub use state::Frontend;

@@ -53,7 +53,6 @@ use tonic::{
 };
 
 use self::forwarded::ForwardedRequests;
-use crate::state::Frontend;
 
 /// How long a forwarded command may wait here.
 const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(10);
@@ -65,14 +64,15 @@ type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Serves peers until the node stops.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     incoming: Connections,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
+        let (cluster, forwarded) =
+            (Arc::clone(&api.cluster), ForwardedRequests::new(Arc::clone(&api)));
         let same_cluster = same_cluster(Arc::clone(&cluster));
-        let handler = PeerHandler { api, cluster, forwarded: ForwardedRequests::new(frontend) };
+        let handler = PeerHandler { api, cluster, forwarded };
         let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX);

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_api::Api;
 use tidegate_cluster::Cluster;
-use tidegate_frontend::{Frontend, aws, console, grpc, peer};
+use tidegate_frontend::{aws, console, grpc, peer};
 use tidegate_net::{
     connection::{Handshake, incoming},
     platform::{Listener, Platform},
@@ -35,7 +36,7 @@ impl Listeners {
     /// Starts the peer and gRPC listeners, and those of the others that are configured.
     pub(crate) async fn start(
         cluster: &Arc<Cluster>,
-        frontend: &Arc<Frontend>,
+        api: &Arc<Api>,
         tls: Option<NodeTls>,
         console_greeting: Handshake,
         supervisor: &mut Supervisor,
@@ -52,7 +53,7 @@ impl Listeners {
         let socket = bind(platform, &addresses.peer).await?;
         let connections =
             incoming(socket, peer_greeting, TrustedProxies::default(), connections_max);
-        let task = peer::serve(Arc::clone(frontend), connections, listeners.stop_peers.subscribe());
+        let task = peer::serve(Arc::clone(api), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
         let proxies = TrustedProxies::parse(&addresses.proxies).unwrap_or_default();
@@ -60,16 +61,16 @@ impl Listeners {
             |socket, greeting| incoming(socket, greeting, proxies.clone(), connections_max);
         let stop = || listeners.stop_clients.subscribe();
         let connections = accept(bind(platform, &addresses.grpc).await?, grpc_greeting);
-        let task = grpc::serve(Arc::clone(frontend), connections, stop());
+        let task = grpc::serve(Arc::clone(api), connections, stop());
         supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
         if !addresses.console.is_empty() {
             let connections = accept(bind(platform, &addresses.console).await?, console_greeting);
-            let task = console::serve(Arc::clone(frontend), connections, stop());
+            let task = console::serve(Arc::clone(api), connections, stop());
             supervisor.spawn("console_listener", TaskKind::ClientListener, task);
         }
         if !addresses.aws.is_empty() {
             let connections = accept(bind(platform, &addresses.aws).await?, aws_greeting);
-            let task = aws::serve(Arc::clone(frontend), connections, stop());
+            let task = aws::serve(Arc::clone(api), connections, stop());
             supervisor.spawn("aws_listener", TaskKind::ClientListener, task);
         }
         if !addresses.metrics.is_empty() {

@@ -18,7 +18,7 @@ use tidegate_controllers::{
     topology::{self, TopologyController},
     upgrade,
 };
-use tidegate_frontend::{Frontend, console, grpc};
+use tidegate_frontend::{console, grpc};
 use tidegate_net::{platform::Platform, tls::NodeTls};
 use tidegate_policy::catalog;
 use tidegate_replica::NodeId;
@@ -52,7 +52,6 @@ impl Node {
             let api =
                 Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
             let api = Arc::new(api);
-            let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
 
             cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
             check_with_peers(&cluster, &controllers).await?;
@@ -74,8 +73,7 @@ impl Node {
             let topology =
                 TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
             let listeners =
-                Listeners::start(&cluster, &frontend, tls, console_handshake, &mut supervisor)
-                    .await?;
+                Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
 
             consistency_check::restore_fences(&cluster, &controllers.fences)?;
             let log = Arc::clone(&audit_log);

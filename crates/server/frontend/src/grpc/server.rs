@@ -23,7 +23,6 @@ use tonic::{Status, body::Body, service::Routes, transport::Server};
 use tower::Service;
 
 use super::{envoy, health, routes, status};
-use crate::state::Frontend;
 
 /// Concurrent requests on one connection.
 const STREAMS_MAX: u32 = 256;
@@ -41,14 +40,14 @@ const STANDARD_SERVICES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
 
 /// Serves clients until `stop` becomes true or `incoming` ends.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     incoming: Connections,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (reporter, health_service) = tonic_health::server::health_reporter();
         let router = Router(Arc::new(Shared {
-            api: Arc::clone(&frontend.api),
+            api: Arc::clone(&api),
             standard_services: with_reflection(Routes::new(health_service)).prepare(),
             unsigned_requests: ConnectionLimiter::new(UNSIGNED_REQUESTS_MAX),
         }));
@@ -64,7 +63,7 @@ pub fn serve(
             .serve_with_incoming_shutdown(router, incoming, stopped);
         tokio::select! {
             biased;
-            never = health::report(&frontend.api.cluster, reporter) => match never {},
+            never = health::report(&api.cluster, reporter) => match never {},
             result = server => if let Err(error) = result {
                 tracing::error!(%error, "the gRPC listener failed");
             },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http_body_util::Full;
 use tidegate_api::{
-    Operation, Service,
+    Api, Operation, Service,
     authenticate::verify_signature,
     forward::{ForwardedRequest, decode_request, encode_response, signing_keys},
     request::{Protocol, RequestHead},
@@ -16,21 +16,21 @@ use tidegate_service::Reason;
 use tokio::sync::Semaphore;
 use tonic::{Status, body::Body};
 
-use crate::{aws, grpc, sign_in, state::Frontend};
+use crate::{aws, grpc, sign_in};
 
 /// Serves forwarded requests, within a limit of which one peer can use at most half.
 #[derive(Debug)]
 pub(super) struct ForwardedRequests {
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     total: Arc<Semaphore>,
     per_peer: Arc<FairLimiter>,
 }
 
 impl ForwardedRequests {
-    pub(super) fn new(frontend: Arc<Frontend>) -> Self {
-        let limit = frontend.api.cluster.config.limits.requests_max;
+    pub(super) fn new(api: Arc<Api>) -> Self {
+        let limit = api.cluster.config.limits.requests_max;
         Self {
-            frontend,
+            api,
             total: Arc::new(Semaphore::new(limit)),
             per_peer: FairLimiter::new(limit.div_ceil(2)),
         }
@@ -46,7 +46,7 @@ impl ForwardedRequests {
             self.per_peer.try_acquire(peer.0).zip(total).ok_or_else(|| {
                 Status::resource_exhausted("too many forwarded requests in progress")
             })?;
-        let (cluster, view) = (&self.frontend.api.cluster, self.frontend.api.cluster.views.load());
+        let (cluster, view) = (&self.api.cluster, self.api.cluster.views.load());
         let region = view.directory.node(peer.0).map(|node| node.region.clone());
         let region = region.unwrap_or_else(|| cluster.region.to_string());
         let mut request = request
@@ -63,7 +63,7 @@ impl ForwardedRequests {
         request: Option<ForwardedCall>,
     ) -> Result<ForwardCallResponse, Status> {
         let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
-        let api = &self.frontend.api;
+        let api = &self.api;
         let response = match protocol {
             Protocol::Grpc => {
                 let request = http::Request::from_parts(parts, Body::new(Full::new(body)));
@@ -92,8 +92,7 @@ impl ForwardedRequests {
                 return Err(Status::invalid_argument("sign-in requests are not signed"));
             }
         };
-        let (api, head) =
-            (&self.frontend.api, RequestHead::new(protocol, operation, parts, source));
+        let (api, head) = (&self.api, RequestHead::new(protocol, operation, parts, source));
         let verified = Box::pin(verify_signature(api, &head, &body, api.cluster.wait_max())).await;
         let (_, signature) = verified.map_err(|error| match error.service().reason {
             // This node cannot verify the signature now, but another may.
