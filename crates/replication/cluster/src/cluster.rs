@@ -72,6 +72,7 @@ pub struct Cluster {
     pub(crate) attestation: Arc<Attestation>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) peer_authz: PeerAuthz,
+    #[expect(clippy::struct_field_names, reason = "the name of the key")]
     pub(crate) cluster_key: ClusterKey,
     /// The Raft groups in which this node votes.
     pub(crate) groups: RwLock<BTreeMap<GroupId, Group>>,
@@ -348,7 +349,7 @@ impl Cluster {
     }
 
     /// Returns the log of records that this node writes without consensus.
-    pub fn local_log(&self) -> &LocalLog {
+    pub fn local_log(&self) -> &Arc<LocalLog> {
         &self.local_log
     }
 

@@ -146,7 +146,7 @@ pub fn admit<T: PeerRule>(cluster: &Cluster, request: &Request<T>) -> Result<Nod
 impl PeerRule for Streaming<GossipRequest> {
     const MEMBERS_ONLY: bool = false;
 
-    fn check(&self, cluster: &ClusterHandle, peer: NodeId) -> Result<(), Status> {
+    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
         gossip::check_not_evicted(&cluster.views.load(), peer)
     }
 }

@@ -38,7 +38,6 @@ use crate::{
 
 impl Cluster {
     /// Builds a node's cluster state. Starts no tasks, Raft groups or connections.
-    #[expect(clippy::too_many_lines, reason = "a linear sequence of steps")]
     pub async fn open(
         storage: Storage,
         platform: Arc<dyn Platform>,

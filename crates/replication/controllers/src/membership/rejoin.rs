@@ -107,7 +107,7 @@ fn is_trusted(cluster: &Cluster, peer: NodeId, response: &RejoinResponse) -> boo
         return true;
     }
     let generation = cluster.generation(&view, GroupId::DIRECTORY);
-    let Some(key) = cluster.recovery_key() else { return false };
+    let Some(key) = &cluster.recovery_key() else { return false };
     let signed =
         SignedPlan { plan: response.plan.clone(), signature: response.plan_signature.clone() };
     signed_plan::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|plan| {

@@ -343,7 +343,7 @@ fn check_signed_plan(
     request: &RecoveryRequest,
     plans: &[GroupPlan],
 ) -> Result<(), ServiceError> {
-    let Some(key) = cluster.recovery_key() else { return Ok(()) };
+    let Some(key) = &cluster.recovery_key() else { return Ok(()) };
     let view = cluster.views.load();
     let cluster_id = Cluster::cluster_id(&view);
     let allowed = signed_plan::verify_unexpired(

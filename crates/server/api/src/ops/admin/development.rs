@@ -121,7 +121,7 @@ pub(crate) async fn clear_links(
     cx: &ClusterContext,
     _request: pb::ClearLinksRequest,
 ) -> Result<pb::ClearLinksResponse, ApiError> {
-    begin_change(cx)?.link.clear();
+    begin_change(cx)?.link().clear();
     Ok(pb::ClearLinksResponse {})
 }
 
@@ -182,7 +182,7 @@ pub(crate) async fn freeze_propagation(
     cx: &ClusterContext,
     _request: pb::FreezePropagationRequest,
 ) -> Result<pb::FreezePropagationResponse, ApiError> {
-    begin_change(cx)?.propagation_delay.freeze(true);
+    begin_change(cx)?.propagation_delay().freeze(true);
     Ok(pb::FreezePropagationResponse {})
 }
 
@@ -190,7 +190,7 @@ pub(crate) async fn thaw_propagation(
     cx: &ClusterContext,
     _request: pb::ThawPropagationRequest,
 ) -> Result<pb::ThawPropagationResponse, ApiError> {
-    begin_change(cx)?.propagation_delay.freeze(false);
+    begin_change(cx)?.propagation_delay().freeze(false);
     Ok(pb::ThawPropagationResponse {})
 }
 
