@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::Stream;
 use prost::Message;
 use tidegate_audit_log::{AuditLog, backup::Export};
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_consensus::Group;
 use tidegate_service::{Reason, ServiceError};
 
@@ -139,7 +139,7 @@ impl Writer {
         self.cluster.platform.entropy(&mut nonce);
         let aad = frame_aad(&self.id, self.frames);
         self.frames += 1;
-        let sealed = self.cluster.cluster_key.seal(&aad, &frame.encode_to_vec(), nonce);
+        let sealed = self.cluster.cluster_key().seal(&aad, &frame.encode_to_vec(), nonce);
         let sealed = sealed.map_err(ServiceError::internal)?;
         let length = u32::try_from(sealed.len()).map_err(ServiceError::internal)?;
         Ok([&length.to_be_bytes()[..], &sealed].concat().into())
@@ -148,7 +148,7 @@ impl Writer {
 
 /// Returns each account's group and epoch, or fails during a migration. Groups are read in turn, so
 /// a migrating account could end up in neither or both.
-fn account_placements(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
+fn account_placements(cluster: &ClusterHandle) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
     let view = cluster.views.load();
     if let Some(account) = view.directory.migrating().next() {
         let message = format!(
@@ -211,12 +211,13 @@ pub fn write(
 
 /// Streams one part with the audit log, one batch of blocks at a time.
 pub fn write_audit_log(
+    cluster: Arc<Cluster>,
     log: Arc<AuditLog>,
     mut export: Export,
     backup_id: String,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     async_stream::try_stream! {
-        let (mut writer, start) = Writer::start(log.cluster(), backup_id)?;
+        let (mut writer, start) = Writer::start(&cluster, backup_id)?;
         yield start;
         while let Some(blocks) = export.next_batch(&log).await? {
             let blocks = blocks.iter().map(|block| block.encode_to_vec().into()).collect();

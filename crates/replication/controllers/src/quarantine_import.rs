@@ -60,7 +60,7 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
         let mut missing =
             state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
         // If the store cannot be read, nothing expires.
-        missing.expiry_time = Some(cluster.local_log.expiry_time().unwrap_or_default());
+        missing.expiry_time = Some(cluster.local_log().expiry_time().unwrap_or_default());
         Some(system_envelope(number, Command::ImportLocalRecords(missing)))
     };
     let mut accounts = view.region.accounts();

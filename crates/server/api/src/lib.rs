@@ -26,15 +26,16 @@ pub mod jwks_cache;
 pub mod limits;
 mod operation;
 pub mod ops;
-pub mod passwords;
+mod passwords;
 pub mod pipeline;
 pub mod registry;
 pub mod relay;
 pub mod request;
+pub mod sign_in;
 mod state;
 pub mod usage;
 
-pub use context::Context;
+pub use context::{ClusterContext, Context};
 pub use error::ApiError;
 pub use operation::{Flag, Kind, Operation, Queue, Service};
 pub use ops::propagation::read_followers;

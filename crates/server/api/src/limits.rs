@@ -4,24 +4,25 @@ mod attempts;
 mod parser_pool;
 mod queues;
 mod requests;
+pub(crate) mod sign_in_queue;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tidegate_aws_protocol::Code;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::ClusterHandle;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     fair_limiter::{FairLimiter, FairQueue},
 };
 
-use self::requests::RequestLimiter;
 pub use self::{
     attempts::AttemptLimiter,
     parser_pool::ParserPool,
     queues::{Cancellation, WorkQueues},
 };
+use self::{requests::RequestLimiter, sign_in_queue::SignInQueue};
 use crate::error::ApiError;
 
 /// One account may use at most this fraction (1/n) of `limits.requests_max`.
@@ -53,15 +54,17 @@ pub struct Limits {
     /// Password hashing for authenticated callers, which also takes a lot of memory.
     pub password_hashes: FairQueue,
     /// Parsing of unauthenticated input.
-    pub parsers: ParserPool,
+    pub(crate) parsers: ParserPool,
     /// Failed guesses of MFA codes and passwords.
     pub attempts: AttemptLimiter,
     /// Sign-in tokens issued by the federation endpoint, by access key.
-    pub sign_in_tokens: AttemptLimiter,
+    pub(crate) sign_in_tokens: AttemptLimiter,
+    /// Password checks and code exchanges of unauthenticated clients.
+    pub(crate) sign_in_queue: SignInQueue,
 }
 
 impl Limits {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
+    pub(crate) fn new(cluster: &ClusterHandle) -> Self {
         let requests_max = cluster.config.limits.requests_max;
         let account_max = (requests_max / ACCOUNT_FRACTION).max(1);
         Self {
@@ -77,6 +80,7 @@ impl Limits {
             parsers: ParserPool::default(),
             attempts: AttemptLimiter::default(),
             sign_in_tokens: AttemptLimiter::default(),
+            sign_in_queue: SignInQueue::default(),
         }
     }
 

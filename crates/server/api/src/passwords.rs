@@ -1,8 +1,8 @@
-//! Hashes and verifies the passwords of authenticated callers, for every front end.
+//! Hashes and verifies the passwords of authenticated callers.
 
 use tidegate_authn::{Secret, hash_password, verify_password};
 use tidegate_model::AccountState;
-use tidegate_net::blocking;
+
 use tidegate_service::{Reason, ServiceError};
 
 use crate::context::Context;
@@ -18,17 +18,17 @@ async fn run_queued<T: Send + 'static>(
     password: &str,
     work: impl FnOnce(&Secret) -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let (platform, password) = (&cx.cluster()?.platform, Secret::new(password.to_owned()));
+    let password = Secret::new(password.to_owned());
     let permit = cx.limits().password_hashes.acquire(account.id().as_u64()).await;
-    let job = blocking::run(platform.as_ref(), move || {
+    cx.run_blocking(move || {
         let _permit = permit;
         work(&password)
-    });
-    job.await.map_err(internal)
+    })
+    .await
 }
 
 /// Returns true if `password` is one of the user's last `count` passwords.
-pub async fn is_recent(
+pub(crate) async fn is_recent(
     cx: &Context,
     account: &AccountState,
     user: &str,
@@ -45,7 +45,7 @@ pub async fn is_recent(
 }
 
 /// Verifies the user's current password. Returns `None` after too many failed attempts.
-pub async fn is_current(
+pub(crate) async fn is_current(
     cx: &Context,
     account: &AccountState,
     user: &str,
@@ -69,7 +69,7 @@ pub async fn is_current(
 ///
 /// `PasswordPolicyViolation` if it violates the account's password policy or is one of the user's
 /// last `history_size` passwords.
-pub async fn hash(
+pub(crate) async fn hash(
     cx: &Context,
     account: &AccountState,
     user: &str,

@@ -18,7 +18,7 @@ use crate::{
 
 /// The limits and caches for client requests, and handles to the layers below.
 ///
-/// Handlers do not receive it directly: see [`Context::api`](crate::Context::api).
+/// Handlers do not receive it directly: see [`ClusterContext`](crate::ClusterContext).
 pub struct Api {
     /// Replicated state and routing.
     pub cluster: Arc<Cluster>,
@@ -31,7 +31,7 @@ pub struct Api {
     /// Derived Signature Version 4 signing keys.
     pub signing_keys: SigningKeyCache,
     /// The public keys of OIDC providers.
-    pub jwks: JwksCache,
+    pub(crate) jwks: JwksCache,
     /// The condition keys that all requests in the current second share.
     pub global_keys: GlobalKeys,
     /// The followers that are connected to this node.
@@ -60,7 +60,7 @@ impl Api {
             jwks: JwksCache::new(
                 &cluster.config.federation,
                 Arc::clone(&cluster.platform),
-                &cluster.health.certificates,
+                &cluster.health().certificates,
             )?,
             global_keys: GlobalKeys::default(),
             followers: Arc::default(),

@@ -14,10 +14,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::Full;
-use tidegate_api::ApiError;
+use tidegate_api::{
+    Api, ApiError,
+    sign_in::{ConsoleUser, authenticate_user},
+};
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
-use tidegate_cluster::{Cluster, config::console::ConsoleConfig};
+use tidegate_cluster::{Cluster, ClusterHandle, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
     connection::{Acceptor, Handshake, PeerIdentity},
@@ -30,9 +33,8 @@ use tokio::sync::watch;
 use self::{agent::ConsoleAgent, history::History};
 use crate::{
     http_server,
-    sign_in::{self, BrowserRequest, ConsoleUser},
+    sign_in::{self, BrowserRequest},
     signing::host,
-    state::Frontend,
 };
 
 /// Maximum form size. The largest policy fits even if fully percent-encoded.
@@ -63,7 +65,7 @@ type HttpResponse = Response<Full<Bytes>>;
 
 /// The state that all console requests share.
 struct Server {
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     history: Arc<History>,
     account_pages: Arc<FairLimiter>,
     principal_pages: Arc<FairLimiter>,
@@ -87,13 +89,13 @@ pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Hands
 
 /// Serves browsers until the node stops.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     acceptor: Acceptor,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let server = Arc::new(Server {
-            frontend,
+            api,
             history: Arc::default(),
             account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
             principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
@@ -101,7 +103,7 @@ pub fn serve(
         tokio::select! {
             biased;
             () = http_server::serve(pages(Arc::clone(&server)), acceptor, stop) => {}
-            () = server.history.follow(&server.frontend.api.cluster) => {}
+            () = server.history.follow(&server.api.cluster) => {}
         }
     })
 }
@@ -110,7 +112,7 @@ fn pages(server: Arc<Server>) -> HttpServer {
     HttpServer::new(Versions::Http1And2, move |request, peer| {
         let server = Arc::clone(&server);
         async move {
-            let settings = &server.frontend.api.cluster.config.console;
+            let settings = &server.api.cluster.config.console;
             Ok(with_security_headers(server.handle(request, &peer).await, settings))
         }
     })
@@ -118,7 +120,7 @@ fn pages(server: Arc<Server>) -> HttpServer {
 
 impl Server {
     async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
-        let api = &self.frontend.api;
+        let api = &self.api;
         let (parts, body) = request.into_parts();
         if let Some(rejection) = check_origin(&api.cluster, &parts, peer) {
             return rejection;
@@ -139,13 +141,12 @@ impl Server {
                 );
             }
         };
-        if let Some(response) = Box::pin(sign_in::serve(&self.frontend, &browser_request)).await {
+        if let Some(response) = Box::pin(sign_in::serve(api, &browser_request)).await {
             return response;
         }
         let is_active = !browser_request.parts.headers.contains_key(PASSIVE_HEADER);
-        match Box::pin(sign_in::authenticate_user(&self.frontend, &browser_request, is_active))
-            .await
-        {
+        let user = authenticate_user(api, &browser_request.parts, peer.address, is_active);
+        match Box::pin(user).await {
             Ok((user, cookies)) => {
                 let mut response = self.page(&browser_request, &user).await;
                 response.headers_mut().extend(cookies);
@@ -185,7 +186,7 @@ impl Server {
         };
         let query = parts.uri.query().unwrap_or_default();
         let request = tidegate_console::Request::new(parts.uri.path(), query, form);
-        let agent = ConsoleAgent::new(&self.frontend.api, &self.history, browser_request, user);
+        let agent = ConsoleAgent::new(&self.api, &self.history, browser_request, user);
         match tidegate_console::handle(&agent, &request).await {
             Reply::Page { status, html } => {
                 let status =
@@ -205,7 +206,11 @@ impl Server {
 }
 
 /// Redirects or rejects a request that uses another host name, or that another site sent.
-fn check_origin(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<HttpResponse> {
+fn check_origin(
+    cluster: &ClusterHandle,
+    parts: &Parts,
+    peer: &PeerIdentity,
+) -> Option<HttpResponse> {
     let settings = &cluster.config.console;
     if settings.is_plain_http()
         && !peer.address.is_loopback()

@@ -1,4 +1,4 @@
-//! A node's listeners: the AWS, gRPC, console and peer front ends, which share a `Frontend`.
+//! A node's listeners: the AWS, gRPC, console and peer front ends.
 //!
 //! A front end only translates its protocol: it looks up the request's operation and calls
 //! [`tidegate_api::pipeline::run`], which authenticates, rate-limits and audits the request. The
@@ -9,9 +9,5 @@ pub mod console;
 pub mod grpc;
 mod http_server;
 pub mod peer;
-pub mod sign_in;
-mod sign_in_queue;
+mod sign_in;
 mod signing;
-mod state;
-
-pub use state::Frontend;

@@ -53,7 +53,6 @@ use tonic::{
 };
 
 use self::forwarded::ForwardedRequests;
-use crate::state::Frontend;
 
 /// How long a forwarded command may wait here.
 const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(10);
@@ -65,14 +64,15 @@ type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Serves peers until the node stops.
 pub fn serve(
-    frontend: Arc<Frontend>,
+    api: Arc<Api>,
     incoming: Connections,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
+        let (cluster, forwarded) =
+            (Arc::clone(&api.cluster), ForwardedRequests::new(Arc::clone(&api)));
         let same_cluster = same_cluster(Arc::clone(&cluster));
-        let handler = PeerHandler { api, cluster, forwarded: ForwardedRequests::new(frontend) };
+        let handler = PeerHandler { api, cluster, forwarded };
         let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
             .max_decoding_message_size(PEER_MESSAGE_MAX)
             .max_encoding_message_size(PEER_MESSAGE_MAX);
@@ -101,8 +101,8 @@ fn same_cluster(
     let throttle = Arc::new(LogThrottle::default());
     move |request| {
         let checked = claimed_cluster(request.metadata())
-            .check(&cluster.peers)
-            .and_then(|()| check_key(&cluster.peers, request.metadata()));
+            .check(cluster.peers())
+            .and_then(|()| check_key(cluster.peers(), request.metadata()));
         let Err(error) = checked else { return Ok(request) };
         if throttle.is_due() {
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
@@ -238,14 +238,14 @@ impl PeerHandler {
         let responses = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
-                claimed.check(&cluster.peers)?;
+                claimed.check(cluster.peers())?;
                 // Node-local records take priority over Raft group records.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
                     Some(input) if is_urgent && input.is_urgent() => {
-                        cluster.gossip.send_urgent(input).await;
+                        cluster.gossip().send_urgent(input).await;
                     }
-                    Some(input) if is_urgent => cluster.gossip.try_send(input),
-                    Some(input) => cluster.gossip.send(input).await,
+                    Some(input) if is_urgent => cluster.gossip().try_send(input),
+                    Some(input) => cluster.gossip().send(input).await,
                     None => {}
                 }
             }
@@ -277,7 +277,7 @@ impl PeerHandler {
                     Ok(response) => yield response,
                     Err(request) => match request? {
                         Some(request) => {
-                            claimed.check(&cluster.peers)?;
+                            claimed.check(cluster.peers())?;
                             in_flight.push(handle_raft(Arc::clone(&cluster), from, request));
                         }
                         None => break,

@@ -18,7 +18,7 @@ use tidegate_controllers::{
     topology::{self, TopologyController},
     upgrade,
 };
-use tidegate_frontend::{Frontend, console, grpc, sign_in};
+use tidegate_frontend::{console, grpc};
 use tidegate_net::{platform::Platform, tls::NodeTls};
 use tidegate_policy::catalog;
 use tidegate_replica::NodeId;
@@ -46,20 +46,19 @@ impl Node {
 
             let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
             let controllers = Arc::new(Controllers::open(&cluster).await?);
-            let node_key = Arc::clone(cluster.attestation.key());
+            let node_key = Arc::clone(cluster.attestation().key());
             let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
             tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
             let api =
                 Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
             let api = Arc::new(api);
-            let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
 
-            cluster.peers.set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+            cluster.peers().set(&topology::peer_addresses(&cluster, &cluster.views.load()));
             check_with_peers(&cluster, &controllers).await?;
             cluster.record_keys().await.map_err(StartError::Store)?;
             let mut supervisor = Supervisor::default();
             supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
-            let peers = Arc::clone(&cluster.peers);
+            let peers = Arc::clone(cluster.peers());
             supervisor.spawn(
                 "peer_streams",
                 TaskKind::Service,
@@ -74,8 +73,7 @@ impl Node {
             let topology =
                 TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
             let listeners =
-                Listeners::start(&cluster, &frontend, tls, console_handshake, &mut supervisor)
-                    .await?;
+                Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
 
             consistency_check::restore_fences(&cluster, &controllers.fences)?;
             let log = Arc::clone(&audit_log);
@@ -103,7 +101,7 @@ fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), Star
         return Err(StartError::Version { group, version, max });
     }
     node_revocation::check(config, view).map_err(StartError::RevokeNode)?;
-    sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
+    tidegate_api::sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
 }
 
 /// Checks with the peers that the cluster key is theirs and that the node's ID is not in use.

@@ -71,7 +71,7 @@ async fn step(cluster: &Cluster, settled: &mut SettledPositions) {
             continue;
         };
         // The directory still lists the lost voters, with which there would be no quorum.
-        if cluster.recoveries.in_progress(&view, group.id()).is_some() {
+        if cluster.recoveries().in_progress(&view, group.id()).is_some() {
             continue;
         }
         steps.push(reconcile_group(
@@ -168,7 +168,7 @@ async fn remove_learners(
         return Ok(());
     }
     if group.id() == GroupId::DIRECTORY {
-        let Some(status) = cluster.gossip.status().await else { return Ok(()) };
+        let Some(status) = cluster.gossip().status().await else { return Ok(()) };
         let has_seen_removal = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);
             // A node that has left the cluster is not waited for.

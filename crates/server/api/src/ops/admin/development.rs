@@ -7,7 +7,7 @@ mod summary;
 use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, propagation_delay::UnknownPropagationModel};
+use tidegate_cluster::{Cluster, ClusterHandle, propagation_delay::UnknownPropagationModel};
 use tidegate_model::{
     Command,
     command::{SetClock, clock_run},
@@ -17,7 +17,7 @@ use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::{Clock, RegionName};
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{consistency::parse_tokens, context::Context, error::ApiError, ops::wire};
+use crate::{consistency::parse_tokens, context::ClusterContext, error::ApiError, ops::wire};
 
 /// The permission for every operation here except `SetClock`.
 const CONFIGURE: &str = "tidegate:ConfigureLinkModel";
@@ -32,7 +32,7 @@ fn check_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
 }
 
 /// Authorizes a change to this node's fault injection, and makes sure that it will be recorded.
-fn begin_change(cx: &Context) -> Result<&Cluster, ServiceError> {
+fn begin_change(cx: &ClusterContext) -> Result<&Cluster, ServiceError> {
     cx.authorize_operator(CONFIGURE, "*")?;
     let cluster = cx.cluster()?;
     check_development_mode(cluster)?;
@@ -41,7 +41,7 @@ fn begin_change(cx: &Context) -> Result<&Cluster, ServiceError> {
 }
 
 pub(crate) async fn set_clock(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetClockRequest,
 ) -> Result<pb::SetClockResponse, ApiError> {
     let action = "tidegate:SetClock";
@@ -59,11 +59,14 @@ pub(crate) async fn set_clock(
         .map(|position| (cluster.origin(position.group), position.index))
         .collect();
     let view = cluster.views.wait_for(&positions, cx.remaining()).await;
-    cluster.clock.follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
+    cluster.clock().follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
     Ok(pb::SetClockResponse { clock: clock(cluster), metadata: wire::write_metadata(cx, &result)? })
 }
 
-fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<SetClock, ApiError> {
+fn clock_command(
+    cluster: &ClusterHandle,
+    request: &pb::SetClockRequest,
+) -> Result<SetClock, ApiError> {
     let run = match (request.freeze, request.thaw) {
         (true, true) => return Err(ApiError::invalid("freeze and thaw are mutually exclusive")),
         (true, false) => clock_run::FROZEN,
@@ -77,7 +80,7 @@ fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<Set
 }
 
 /// Returns the cluster's simulated clock; `None` if the nodes use their own.
-pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
+pub(super) fn clock(cluster: &ClusterHandle) -> Option<pb::Clock> {
     let setting = cluster.views.load().directory.cluster()?.clock?;
     let real = cluster.platform.real_wall();
     let now = UnixMillis(setting.time_at(real.0));
@@ -93,32 +96,32 @@ pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
 }
 
 pub(crate) async fn set_link(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetLinkRequest,
 ) -> Result<pb::SetLinkResponse, ApiError> {
     let cluster = begin_change(cx)?;
     let link = request.link.ok_or_else(|| ApiError::invalid("the request must specify a link"))?;
     let (from, to, link) = parse_link(&link)?;
     tracing::warn!(%from, %to, ?link, "changing a link of the development cluster");
-    cluster.link.set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
+    cluster.link().set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(pb::SetLinkResponse {})
 }
 
 pub(crate) async fn list_links(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ListLinksRequest,
 ) -> Result<pb::ListLinksResponse, ApiError> {
     cx.authorize_operator(CONFIGURE, "*")?;
     Ok(pb::ListLinksResponse {
-        links: cx.cluster()?.link.links().into_iter().map(to_link).collect(),
+        links: cx.cluster()?.link().links().into_iter().map(to_link).collect(),
     })
 }
 
 pub(crate) async fn clear_links(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ClearLinksRequest,
 ) -> Result<pb::ClearLinksResponse, ApiError> {
-    begin_change(cx)?.link.clear();
+    begin_change(cx)?.link().clear();
     Ok(pb::ClearLinksResponse {})
 }
 
@@ -162,7 +165,7 @@ fn to_link((from, to, link): (RegionName, RegionName, Link)) -> pb::Link {
 }
 
 pub(crate) async fn set_propagation_model(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::SetPropagationModelRequest,
 ) -> Result<pb::SetPropagationModelResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -171,28 +174,28 @@ pub(crate) async fn set_propagation_model(
         .parse()
         .map_err(|error: UnknownPropagationModel| ApiError::invalid(error.to_string()))?;
     tracing::warn!(%model, seed, "changing the development cluster's propagation model");
-    cluster.propagation_delay.set(model, seed);
+    cluster.propagation_delay().set(model, seed);
     Ok(pb::SetPropagationModelResponse {})
 }
 
 pub(crate) async fn freeze_propagation(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::FreezePropagationRequest,
 ) -> Result<pb::FreezePropagationResponse, ApiError> {
-    begin_change(cx)?.propagation_delay.freeze(true);
+    begin_change(cx)?.propagation_delay().freeze(true);
     Ok(pb::FreezePropagationResponse {})
 }
 
 pub(crate) async fn thaw_propagation(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ThawPropagationRequest,
 ) -> Result<pb::ThawPropagationResponse, ApiError> {
-    begin_change(cx)?.propagation_delay.freeze(false);
+    begin_change(cx)?.propagation_delay().freeze(false);
     Ok(pb::ThawPropagationResponse {})
 }
 
 pub(crate) async fn hold_change(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::HoldChangeRequest,
 ) -> Result<pb::HoldChangeResponse, ApiError> {
     let cluster = begin_change(cx)?;
@@ -206,28 +209,28 @@ pub(crate) async fn hold_change(
             cluster.me
         )));
     }
-    let result = cluster.propagation_delay.hold(&positions, &cluster.views.load().positions);
+    let result = cluster.propagation_delay().hold(&positions, &cluster.views.load().positions);
     result.map_err(|error| too_late(error.to_string()))?;
     Ok(pb::HoldChangeResponse {})
 }
 
 pub(crate) async fn release_change(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ReleaseChangeRequest,
 ) -> Result<pb::ReleaseChangeResponse, ApiError> {
     let cluster = begin_change(cx)?;
-    cluster.propagation_delay.release(&parse_tokens(cluster, [request.token.as_str()])?);
+    cluster.propagation_delay().release(&parse_tokens(cluster, [request.token.as_str()])?);
     Ok(pb::ReleaseChangeResponse {})
 }
 
 pub(crate) async fn list_held_changes(
-    cx: &Context,
+    cx: &ClusterContext,
     _request: pb::ListHeldChangesRequest,
 ) -> Result<pb::ListHeldChangesResponse, ApiError> {
     cx.authorize_operator(CONFIGURE, "*")?;
     let cluster = cx.cluster()?;
     let (now, view) = (cx.monotonic(), cluster.views.load());
-    let recorded = cluster.propagation_delay.recent_changes();
+    let recorded = cluster.propagation_delay().recent_changes();
     let authors: BTreeMap<(u32, u64), &str> = recorded
         .iter()
         .map(|note| ((note.group.0, note.sequence), note.principal.as_str()))
@@ -235,7 +238,7 @@ pub(crate) async fn list_held_changes(
     let mut changes: Vec<pb::HeldChange> = Vec::new();
     // Whether each key exists after the earlier held changes.
     let mut exists = BTreeMap::new();
-    for step in cluster.propagation_delay.delayed_changes() {
+    for step in cluster.propagation_delay().delayed_changes() {
         let due = wire::duration(step.due.saturating_sub(now));
         for record in step.records {
             let summary = summary::summarize(&view, exists.get(&record.key).copied(), &record);

@@ -2,7 +2,6 @@
 
 use tidegate_authn::Discovery;
 use tidegate_base::AccountId;
-use tidegate_cluster::Cluster;
 use tidegate_model::{
     AccountState, ResourceKind,
     resource::{OidcProvider, Resource, ResourceBody},
@@ -20,7 +19,10 @@ use crate::{
 ///
 /// # Errors
 /// `NoSuchEntity` if the account has none.
-pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resource, ServiceError> {
+pub(crate) fn find_in_iam<'a>(
+    account: &'a AccountState,
+    arn: &str,
+) -> Result<&'a Resource, ServiceError> {
     let find = |kind: ResourceKind| {
         account.resources(kind).map(|r| &r.value).find(|r| kind.arn(account, "", &r.name) == arn)
     };
@@ -31,7 +33,7 @@ pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resou
 }
 
 /// Returns the URL that a provider redirects to. Each has its own, which prevents mix-up attacks.
-pub fn redirect_url(
+pub(crate) fn redirect_url(
     origin: &str,
     account: AccountId,
     name: &str,
@@ -47,7 +49,7 @@ pub(super) async fn resolve_endpoints(
     cx: &Context,
     provider: &mut SignInProvider,
 ) -> Result<(), ApiError> {
-    let is_development = Cluster::is_development(&cx.cluster()?.views.load());
+    let is_development = cx.is_development();
     let resource = find_in_iam(&cx.caller()?.state, &provider.arn)?;
     match &resource.body {
         Some(ResourceBody::OidcProvider(oidc))
@@ -87,7 +89,7 @@ async fn discover(
     oidc: &OidcProvider,
     is_development: bool,
 ) -> Result<Discovery, ApiError> {
-    let (jwks, account) = (&cx.api()?.jwks, cx.caller()?.account.as_u64());
+    let (jwks, account) = (cx.jwks()?, cx.caller()?.account.as_u64());
     let mut failure = String::new();
     for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
         if provider_name(&issuer, is_development).is_some() {

@@ -6,7 +6,6 @@ use base64::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_api::ops::sign_in::device_name;
 use tidegate_audit::alarms::Rule;
 use tidegate_authn::{Secret, Session as Credentials, pkce_challenge, verify_dpop};
 use tidegate_console::sign_in::{Consent, Notice};
@@ -27,6 +26,7 @@ use super::{
     session::{self, Handle, SignedIn},
     step::StepContext,
 };
+use crate::ops::sign_in::device_name;
 
 const AUTHORIZE_ACTION: &str = "signin:AuthorizeOAuth2Access";
 const SAME_DEVICE: &str = "arn:aws:signin:::devtools/same-device";
@@ -101,7 +101,7 @@ async fn grant(req: &StepContext<'_>, signed_in: SignedIn) -> Result<String, Ser
     let code = Handle::new(req, template.account, &session);
     session.grant = Some(CliGrant {
         client: req.field("client_id").to_owned(),
-        template: template.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?,
+        template: template.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?,
         challenge: hash(&[req.field("code_challenge"), req.field("redirect_uri")]),
         current: hash(&[&code.secret]),
         rotated: req.now(),
@@ -242,8 +242,8 @@ impl TokenExchange {
             session.grant.as_ref().filter(is_holder).ok_or_else(|| self.rejection(&state))?;
         let template = sign_in::open(
             &cluster.views.load(),
-            &cluster.cluster_key,
-            &req.frontend.api.signing_keys,
+            cluster.cluster_key(),
+            &req.api.signing_keys,
             &grant.template,
         )
         .map_err(|_| self.rejection(&state))?;
@@ -315,7 +315,7 @@ impl TokenExchange {
             "{} reused a {} of {arn}, which suggests that it was stolen; session {} was revoked",
             req.address, self.request.grant_type, session.id
         );
-        req.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
+        req.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
         Ok(error)
     }
 
@@ -330,7 +330,7 @@ impl TokenExchange {
         // (OpenID Connect Core 3.1.3.7).
         let id_token = [json!({ "alg": "none" }), json!({ "iss": req.origin(), "sub": arn })]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".");
-        let token = credentials.seal(&req.cluster.cluster_key, req.nonce()).map_err(internal)?;
+        let token = credentials.seal(req.cluster.cluster_key(), req.nonce()).map_err(internal)?;
         Ok(json!({
             "accessToken": {
                 "accessKeyId": credentials.access_key_id,

@@ -5,12 +5,9 @@
 //! secret in a second cookie. The session cookie cannot contain the secret: every response renews
 //! that cookie, so a slow page in another tab would undo a switch.
 
-use std::time::Duration;
-
 use http::header;
 use http_body_util::BodyExt as _;
 use serde::{Deserialize, Serialize};
-use tidegate_api::request::Source;
 use tidegate_authn::Session as Credentials;
 use tidegate_base::AccountId;
 use tidegate_console::{
@@ -32,7 +29,6 @@ use super::{
     session::{self, SignedIn},
     step::StepContext,
 };
-use crate::signing::Signer;
 
 const ROLE_COOKIE: &str = "role cookie v1";
 const RECENT_COOKIE: &str = "recent roles v1";
@@ -72,8 +68,8 @@ impl RoleHandle {
         let state = req.account(user.credentials.account)?;
         let record = state.sign_in_session(&user.session.name(), req.now())?;
         let token = decrypt(&self.secret, &record.role)?;
-        let (view, cache) = (req.cluster.views.load(), &req.frontend.api.signing_keys);
-        let credentials = sign_in::open(&view, &req.cluster.cluster_key, cache, &token).ok()?;
+        let (view, cache) = (req.cluster.views.load(), &req.api.signing_keys);
+        let credentials = sign_in::open(&view, req.cluster.cluster_key(), cache, &token).ok()?;
         view.check_replayed(view.groups_of(AccountId::from_u64(credentials.account).ok()?)).ok()?;
         let caller = session::caller(req, &credentials).ok()?;
         let is_valid = !derived::lacks_required_mfa(req, &user.session, &credentials)
@@ -193,7 +189,7 @@ fn assume_request(
         if caller.resolved.principal.kind != PrincipalKind::AssumedRole {
             request.duration_seconds = role.session_seconds_max;
         }
-        let (view, key) = (req.cluster.views.load(), &req.cluster.cluster_key);
+        let (view, key) = (req.cluster.views.load(), req.cluster.cluster_key());
         let caller = Caller { checks: None, ..caller.clone() };
         let mut entropy = |bytes: &mut [u8]| req.cx.fill_random(bytes);
         let trial = assume_role(&view, &caller, &request, req.cx.now(), &mut entropy, key);
@@ -220,18 +216,8 @@ async fn assume(
         .append_pair("RoleSessionName", &request.session_name)
         .append_pair("DurationSeconds", &request.duration_seconds.to_string())
         .finish();
-    let signer = Signer {
-        api: &req.frontend.api,
-        browser: req.parts,
-        access_key_id: &user.credentials.access_key_id,
-        secret: &user.credentials.secret,
-        token: &user.token,
-        // The rest of the time is for storing the credentials.
-        timeout: (req.cx.remaining() / 2).max(Duration::from_secs(1)),
-    };
-    // This is a new request, which may itself be forwarded to the voters of the role's account.
-    let source = Source { forwarded: None, ..req.cx.head().source.clone() };
-    let response = signer.query("sts", "/", form, source).await.map_err(internal)?;
+    let response = (req.call_sts)(req.api, req.cx, (&user.credentials, &user.token), form);
+    let response = response.await.map_err(internal)?;
     let token = session_token(&response).map_err(|error| match &*error.code {
         "AccessDenied" => denied(format!("AssumeRole was denied: {}", error.message)),
         "Throttling" => ServiceError::new(Reason::Overloaded, error.message),
@@ -263,7 +249,7 @@ async fn switch_to(
     let started = req.now();
     let (token, role_position) = assume(req, user, &request).await?;
     // Only a caller that the role trusts may learn that its account requires MFA.
-    let credentials = Credentials::open(&req.cluster.cluster_key, &token, 0).map_err(internal)?;
+    let credentials = Credentials::open(req.cluster.cluster_key(), &token, 0).map_err(internal)?;
     if derived::lacks_required_mfa(req, &user.session, &credentials) {
         return Err(denied("The role's account requires MFA, which this sign-in did not use."));
     }

@@ -6,7 +6,6 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tidegate_api::consistency::{parse_tokens, wait_for_positions};
 use tidegate_authn::{ClusterKey, Mac, merkle};
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, config::NodeConfig};
@@ -18,7 +17,10 @@ use super::{
     input,
     reply::{internal, invalid},
 };
-use crate::state::Frontend;
+use crate::{
+    consistency::{parse_tokens, wait_for_positions},
+    state::Api,
+};
 
 /// A cookie's name, and its attributes besides the common ones.
 #[derive(Clone, Copy, Debug)]
@@ -69,11 +71,11 @@ pub(super) fn decrypt(secret: &str, sealed: &[u8]) -> Option<String> {
 
 fn origin(config: &NodeConfig, parts: &Parts) -> String {
     let scheme = config.console.url.split(':').next().unwrap_or_default();
-    format!("{scheme}://{}", tidegate_api::request::header(parts, "host").unwrap_or_default())
+    format!("{scheme}://{}", crate::request::header(parts, "host").unwrap_or_default())
 }
 
 /// Rejects any host but the one in this node's configuration, even in a forwarded request.
-pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), ServiceError> {
+pub fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), ServiceError> {
     if config.console.is_own_origin(&origin(config, parts)) {
         return Ok(());
     }
@@ -81,7 +83,7 @@ pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), Servi
 }
 
 pub(super) struct Request<'a> {
-    pub(super) frontend: &'a Frontend,
+    pub(super) api: &'a Arc<Api>,
     pub(super) cluster: &'a Cluster,
     pub(super) parts: &'a Parts,
     pub(super) body: &'a [u8],
@@ -97,7 +99,7 @@ pub(super) struct Request<'a> {
 
 impl<'a> Request<'a> {
     pub(super) fn new(
-        frontend: &'a Frontend,
+        api: &'a Arc<Api>,
         parts: &'a Parts,
         body: &'a [u8],
         address: IpAddr,
@@ -105,8 +107,8 @@ impl<'a> Request<'a> {
     ) -> Self {
         let fields = input::fields(parts.uri.query().unwrap_or_default(), body);
         let request = Self {
-            frontend,
-            cluster: &frontend.api.cluster,
+            api,
+            cluster: &api.cluster,
             parts,
             body,
             address,
@@ -122,7 +124,7 @@ impl<'a> Request<'a> {
     /// that nodes with different active keys derive the same values from it. The first page of a
     /// sign-in replaces a flow whose key is not the active one.
     fn current_or_new_flow(&self) -> String {
-        let active = format!("{:08x}", self.cluster.cluster_key.active_id());
+        let active = format!("{:08x}", self.cluster.cluster_key().active_id());
         let mut flow = self.cookie_or_random(Cookie::FLOW);
         let is_first_page = !self.is_post() && self.parts.uri.path() == "/signin";
         if is_first_page || self.cookie(Cookie::FLOW) != Some(flow.as_str()) {
@@ -181,7 +183,7 @@ impl<'a> Request<'a> {
 
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
     pub(super) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
-        self.frontend.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
+        self.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
     }
 
     /// Returns 256 random bits in hexadecimal.
@@ -197,11 +199,11 @@ impl<'a> Request<'a> {
 
     /// Returns a hash that only nodes can compute.
     pub(super) fn keyed_hash(&self, parts: &[&str]) -> Vec<u8> {
-        self.hash_with_key(self.cluster.cluster_key.active_id(), parts)
+        self.hash_with_key(self.cluster.cluster_key().active_id(), parts)
     }
 
     fn hash_with_key(&self, key_id: u32, parts: &[&str]) -> Vec<u8> {
-        let mac = Mac::new(&self.cluster.cluster_key, "sign-in v1");
+        let mac = Mac::new(self.cluster.cluster_key(), "sign-in v1");
         hash(&[&mac.encode_with_key(key_id, &hash(parts))])
     }
 
@@ -224,14 +226,14 @@ impl<'a> Request<'a> {
         value: &impl Serialize,
     ) -> Result<String, ServiceError> {
         let plain = serde_json::to_vec(value).map_err(internal)?;
-        let sealed = self.cluster.cluster_key.seal(purpose, &plain, self.nonce());
+        let sealed = self.cluster.cluster_key().seal(purpose, &plain, self.nonce());
         Ok(URL_SAFE_NO_PAD.encode(sealed.map_err(internal)?))
     }
 
     /// Reverses [`Self::seal`].
     pub(super) fn open<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
         let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
-        serde_json::from_slice(&self.cluster.cluster_key.open(purpose, &sealed).ok()?).ok()
+        serde_json::from_slice(&self.cluster.cluster_key().open(purpose, &sealed).ok()?).ok()
     }
 
     /// Encrypts text for a record. A node can read it only while a client presents `secret`.
