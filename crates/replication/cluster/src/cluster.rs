@@ -312,13 +312,6 @@ impl Cluster {
     pub fn is_read_replica(&self) -> bool {
         self.groups.read().is_empty()
     }
-
-    /// Returns whether some client writes must be forwarded to a voter on another node.
-    pub fn may_forward(&self) -> bool {
-        let (view, groups) = (self.views.load(), self.groups.read());
-        groups.is_empty()
-            || view.directory.placements().any(|p| !groups.contains_key(&GroupId(p.group)))
-    }
 }
 
 /// The components.
