@@ -30,33 +30,6 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
             applied position",
     },
     Exception {
-        directory: "crates/iam/model",
-        modules: &[
-            "apply",
-            "caller",
-            "command",
-            "compliance",
-            "federation",
-            "idempotency",
-            "key",
-            "membership",
-            "mfa",
-            "node_local",
-            "permissions",
-            "quota",
-            "resource",
-            "secrets",
-            "sign_in",
-            "state",
-            "trusted",
-            "validate",
-            "version",
-        ],
-        justification: "feature modules each contain their records, their commands and methods \
-            on `AccountState`, while `state`, `command` and `apply` aggregate all features; \
-            separating them needs a reorganization of the crate",
-    },
-    Exception {
         directory: "crates/policy/engine",
         modules: &["action", "action_matcher"],
         justification: "an `Action` caches the prefix that action patterns are matched against",

@@ -9,11 +9,11 @@ use tidegate_model::{
 /// Records in the event which sink, control or credentials `command` changes. This depends only on
 /// the command, so it covers every front end and every way to name the user.
 pub fn flag_command(event: &mut Event, account: &AccountState, command: &Command) {
-    if let Some(owner) = account.credential_owner(command) {
+    if let Some(owner) = command.credential_owner(account) {
         event.set_fact(alarms::CREDENTIAL_OWNER, truncate_text(&owner));
         flag_administrator_change(event, account);
     }
-    if let Some(change) = account.weakening_by(command) {
+    if let Some(change) = command.weakening(account) {
         event.set_fact(alarms::WEAKENED, truncate_text(&change));
     }
     if let Command::ChangeResource(c) = command

@@ -7,9 +7,9 @@ use tidegate_golden::{Format, check};
 use tidegate_replica::{NodeId, Origin};
 
 use crate::{
-    EntityKind, Envelope, Key, Outcome, ResourceKind, federation::Outbound,
-    idempotency::IdempotencyRecord, node_local, node_local::NodeLocalKey, record,
-    registered_resource::Registration, resource::Resource,
+    EntityKind, Envelope, Key, Outcome, ResourceKind, federation::Outbound, node_local,
+    node_local::NodeLocalKey, record, registered_resource::Registration, resource::Resource,
+    state::idempotency::IdempotencyRecord,
 };
 
 fn mismatches(family: &str, forms: &[Format]) -> Vec<String> {

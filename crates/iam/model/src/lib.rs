@@ -11,6 +11,13 @@
 //! - [`Envelope`] is a command with its caller, as stored in the Raft log.
 //! - [`Rejection`] is the reason that a command failed.
 //!
+//! # Layers
+//!
+//! Each layer imports only the earlier ones: [`record`] has the stored values, `state` has the
+//! reads and indexes, [`permissions`] describes what a request needs, and [`command`] has the rules
+//! that produce records. Modules such as [`mfa`] export one feature's part of every layer, for
+//! other crates.
+//!
 //! # Invariants
 //!
 //! - Replaying a command's records yields the same state as applying the command.
@@ -19,49 +26,151 @@
 //!   secrets are part of the command.
 //! - Every command is authorized again at its own log index.
 
-mod apply;
-mod caller;
+/// Defines Protobuf messages whose fields are all public.
+macro_rules! messages {
+    ($(
+        $(#[$doc:meta])* $name:ident {
+            $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)?
+        }
+    )*) => {
+        $($(#[$doc])*
+        #[derive(Clone, PartialEq, Eq, prost::Message)]
+        pub struct $name {
+            $($(#[$field_doc])* #[prost $attr] pub $field: $type,)*
+        })*
+    };
+}
+
 pub mod command;
-pub mod compliance;
-mod directory;
-pub mod federation;
 #[cfg(test)]
 mod golden;
-mod idempotency;
 pub mod ids;
-mod key;
-pub mod membership;
-pub mod mfa;
-pub mod node_local;
 pub mod permissions;
 mod quota;
 pub mod record;
-pub mod recovery;
-pub mod registered_resource;
 mod rejection;
-mod request_context;
-pub mod resource;
-pub mod secrets;
 pub mod service_linked;
-pub mod sign_in;
 mod state;
-pub mod trusted;
 mod validate;
-pub mod version;
 
-pub use apply::{check_command, no_such_resource};
-pub use caller::ResolvedCaller;
-pub use command::{CallerRef, Command, Envelope, ObjectKind, Outcome, Reply};
-pub use directory::{DirectoryState, RegisteredResource, check_resource_policy};
-pub use key::{EntityKind, Key};
+pub use command::{
+    ApplyOutput, Command, Envelope, ObjectKind, Outcome, Reply, SetQuota, check_command,
+    check_control_characters, check_documents, check_reserved_tags, check_resource_policy,
+    encode_context, no_such_resource,
+};
 pub use permissions::{Collection, RequiredPermission, TargetResource};
 pub use quota::*;
+pub use record::{
+    caller::CallerRef,
+    key::{EntityKind, Key},
+    resource::ResourceKind,
+};
 pub use rejection::{Rejection, RejectionKind};
-pub use request_context::encode_context;
-pub use resource::ResourceKind;
 pub use state::{
-    AccountState, ApplyOutput, BadRecord, Entity, GroupState, LocalPlacement, LocalRow, PolicyState,
+    AccountState, BadRecord, Entity, LocalRow, PolicyState,
+    caller::resolved::ResolvedCaller,
+    directory::{DirectoryState, registry::RegisteredResource},
+    group::{GroupState, LocalPlacement},
 };
-pub use validate::{
-    DUPLICATE_TAG_KEYS, check_control_characters, check_documents, check_reserved_tags,
-};
+pub use validate::DUPLICATE_TAG_KEYS;
+
+/// Compliance controls, their exceptions, user status and access reviews.
+pub mod compliance {
+    pub use crate::{
+        command::{
+            SetControlMinimum,
+            account::{controls::*, inactivity::*, user_status::*},
+        },
+        record::compliance::{controls::*, exceptions::*, *},
+    };
+
+    /// Access reviews: campaigns in which reviewers keep or revoke each identity's access.
+    pub mod reviews {
+        pub use crate::{
+            command::account::reviews::*,
+            record::compliance::reviews::*,
+            state::compliance::reviews::{decider::Decider, result::*, *},
+        };
+    }
+}
+
+/// The claims of identity providers, and an account's settings for issuing its own tokens.
+pub mod federation {
+    pub use crate::{command::ChangeOutbound, record::federation::*};
+}
+
+/// Commands for cluster membership and account migration.
+pub mod membership {
+    pub use crate::command::{
+        AccountMoved, AccountReleased, AddGroup, AddSigningKey, ChangeMembership, DrainNode,
+        EvictNode, MembershipChange, MigrateAccount, ReadmitNode, RegisterNode, RetireNode,
+        SetIssuing, group::migration::*,
+    };
+}
+
+/// MFA devices, and the MFA and password commands.
+pub mod mfa {
+    pub use crate::{command::account::mfa::*, record::mfa::*};
+}
+
+/// Records that any node can write without consensus: quarantines, session revocations and uses.
+pub mod node_local {
+    pub use crate::{
+        record::node_local::{checkpoint::*, key::*, *},
+        state::node_local::{rules::*, status::*, *},
+    };
+}
+
+/// Recovery of Raft groups after their voters are lost.
+pub mod recovery {
+    pub use crate::command::directory::recovery::*;
+}
+
+/// Resources behind a gateway, such as S3 buckets, with their owners and resource policies.
+pub mod registered_resource {
+    pub use crate::{
+        command::{ChangeRegistration, RegistrationChange},
+        record::registered_resource::{arn::ResourceArn, *},
+    };
+}
+
+/// Account resources other than users, groups, roles and policies.
+pub mod resource {
+    pub use crate::{
+        command::{ChangeResource, ChangeTags, ResourceChange, UpdateGroup},
+        record::resource::{credentials::*, sink::*, *},
+        state::{
+            resources::{EC2, instance_role, trusts_service},
+            sign_in::password::PasswordState,
+        },
+    };
+}
+
+/// An account's sealed secrets.
+pub mod secrets {
+    pub use crate::{
+        command::account::secrets::*,
+        state::resources::{SEALING_KEYS_MAX, SealedSecret, secret_kind},
+    };
+}
+
+/// Console sign-in: passwords, passkeys, lockouts and sessions.
+pub mod sign_in {
+    pub use crate::{
+        command::account::{authentication::*, sign_in::*},
+        record::sign_in::{lockout::*, refresh::TokenUse, *},
+    };
+}
+
+/// Principals in trust policies.
+pub mod trusted {
+    pub use crate::state::arns::*;
+}
+
+/// Apply versions, which identify the rules that a Raft group uses to turn its log into state.
+pub mod version {
+    pub use crate::{
+        command::{AnnounceNode, RaiseVersion},
+        record::version::*,
+    };
+}

@@ -4,9 +4,6 @@
 //! AWS documents for the action. All three are computed from the operation and the account's state,
 //! never from the caller's spelling of a name. See [`TargetResource`].
 
-mod commands;
-mod controls;
-mod reviews;
 mod target;
 
 use tidegate_policy::{
@@ -14,11 +11,8 @@ use tidegate_policy::{
     authorize,
 };
 
-use crate::{
-    AccountState, Command, Rejection, ResolvedCaller, record::Tag, rejection::RejectionKind,
-};
-
-pub use target::{Collection, TargetResource};
+pub use self::target::{Collection, TargetResource};
+use crate::{Rejection, RejectionKind, ResolvedCaller, record::Tag};
 
 /// Condition keys that identify the organization of the caller's account.
 const ORGANIZATION_KEYS: [&str; 2] = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths"];
@@ -98,7 +92,7 @@ impl RequiredPermission {
 
     /// Adds a condition key unless its value is empty.
     #[must_use]
-    fn with_text(self, key: &str, value: &str) -> Self {
+    pub(crate) fn with_text(self, key: &str, value: &str) -> Self {
         if value.is_empty() { self } else { self.with(key, value) }
     }
 
@@ -243,12 +237,6 @@ pub fn with_organization(
     request_context
         .with(id, organization_from_context.id())
         .with(paths, organization_from_context.paths().to_vec())
-}
-
-/// Returns the permissions that a command requires in this account. An empty list means that only
-/// the cluster itself can run it.
-pub fn required_permissions(command: &Command, account: &AccountState) -> Vec<RequiredPermission> {
-    commands::required_permissions(command, account)
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! AWS quotas and internal limits. An operator can raise those in [`Quota`] per account. All others
 //! are fixed.
 
-mod adjustable;
-
-pub use adjustable::{Quota, SetQuota};
+use crate::Rejection;
 
 /// Default maximum number of users per account.
 pub const USERS_MAX: usize = 5_000;
@@ -54,3 +52,71 @@ pub const REQUESTS_MAX: usize = 10_000;
 pub const REQUESTS_PER_GROUP_MAX: usize = 200_000;
 /// Retention of an idempotency record in milliseconds, measured by log entry timestamps.
 pub const REQUEST_RETENTION_MILLIS: u64 = 24 * 3_600_000;
+
+/// An adjustable quota, from the AWS page "IAM and AWS STS quotas" (2026).
+///
+/// `apply` depends on these values, so changing one requires a new apply version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// The name shown in `LimitExceeded` errors.
+    pub name: &'static str,
+    /// The value for a new account.
+    pub default: usize,
+    /// The largest value that an operator can set.
+    pub max: usize,
+}
+
+impl Quota {
+    /// Users per account. Not adjustable in AWS.
+    pub const USERS: Self = Self::new("UsersPerAccount", USERS_MAX, 2_000_000);
+    /// IAM groups per account. AWS allows up to 500.
+    pub const GROUPS: Self = Self::new("GroupsPerAccount", 300, 10_000);
+    /// Roles per account.
+    pub const ROLES: Self = Self::new("RolesPerAccount", 1_000, 10_000);
+    /// Customer managed policies per account. AWS allows up to 10,000.
+    pub const POLICIES: Self = Self::new("PoliciesPerAccount", 1_500, 2_000_000);
+    /// Instance profiles per account.
+    pub const INSTANCE_PROFILES: Self = Self::new("InstanceProfilesPerAccount", 1_000, 10_000);
+    /// OIDC providers per account.
+    pub const OIDC_PROVIDERS: Self = Self::new("OpenIdConnectProvidersPerAccount", 100, 700);
+    /// Server certificates per account.
+    pub const SERVER_CERTIFICATES: Self = Self::new("ServerCertificatesPerAccount", 20, 1_000);
+    /// Managed policies attached to one user.
+    pub const POLICIES_PER_USER: Self = Self::new("PoliciesPerUser", 10, 20);
+    /// Managed policies attached to one IAM group. AWS lists this quota but does not raise it.
+    pub const POLICIES_PER_GROUP: Self = Self::new("PoliciesPerGroup", 10, 10);
+    /// Managed policies attached to one role.
+    pub const POLICIES_PER_ROLE: Self = Self::new("PoliciesPerRole", 10, 25);
+    /// Size of a trust policy in characters, excluding whitespace.
+    pub const TRUST_POLICY: Self = Self::new("ACLSizePerRole", 2_048, 8_192);
+    /// All adjustable quotas.
+    pub const ALL: [Self; 11] = [
+        Self::USERS,
+        Self::GROUPS,
+        Self::ROLES,
+        Self::POLICIES,
+        Self::INSTANCE_PROFILES,
+        Self::OIDC_PROVIDERS,
+        Self::SERVER_CERTIFICATES,
+        Self::POLICIES_PER_USER,
+        Self::POLICIES_PER_GROUP,
+        Self::POLICIES_PER_ROLE,
+        Self::TRUST_POLICY,
+    ];
+
+    pub(crate) const fn new(name: &'static str, default: usize, max: usize) -> Self {
+        Self { name, default, max }
+    }
+
+    /// Returns the name and default value, in the form used by the table of resource kinds.
+    pub(crate) const fn name_and_default(self) -> (&'static str, usize) {
+        (self.name, self.default)
+    }
+
+    pub(crate) fn from_name(name: &str) -> Result<Self, Rejection> {
+        Self::ALL.into_iter().find(|quota| quota.name == name).ok_or_else(|| {
+            let names = Self::ALL.map(|quota| quota.name).join(", ");
+            Rejection::invalid(format!("The quota must be one of {names}."))
+        })
+    }
+}

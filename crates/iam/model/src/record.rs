@@ -1,22 +1,233 @@
-//! Stored record values.
+//! The first layer: keys and stored values. A record does not know the state that holds it.
 //!
 //! Records are Protobuf messages. Fields that a build does not know are preserved. See
 //! [`crate::version`].
 
-mod compliance;
+pub(crate) mod caller;
+pub(crate) mod compliance;
+pub(crate) mod federation;
+pub(crate) mod key;
+pub(crate) mod mfa;
+pub(crate) mod node_local;
+pub(crate) mod registered_resource;
+pub(crate) mod resource;
+pub(crate) mod sign_in;
+pub(crate) mod version;
 
-pub use compliance::{
+pub use self::compliance::{
     ControlMinimum, Controls, DisableCause, Disabled, InactivityWarning, UserStatus,
 };
 use prost::Message;
 
-/// A key-value tag on an entity.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Tag {
-    #[prost(string, tag = "1")]
-    pub key: String,
-    #[prost(string, tag = "2")]
-    pub value: String,
+messages! {
+    /// A key-value tag on an entity.
+    Tag {
+        key: String = (string, tag = "1");
+        value: String = (string, tag = "2");
+    }
+
+    /// A reset of a Raft group's time. Times are in milliseconds since the Unix epoch.
+    #[derive(Copy)]
+    TimeReset {
+        /// When the operator requested the reset.
+        started: u64 = (uint64, tag = "1");
+        /// The Raft group's time before the reset.
+        previous: u64 = (uint64, tag = "2");
+    }
+
+    /// An account quota that is above its default.
+    RaisedQuota {
+        /// A [`crate::Quota::name`].
+        name: String = (string, tag = "1");
+        value: u32 = (uint32, tag = "2");
+    }
+
+    /// An IAM group.
+    Group {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        path: String = (string, tag = "2");
+        /// Unique ID (`AGPA...`).
+        id: String = (string, tag = "3");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "4");
+    }
+
+    /// A principal named in a trust policy, bound to its unique ID.
+    TrustedPrincipal {
+        /// The principal as written in the policy: an ARN or a unique ID.
+        name: String = (string, tag = "1");
+        /// Unique ID: `AIDA...`, `AROA...`, or `AROA...:name` for a session.
+        id: String = (string, tag = "2");
+    }
+
+    /// A managed policy's metadata. Its documents are stored as [`PolicyVersion`] records.
+    Policy {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        path: String = (string, tag = "2");
+        /// Unique ID (`ANPA...`).
+        id: String = (string, tag = "3");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "4");
+        description: String = (string, tag = "5");
+        /// Number of the default version, such as 3 for `v3`.
+        default_version: u32 = (uint32, tag = "6");
+        /// Highest version number assigned so far. Numbers are never reused.
+        last_version: u32 = (uint32, tag = "7");
+        /// Time of the last update, in milliseconds since the Unix epoch.
+        updated: u64 = (uint64, tag = "8");
+        tags: Vec<Tag> = (message, repeated, tag = "9");
+    }
+
+    /// One version of a managed policy.
+    PolicyVersion {
+        /// Version number, such as 3 for `v3`.
+        number: u32 = (uint32, tag = "1");
+        /// Policy document, as submitted.
+        document: String = (string, tag = "2");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "3");
+    }
+
+    /// An inline policy.
+    InlinePolicy {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        /// Policy document, as submitted.
+        document: String = (string, tag = "2");
+    }
+
+    /// A policy attachment or group membership. The record's key identifies both ends.
+    Edge {
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "1");
+    }
+
+    /// An access key.
+    AccessKey {
+        /// Access key ID (`AKIA...`).
+        id: String = (string, tag = "1");
+        /// Lowercase user name, or empty for the root user.
+        user: String = (string, tag = "2");
+        active: bool = (bool, tag = "3");
+        /// The secret, sealed with a cluster key.
+        sealed_secret: Vec<u8> = (bytes = "vec", tag = "4");
+        /// Creation time, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "5");
+        /// The principals and access keys that created this key, in the same form as a session's
+        /// lineage.
+        creators: Vec<String> = (string, repeated, tag = "190");
+        /// When the key was last made active again, in milliseconds since the Unix epoch, or 0.
+        reactivated: u64 = (uint64, tag = "191");
+        /// The warning that the key will be deactivated for inactivity.
+        inactivity_warning: Option<InactivityWarning> = (message, optional, tag = "192");
+    }
+
+    /// A period that the audit log does not cover, in milliseconds since the Unix epoch.
+    #[derive(Copy)]
+    AuditGap {
+        start: u64 = (uint64, tag = "1");
+        end: u64 = (uint64, tag = "2");
+    }
+
+    /// A development-mode clock that is either frozen or offset from wall-clock time.
+    #[derive(Copy)]
+    VirtualClock {
+        /// Offset from wall-clock time while running, in milliseconds. Can be negative.
+        ahead: i64 = (sint64, tag = "1");
+        /// The frozen time in milliseconds since the Unix epoch, or 0 if the clock is running.
+        frozen: u64 = (uint64, tag = "2");
+    }
+
+    /// The apply version of a Raft group. Defaults to 1 if the record is absent.
+    #[derive(Copy)]
+    ApplyVersion {
+        /// See [`crate::version`].
+        version: u32 = (uint32, tag = "1");
+    }
+
+    /// A removed or evicted node. Its ID is never assigned to another node.
+    DepartedNode {
+        /// The node's last record.
+        node: Option<Node> = (message, optional, tag = "1");
+        /// Removal time, in milliseconds since the Unix epoch.
+        removed_at: u64 = (uint64, tag = "2");
+        /// `true` if the node was evicted, not permanently removed. It can rejoin and upload the
+        /// records that only it has.
+        can_rejoin: bool = (bool, tag = "3");
+    }
+
+    /// A node's signing key. It is kept after the node leaves, so that old signatures can still be
+    /// verified.
+    SigningKey {
+        node: u64 = (uint64, tag = "1");
+        /// Sequence number among the node's keys, starting at 0.
+        number: u32 = (uint32, tag = "2");
+        /// Ed25519 public key (32 bytes).
+        public: bytes::Bytes = (bytes = "bytes", tag = "3");
+        /// Registration time, in milliseconds since the Unix epoch.
+        registered: u64 = (uint64, tag = "4");
+        /// `true` if sessions signed with this key are rejected.
+        barred: bool = (bool, tag = "5");
+        /// `true` if its sessions are accepted on every node, even though the node is not a voter.
+        everywhere: bool = (bool, tag = "6");
+        /// `true` if the node was revoked as compromised. Peers reject its requests and ignore its
+        /// records.
+        revoked: bool = (bool, tag = "7");
+    }
+
+    /// A node that is no longer a voter.
+    #[derive(Copy)]
+    FormerVoter {
+        node: u64 = (uint64, tag = "1");
+        /// Time it stopped being a voter, in milliseconds since the Unix epoch.
+        until: u64 = (uint64, tag = "2");
+    }
+
+    /// The origin and progress of a migration, stored in the destination Raft group.
+    MigrationSource {
+        /// The source Raft group.
+        from: u32 = (uint32, tag = "1");
+        /// Log index of the fence in the source. The account has no later writes there.
+        fence: u64 = (uint64, tag = "2");
+        /// Offset added to this Raft group's log indexes to form revisions, so that they exceed all
+        /// earlier ones.
+        base: u64 = (uint64, tag = "3");
+        /// Key of the last row received.
+        up_to: Vec<u8> = (bytes = "vec", tag = "4");
+        /// `true` once all rows have been received and the account is active here.
+        installed: bool = (bool, tag = "5");
+    }
+
+    /// The point after which a source Raft group accepts no writes for a migrating account.
+    Fence {
+        /// The destination Raft group.
+        to: u32 = (uint32, tag = "1");
+        /// Log index of the fence.
+        index: u64 = (uint64, tag = "2");
+        /// Upper bound on the revisions assigned in this Raft group.
+        base: u64 = (uint64, tag = "3");
+    }
+
+    /// The account that owns a custom access key ID.
+    KeyOwner {
+        account: u64 = (uint64, tag = "1");
+    }
+
+    /// The account that owns a root email address or an alias.
+    EmailOwner {
+        account: u64 = (uint64, tag = "1");
+    }
+
+    /// The enabled organization features.
+    #[derive(Copy)]
+    Features {
+        /// The management account can manage root user credentials.
+        root_credentials: bool = (bool, tag = "1");
+        /// The management account can create task-scoped root sessions.
+        root_sessions: bool = (bool, tag = "2");
+    }
 }
 
 /// An account.
@@ -48,27 +259,6 @@ pub struct Account {
     pub time_resets: Vec<TimeReset>,
 }
 
-/// A reset of a Raft group's time. Times are in milliseconds since the Unix epoch.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct TimeReset {
-    /// When the operator requested the reset.
-    #[prost(uint64, tag = "1")]
-    pub started: u64,
-    /// The Raft group's time before the reset.
-    #[prost(uint64, tag = "2")]
-    pub previous: u64,
-}
-
-/// An account quota that is above its default.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct RaisedQuota {
-    /// A [`crate::Quota::name`].
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(uint32, tag = "2")]
-    pub value: u32,
-}
-
 /// An IAM user.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct User {
@@ -95,33 +285,6 @@ pub struct User {
     /// `None` until the status is first changed.
     #[prost(message, optional, boxed, tag = "90")]
     pub status: Option<Box<UserStatus>>,
-}
-
-/// An IAM group.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Group {
-    /// Name, in its original case.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub path: String,
-    /// Unique ID (`AGPA...`).
-    #[prost(string, tag = "3")]
-    pub id: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub created: u64,
-}
-
-/// A principal named in a trust policy, bound to its unique ID.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct TrustedPrincipal {
-    /// The principal as written in the policy: an ARN or a unique ID.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Unique ID: `AIDA...`, `AROA...`, or `AROA...:name` for a session.
-    #[prost(string, tag = "2")]
-    pub id: String,
 }
 
 /// A role.
@@ -157,97 +320,6 @@ pub struct Role {
     /// principal that does not exist yet.
     #[prost(message, repeated, tag = "190")]
     pub trusted: Vec<TrustedPrincipal>,
-}
-
-/// A managed policy's metadata. Its documents are stored as [`PolicyVersion`] records.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Policy {
-    /// Name, in its original case.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub path: String,
-    /// Unique ID (`ANPA...`).
-    #[prost(string, tag = "3")]
-    pub id: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub created: u64,
-    #[prost(string, tag = "5")]
-    pub description: String,
-    /// Number of the default version, such as 3 for `v3`.
-    #[prost(uint32, tag = "6")]
-    pub default_version: u32,
-    /// Highest version number assigned so far. Numbers are never reused.
-    #[prost(uint32, tag = "7")]
-    pub last_version: u32,
-    /// Time of the last update, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "8")]
-    pub updated: u64,
-    #[prost(message, repeated, tag = "9")]
-    pub tags: Vec<Tag>,
-}
-
-/// One version of a managed policy.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct PolicyVersion {
-    /// Version number, such as 3 for `v3`.
-    #[prost(uint32, tag = "1")]
-    pub number: u32,
-    /// Policy document, as submitted.
-    #[prost(string, tag = "2")]
-    pub document: String,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "3")]
-    pub created: u64,
-}
-
-/// An inline policy.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct InlinePolicy {
-    /// Name, in its original case.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Policy document, as submitted.
-    #[prost(string, tag = "2")]
-    pub document: String,
-}
-
-/// A policy attachment or group membership. The record's key identifies both ends.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Edge {
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub created: u64,
-}
-
-/// An access key.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct AccessKey {
-    /// Access key ID (`AKIA...`).
-    #[prost(string, tag = "1")]
-    pub id: String,
-    /// Lowercase user name, or empty for the root user.
-    #[prost(string, tag = "2")]
-    pub user: String,
-    #[prost(bool, tag = "3")]
-    pub active: bool,
-    /// The secret, sealed with a cluster key.
-    #[prost(bytes = "vec", tag = "4")]
-    pub sealed_secret: Vec<u8>,
-    /// Creation time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "5")]
-    pub created: u64,
-    /// The principals and access keys that created this key, in the same form as a session's
-    /// lineage.
-    #[prost(string, repeated, tag = "190")]
-    pub creators: Vec<String>,
-    /// When the key was last made active again, in milliseconds since the Unix epoch, or 0.
-    #[prost(uint64, tag = "191")]
-    pub reactivated: u64,
-    /// The warning that the key will be deactivated for inactivity.
-    #[prost(message, optional, tag = "192")]
-    pub inactivity_warning: Option<InactivityWarning>,
 }
 
 /// Cluster-wide settings.
@@ -299,26 +371,6 @@ pub struct Cluster {
     pub restored_at: u64,
 }
 
-/// A period that the audit log does not cover, in milliseconds since the Unix epoch.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct AuditGap {
-    #[prost(uint64, tag = "1")]
-    pub start: u64,
-    #[prost(uint64, tag = "2")]
-    pub end: u64,
-}
-
-/// A development-mode clock that is either frozen or offset from wall-clock time.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct VirtualClock {
-    /// Offset from wall-clock time while running, in milliseconds. Can be negative.
-    #[prost(sint64, tag = "1")]
-    pub ahead: i64,
-    /// The frozen time in milliseconds since the Unix epoch, or 0 if the clock is running.
-    #[prost(uint64, tag = "2")]
-    pub frozen: u64,
-}
-
 impl VirtualClock {
     /// Returns the virtual time at `wall_time`. Both are in milliseconds since the Unix epoch.
     pub fn time_at(&self, wall_time: u64) -> u64 {
@@ -355,14 +407,6 @@ pub struct Node {
     pub standby: bool,
 }
 
-/// The apply version of a Raft group. Defaults to 1 if the record is absent.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct ApplyVersion {
-    /// See [`crate::version`].
-    #[prost(uint32, tag = "1")]
-    pub version: u32,
-}
-
 /// Values of [`Node::state`].
 pub mod node_state {
     /// The node is in normal service.
@@ -372,58 +416,6 @@ pub mod node_state {
     /// The node is draining, and is removed once it is no longer a voter and its local records have
     /// been replicated.
     pub const LEAVING: u32 = 2;
-}
-
-/// A removed or evicted node. Its ID is never assigned to another node.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct DepartedNode {
-    /// The node's last record.
-    #[prost(message, optional, tag = "1")]
-    pub node: Option<Node>,
-    /// Removal time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "2")]
-    pub removed_at: u64,
-    /// `true` if the node was evicted, not permanently removed. It can rejoin and upload the
-    /// records that only it has.
-    #[prost(bool, tag = "3")]
-    pub can_rejoin: bool,
-}
-
-/// A node's signing key. It is kept after the node leaves, so that old signatures can still be
-/// verified.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct SigningKey {
-    #[prost(uint64, tag = "1")]
-    pub node: u64,
-    /// Sequence number among the node's keys, starting at 0.
-    #[prost(uint32, tag = "2")]
-    pub number: u32,
-    /// Ed25519 public key (32 bytes).
-    #[prost(bytes = "bytes", tag = "3")]
-    pub public: bytes::Bytes,
-    /// Registration time, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub registered: u64,
-    /// `true` if sessions signed with this key are rejected.
-    #[prost(bool, tag = "5")]
-    pub barred: bool,
-    /// `true` if its sessions are accepted on every node, even though the node is not a voter.
-    #[prost(bool, tag = "6")]
-    pub everywhere: bool,
-    /// `true` if the node was revoked as compromised. Peers reject its requests and ignore its
-    /// records.
-    #[prost(bool, tag = "7")]
-    pub revoked: bool,
-}
-
-/// A node that is no longer a voter.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct FormerVoter {
-    #[prost(uint64, tag = "1")]
-    pub node: u64,
-    /// Time it stopped being a voter, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "2")]
-    pub until: u64,
 }
 
 /// The home region and voters of a Raft group.
@@ -512,64 +504,4 @@ pub struct AccountPlacement {
     /// Voters of the account's former Raft groups whose sessions may still be valid.
     #[prost(message, repeated, tag = "200")]
     pub former_voters: Vec<FormerVoter>,
-}
-
-/// The origin and progress of a migration, stored in the destination Raft group.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct MigrationSource {
-    /// The source Raft group.
-    #[prost(uint32, tag = "1")]
-    pub from: u32,
-    /// Log index of the fence in the source. The account has no later writes there.
-    #[prost(uint64, tag = "2")]
-    pub fence: u64,
-    /// Offset added to this Raft group's log indexes to form revisions, so that they exceed all
-    /// earlier ones.
-    #[prost(uint64, tag = "3")]
-    pub base: u64,
-    /// Key of the last row received.
-    #[prost(bytes = "vec", tag = "4")]
-    pub up_to: Vec<u8>,
-    /// `true` once all rows have been received and the account is active here.
-    #[prost(bool, tag = "5")]
-    pub installed: bool,
-}
-
-/// The point after which a source Raft group accepts no writes for a migrating account.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Fence {
-    /// The destination Raft group.
-    #[prost(uint32, tag = "1")]
-    pub to: u32,
-    /// Log index of the fence.
-    #[prost(uint64, tag = "2")]
-    pub index: u64,
-    /// Upper bound on the revisions assigned in this Raft group.
-    #[prost(uint64, tag = "3")]
-    pub base: u64,
-}
-
-/// The account that owns a custom access key ID.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct KeyOwner {
-    #[prost(uint64, tag = "1")]
-    pub account: u64,
-}
-
-/// The account that owns a root email address or an alias.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct EmailOwner {
-    #[prost(uint64, tag = "1")]
-    pub account: u64,
-}
-
-/// The enabled organization features.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Features {
-    /// The management account can manage root user credentials.
-    #[prost(bool, tag = "1")]
-    pub root_credentials: bool,
-    /// The management account can create task-scoped root sessions.
-    #[prost(bool, tag = "2")]
-    pub root_sessions: bool,
 }

@@ -1,6 +1,5 @@
 //! Errors for rejected commands, with AWS's codes and messages.
 
-use prost::Message;
 use tidegate_policy::PolicyError;
 
 /// The reason that a command was rejected. The numbers are stored in idempotency records and must
@@ -60,17 +59,15 @@ pub enum RejectionKind {
     AccountMigrated = 140,
 }
 
-/// The error for a rejected command. A rejected command changes nothing.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Rejection {
-    #[prost(enumeration = "RejectionKind", tag = "1")]
-    pub kind: i32,
-    /// The message for the caller.
-    #[prost(string, tag = "2")]
-    pub message: String,
-    /// Details that AWS's message lacks; empty if there are none.
-    #[prost(string, tag = "3")]
-    pub hint: String,
+messages! {
+    /// The error for a rejected command. A rejected command changes nothing.
+    Rejection {
+        kind: i32 = (enumeration = "RejectionKind", tag = "1");
+        /// The message for the caller.
+        message: String = (string, tag = "2");
+        /// Details that AWS's message lacks; empty if there are none.
+        hint: String = (string, tag = "3");
+    }
 }
 
 impl Rejection {

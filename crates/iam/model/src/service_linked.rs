@@ -1,7 +1,7 @@
 //! Service-linked roles. AWS defines their names, paths, trust policies and permissions, and
 //! customers cannot change them.
 
-use crate::rejection::{Rejection, RejectionKind};
+use crate::{Rejection, RejectionKind};
 
 /// Path prefix of service-linked roles. It is reserved because roles under it are exempt from
 /// organization policies.

@@ -1,14 +1,22 @@
-//! The state of an account Raft group, as persistent data structures. Clones are cheap and
-//! unaffected by later changes.
+//! The second layer: the state of a Raft group, with its reads and indexes. It changes only by
+//! merging records, and does not know the commands that produce them.
+//!
+//! The state consists of persistent data structures. Clones are cheap and unaffected by later
+//! changes.
 
-mod equal;
-mod group;
+pub(crate) mod arns;
+pub(crate) mod caller;
+pub(crate) mod compliance;
+pub(crate) mod directory;
+pub(crate) mod group;
+pub(crate) mod idempotency;
 mod indexes;
-mod partition;
-mod placement;
+pub(crate) mod node_local;
 mod policy_cache;
 mod ranges;
 mod records;
+pub(crate) mod resources;
+pub(crate) mod sign_in;
 
 use std::sync::Arc;
 
@@ -19,23 +27,18 @@ use tidegate_base::{AccountId, Arn};
 use tidegate_policy::{
     CompiledPolicy, PolicyKind, PolicySource, aws_managed, catalog::ServiceDefinitions,
 };
-use tidegate_replica::Record;
 
+use self::{arns::TrustState, caller::stamps::Stamps, indexes::Indexes, policy_cache::CacheKey};
 use crate::{
-    EntityKind, Key, ResourceKind,
-    caller::Stamps,
-    federation::Outbound,
-    node_local::{Lift, Quarantine, SessionRevocation},
-    record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
-    resource::Resource,
-    trusted::TrustState,
+    EntityKind, LocalPlacement, Quota, Rejection, ResourceKind,
+    record::{
+        AccessKey, Account, Group, InlinePolicy, Policy, PolicyVersion, Role, TimeReset, User,
+        federation::Outbound,
+        node_local::{Lift, Quarantine, ROOT_ENTITY, SessionRevocation},
+        resource::Resource,
+    },
     validate::compile_policy,
 };
-
-pub use group::GroupState;
-use indexes::Indexes;
-pub use placement::LocalPlacement;
-pub(crate) use policy_cache::CacheKey;
 
 /// The error for a record that cannot be applied. The state is left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,7 +85,7 @@ pub(crate) struct InlinePolicyState {
 impl InlinePolicyState {
     /// Returns the compiled policy, or `None` if this build cannot parse it. `kind` and the
     /// lowercase name `entity` identify its owner.
-    pub(crate) fn compiled(&self, kind: EntityKind, entity: &str) -> Option<Arc<CompiledPolicy>> {
+    fn compiled(&self, kind: EntityKind, entity: &str) -> Option<Arc<CompiledPolicy>> {
         self.cache_key.get_or_compile(|| {
             let source = inline_source(kind, entity, &self.value.name);
             compile_policy(&self.value.document, PolicyKind::Identity, source)
@@ -125,13 +128,6 @@ pub struct AccountState {
 
 fn decode<M: Message + Default>(value: &Bytes) -> Result<M, BadRecord> {
     M::decode(value.clone()).map_err(|e| BadRecord(e.to_string()))
-}
-
-/// Returns the lowercase policy name from a managed policy ARN.
-pub(crate) fn policy_name(arn: &str) -> Option<String> {
-    let arn = Arn::parse(arn).ok()?;
-    let name = arn.resource().strip_prefix("policy/")?.rsplit('/').next()?.to_ascii_lowercase();
-    (arn.service() == "iam").then_some(name)
 }
 
 impl AccountState {
@@ -185,6 +181,18 @@ impl AccountState {
     /// Looks up a role by name, ignoring case.
     pub fn role(&self, name: &str) -> Option<&Arc<Entity<Role>>> {
         self.roles.get(name.to_ascii_lowercase().as_str())
+    }
+
+    pub(crate) fn require_user(&self, name: &str) -> Result<&Entity<User>, Rejection> {
+        self.user(name).map(Arc::as_ref).ok_or_else(|| Rejection::no_such("user", name))
+    }
+
+    pub(crate) fn require_group(&self, name: &str) -> Result<&Entity<Group>, Rejection> {
+        self.group(name).map(Arc::as_ref).ok_or_else(|| Rejection::no_such("group", name))
+    }
+
+    pub(crate) fn require_role(&self, name: &str) -> Result<&Entity<Role>, Rejection> {
+        self.role(name).map(Arc::as_ref).ok_or_else(|| Rejection::no_such("role", name))
     }
 
     /// Looks up a customer managed policy by name, ignoring case.
@@ -281,14 +289,6 @@ impl AccountState {
         self.indexes.attached.get(arn).map(|(kind, name)| (*kind, name))
     }
 
-    /// Returns the users and roles that have a managed policy as their permissions boundary.
-    pub fn entities_bounded_by<'a>(
-        &'a self,
-        arn: &'a str,
-    ) -> impl Iterator<Item = (EntityKind, &'a Arc<str>)> {
-        self.indexes.bounded.get(arn).map(|(kind, name)| (*kind, name))
-    }
-
     /// Returns how many entities have a managed policy attached, and how many have it as their
     /// permissions boundary.
     pub fn policy_usage(&self, arn: &str) -> (usize, usize) {
@@ -304,7 +304,7 @@ impl AccountState {
         self.inline_states(kind, name).map(|i| &i.value)
     }
 
-    pub(crate) fn inline_states<'a>(
+    fn inline_states<'a>(
         &'a self,
         kind: EntityKind,
         name: &str,
@@ -329,17 +329,6 @@ impl AccountState {
         self.indexes.members.get(&group.to_ascii_lowercase())
     }
 
-    /// Returns the ARN of a user, group or role in this account.
-    pub fn arn(&self, kind: EntityKind, path: &str, name: &str) -> String {
-        format!("arn:{}:iam::{}:{}{path}{name}", self.partition(), self.id, kind.as_str())
-    }
-
-    /// Returns the ARN of a customer managed policy.
-    pub fn policy_arn(&self, policy: &Policy) -> String {
-        let (partition, account) = (self.partition(), self.id.as_str());
-        ["arn:", partition, ":iam::", account, ":policy", &policy.path, &policy.name].concat()
-    }
-
     /// Returns a compiled AWS managed or customer managed policy.
     pub(crate) fn managed(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
         if let Some(name) = self.aws_managed(arn) {
@@ -359,68 +348,52 @@ impl AccountState {
         self.trusts.get(name.as_str())?.compiled(&self.roles.get(name.as_str())?.value)
     }
 
-    pub(crate) fn apply_record(
-        &mut self,
-        key: &Key,
-        value: Option<&Bytes>,
-        revision: u64,
-    ) -> Result<(), BadRecord> {
-        self.stamps.invalidate(key);
-        let arc = |s: &String| -> Arc<str> { s.as_str().into() };
-        match key {
-            Key::Account(_) => self.account = value.map(decode).transpose()?,
-            Key::User(_, n) => self.set_user(n, value.map(decode).transpose()?, revision),
-            Key::Group(_, n) => self.set_group(n, value.map(decode).transpose()?, revision),
-            Key::Role(_, n) => self.set_role(n, value.map(decode).transpose()?, revision),
-            Key::Policy(_, n) => self.set_policy(n, value.map(decode).transpose()?, revision),
-            Key::PolicyVersion(_, n, number) => {
-                self.set_policy_version(n, *number, value.map(decode).transpose()?);
-            }
-            Key::Inline(_, kind, entity, n) => {
-                self.set_inline(*kind, entity, n, value.map(decode).transpose()?);
-            }
-            Key::Attachment(_, kind, entity, arn) => {
-                let edge = value.map(decode::<Edge>).transpose()?;
-                self.set_attached(*kind, entity, arn, edge.is_some());
-            }
-            Key::Member(_, group, user) => {
-                let edge = value.map(decode::<Edge>).transpose()?;
-                self.set_member(group, user, edge.is_some());
-            }
-            Key::AccessKey(_, id) => self.set_access_key(id, value.map(decode).transpose()?),
-            Key::Resource(_, kind, n) => {
-                self.set_resource(*kind, n, value.map(decode).transpose()?, revision);
-            }
-            Key::ImportedQuarantine(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
-            Key::Lift(_, id) => apply_entry(&mut self.lifted, arc(id), value)?,
-            Key::SessionRevocation(_, role) => {
-                apply_entry(&mut self.revocations, arc(role), value)?;
-            }
-            Key::MigrationSource(..) => {
-                self.placement.source = value.map(decode).transpose()?.map(Arc::new);
-            }
-            Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
-            Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
-            _ => return Err(BadRecord("directory key found in an account".to_owned())),
-        }
-        if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {
-            self.reparse_service_definition(prefix);
-        }
-        Ok(())
+    /// Returns the effective value of a quota for this account.
+    pub fn quota(&self, quota: Quota) -> usize {
+        self.raised_quota(quota.name).unwrap_or(quota.default)
     }
-}
 
-/// Inserts the decoded value under `name`, or removes the entry if `value` is `None`.
-fn apply_entry<M: Message + Default>(
-    map: &mut OrdMap<Arc<str>, Arc<M>>,
-    name: Arc<str>,
-    value: Option<&Bytes>,
-) -> Result<(), BadRecord> {
-    match value.map(decode).transpose()? {
-        Some(value) => drop(map.insert(name, Arc::new(value))),
-        None => drop(map.remove(&name)),
+    /// Returns the value that an operator has set, if any.
+    pub(crate) fn raised_quota(&self, name: &str) -> Option<usize> {
+        let raised = self.account()?.quotas.iter().find(|raised| raised.name == name)?;
+        Some(raised.value as usize)
     }
-    Ok(())
+
+    /// Returns `LimitExceeded` if `used` items leave no room for another.
+    pub(crate) fn check_quota(&self, quota: Quota, used: usize) -> Result<(), Rejection> {
+        let max = self.quota(quota);
+        if used < max { Ok(()) } else { Err(Rejection::limit(quota.name, max)) }
+    }
+
+    /// Returns the account's migration state in this Raft group.
+    pub fn placement(&self) -> &LocalPlacement {
+        &self.placement
+    }
+
+    /// Returns the account's creation time in milliseconds since the Unix epoch.
+    pub fn created(&self) -> u64 {
+        self.account.as_ref().map_or(0, |account| account.created)
+    }
+
+    /// Returns the resets of the account's time, oldest first.
+    pub fn time_resets(&self) -> &[TimeReset] {
+        self.account.as_ref().map_or(&[], |account| &account.time_resets)
+    }
+
+    /// Returns a user's unique ID, or `root` for an empty name.
+    pub fn user_id(&self, user: &str) -> Option<&str> {
+        if user.is_empty() { Some(ROOT_ENTITY) } else { Some(&self.user(user)?.value.id) }
+    }
+
+    /// Returns the user with this unique ID.
+    pub fn user_by_id(&self, id: &str) -> Option<&User> {
+        Some(&self.user(self.user_ids.get(id)?)?.value)
+    }
+
+    /// Returns the user name for a unique ID. This is the inverse of [`Self::user_id`].
+    pub fn user_name(&self, entity: &str) -> Option<&str> {
+        if entity == ROOT_ENTITY { Some("") } else { Some(&self.user_by_id(entity)?.name) }
+    }
 }
 
 fn inline_source(kind: EntityKind, entity: &str, name: &str) -> PolicySource {
@@ -439,15 +412,4 @@ pub struct LocalRow {
     pub key: Bytes,
     /// The new value, or `None` to delete the row.
     pub value: Option<Bytes>,
-}
-
-/// The effects and result of applying a command.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ApplyOutput {
-    /// Changed records, which are replicated to all nodes.
-    pub records: Vec<Record>,
-    /// Changed rows that are private to the Raft group.
-    pub local: Vec<LocalRow>,
-    /// The result for the caller.
-    pub outcome: crate::Outcome,
 }

@@ -2,14 +2,9 @@
 
 use std::sync::Arc;
 
-use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, TagKeyCase, aws};
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, TagKeyCase};
 
-use crate::{
-    Command, DOCUMENT_BYTES_MAX, MANAGED_POLICY_MAX, TAGS_MAX,
-    record::Tag,
-    rejection::{Rejection, RejectionKind},
-    resource::{ChangeResource, ResourceChange},
-};
+use crate::{DOCUMENT_BYTES_MAX, Rejection, RejectionKind, TAGS_MAX, record::Tag};
 
 fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '+' | '=' | ',' | '.' | '@' | '-')
@@ -128,53 +123,6 @@ pub(crate) fn tags(tags: &[Tag], case: TagKeyCase) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Rejects control characters in descriptions and tags, because a terminal could interpret them. As
-/// in AWS, tabs and line breaks are allowed.
-pub fn check_control_characters(command: &Command) -> Result<(), Rejection> {
-    let (tags, description) = match command {
-        Command::CreateUser(c) => (c.tags.as_slice(), ""),
-        Command::CreateRole(c) => (c.tags.as_slice(), c.description.as_str()),
-        Command::CreatePolicy(c) => (c.tags.as_slice(), c.description.as_str()),
-        Command::UpdateRole(c) => (&[][..], c.description.as_deref().unwrap_or_default()),
-        Command::ChangeTags(c) => (c.put.as_slice(), ""),
-        _ => return Ok(()),
-    };
-    let tags = tags.iter().flat_map(|tag| [tag.key.as_str(), tag.value.as_str()]);
-    let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    if tags.chain([description]).any(|text| text.contains(is_forbidden)) {
-        return Err(Rejection::invalid("Tags and descriptions cannot contain control characters."));
-    }
-    Ok(())
-}
-
-/// Rejects a command that sets or removes a tag with the reserved `aws:` prefix, in any case.
-/// Policies rely on such tags being trustworthy.
-pub fn check_reserved_tags(command: &Command) -> Result<(), Rejection> {
-    let mut keys: Vec<&str> = Vec::new();
-    let tags = match command {
-        Command::CreateUser(c) => c.tags.as_slice(),
-        Command::CreateRole(c) => &c.tags,
-        Command::CreatePolicy(c) => &c.tags,
-        Command::ChangeTags(c) => {
-            keys.extend(c.remove.iter().map(String::as_str));
-            &c.put
-        }
-        Command::ChangeResource(ChangeResource {
-            change: Some(ResourceChange::Create(new)),
-            ..
-        }) => &new.tags,
-        _ => return Ok(()),
-    };
-    keys.extend(tags.iter().map(|t| t.key.as_str()));
-    let is_reserved =
-        |key: &str| key.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("aws:"));
-    if keys.into_iter().any(is_reserved) {
-        let message = "Tag keys that begin with `aws:` are reserved for system use.";
-        return Err(Rejection::new(RejectionKind::InvalidInput, message));
-    }
-    Ok(())
-}
-
 /// Validates the length of a description.
 pub(crate) fn description(text: &str) -> Result<(), Rejection> {
     if text.chars().count() <= 1_000 {
@@ -182,32 +130,6 @@ pub(crate) fn description(text: &str) -> Result<(), Rejection> {
     } else {
         Err(Rejection::invalid("The description is longer than 1000 characters."))
     }
-}
-
-/// Rejects a command whose policy document AWS would reject.
-///
-/// The serving node calls this and `apply` does not, so these checks can change without a new apply
-/// version.
-pub fn check_documents(command: &Command) -> Result<(), Rejection> {
-    let (text, kind) = match command {
-        Command::CreatePolicy(c) => (c.document.as_str(), None),
-        Command::CreatePolicyVersion(c) => (c.document.as_str(), None),
-        Command::PutInline(c) => (c.document.as_str(), Some(PolicyKind::Identity)),
-        Command::CreateRole(c) => (c.trust_policy.as_str(), Some(PolicyKind::Trust)),
-        Command::UpdateRole(c) => (c.trust_policy.as_str(), Some(PolicyKind::Trust)),
-        _ => return Ok(()),
-    };
-    // An empty document means "delete" or "no change". `apply` reports the limit for oversized
-    // ones.
-    if text.is_empty() || text.len() > DOCUMENT_BYTES_MAX {
-        return Ok(());
-    }
-    // AWS checks the size of a managed policy before parsing it.
-    if kind.is_none() && text.chars().filter(|c| !c.is_whitespace()).count() > MANAGED_POLICY_MAX {
-        return Err(Rejection::limit("PolicySize", MANAGED_POLICY_MAX));
-    }
-    kind.map_or_else(|| aws::check_managed(text), |kind| aws::check(text, kind))
-        .map_err(|e| Rejection::malformed(&e))
 }
 
 /// Parses a policy document of at most `max` characters, excluding whitespace.

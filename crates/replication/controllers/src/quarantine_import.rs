@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind};
+use tidegate_model::{
+    CallerRef, Command, Envelope,
+    command::{ImportLocalRecords, caller_kind},
+};
 use tidegate_service::claim_validator;
 
 use crate::{
@@ -58,8 +61,9 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
         let account = AccountId::from_u64(number).ok()?;
         let is_leader = cluster.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
         let state = is_leader.then(|| view.account(account).ok()).flatten()?;
+        let is_trusted = claim_validator(&view, state);
         let mut missing =
-            state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
+            ImportLocalRecords::pending(state, &view.region, now, BATCH_SIZE, &is_trusted)?;
         // If the store cannot be read, nothing expires.
         missing.expiry_time = Some(cluster.local_log.expiry_time().unwrap_or_default());
         let command = Command::ImportLocalRecords(missing);

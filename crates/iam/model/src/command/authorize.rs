@@ -1,17 +1,29 @@
-//! Restrictions on sessions and non-root callers that apply regardless of policies.
+//! Authorizes a command at its log index, including the restrictions that no policy can override.
 
-use tidegate_policy::PrincipalKind;
+use std::sync::Arc;
 
+use tidegate_policy::{Context, PrincipalKind};
+
+use super::{
+    ChangePassword, ChangeSignIn, LiftQuarantine, ResourceChange, SignInChange, UseMfaCode,
+};
 use crate::{
-    Command, ResolvedCaller,
-    command::{CallerRef, caller_kind},
-    rejection::{Rejection, RejectionKind},
-    sign_in::sign_in_session_name,
+    AccountState, CallerRef, Command, Envelope, Rejection, RejectionKind, RequiredPermission,
+    ResolvedCaller, ResourceKind, check_reserved_tags,
+    permissions::reauthorize,
+    record::{
+        caller::caller_kind, compliance::lineage_user, mfa::as_mfa_device,
+        resource::credentials::split_owned_name, sign_in::sign_in_session_name,
+    },
+    state::node_local::{
+        rules::check_can_lift,
+        status::{QuarantineSubject, find_quarantine, is_session_revoked},
+    },
 };
 
 /// Rejects IAM commands from federated user sessions and from user sessions created without MFA
 /// (AWS, "Comparing the AWS STS API operations").
-pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(), Rejection> {
+fn check_session_can_call_iam(caller: &CallerRef, command: &Command) -> Result<(), Rejection> {
     let is_iam_command = !matches!(
         command,
         Command::UseMfaCode(_) | Command::LiftQuarantine(_) | Command::SetQuota(_)
@@ -34,14 +46,11 @@ pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(),
 
 /// Allows only the root user to change the root user's access keys and MFA devices. Otherwise a
 /// caller could become the root user by creating a key for it.
-pub(super) fn check_root_credentials_access(
+fn check_root_credentials_access(
     command: &Command,
     resolved: &ResolvedCaller,
 ) -> Result<(), Rejection> {
-    use crate::sign_in::{
-        ChangeSignIn,
-        SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, Unlock},
-    };
+    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, Unlock};
     let user = match command {
         Command::CreateAccessKey(c) => &c.user,
         Command::UpdateAccessKey(c) => &c.user,
@@ -63,4 +72,287 @@ pub(super) fn check_root_credentials_access(
         return Ok(());
     }
     Err(Rejection::invalid("Must specify userName when calling with non-User credentials"))
+}
+
+/// Enforces the restrictions that no policy can override: commands that the caller's kind of
+/// session cannot use, the root user's credentials, and other users' MFA codes and passwords.
+///
+/// The serving node calls this before it checks a secret, and `apply` calls it again at the
+/// command's log index.
+pub fn check_command(
+    account: &AccountState,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+    command: &Command,
+) -> Result<(), Rejection> {
+    check_session_can_call_iam(caller, command)?;
+    check_root_credentials_access(command, resolved)?;
+    match command {
+        Command::UseMfaCode(c) => check_device_owner(account, c, caller, resolved),
+        Command::ChangePassword(c) => check_own_password(c, resolved),
+        Command::ChangeSignIn(c) => check_caller_is_root(c, caller),
+        _ => Ok(()),
+    }
+}
+
+/// Authorizes the command against the state at this log index.
+pub(super) fn check_caller(
+    account: &AccountState,
+    envelope: &Envelope,
+    command: &Command,
+    time: u64,
+) -> Result<(), Rejection> {
+    let Some(caller) = &envelope.caller else {
+        return Err(Rejection::new(RejectionKind::AccessDenied, "The request has no caller."));
+    };
+    let is_sign_in_endpoint =
+        caller.kind == caller_kind::SIGN_IN_ENDPOINT && matches!(command, Command::SignIn(_));
+    if caller.kind == caller_kind::SYSTEM || is_sign_in_endpoint {
+        return Ok(());
+    }
+    // For an operator in another account, no Raft group has both accounts, so the proposing leader
+    // has already authorized the command.
+    if caller.account != envelope.account
+        && !matches!(command, Command::LiftQuarantine(c) if c.by_operator)
+        && !matches!(command, Command::SetQuota(_))
+    {
+        let message = format!(
+            "The caller's account {:012} is not the account {:012}.",
+            caller.account, envelope.account
+        );
+        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+    }
+    if caller.account != envelope.account {
+        return Ok(());
+    }
+    let resolved = account.resolve(caller, time)?;
+    check_not_quarantined_or_revoked(account, caller, &resolved, time)?;
+    account
+        .check_caller_user(caller, &resolved.principal.entity_id, time)
+        .map_err(|d| Rejection::new(RejectionKind::InvalidClientTokenId, d.to_string()))?;
+    if let Command::LiftQuarantine(lift) = command {
+        check_lift(lift, caller, &resolved)?;
+    }
+    check_command(account, caller, &resolved, command)?;
+    check_recent_sign_in(account, caller, command, time)?;
+    check_keeps_required_mfa(account, caller, &resolved, command, time)?;
+    if matches!(command, Command::UseMfaCode(_)) || ends_own_sessions(command) {
+        return Ok(());
+    }
+    // Each required permission layers its own keys on top, so share the context instead of copying
+    // it.
+    let request_context = if resolved.uses_request_context() {
+        Context::default().with_fallback(Arc::new(envelope.context()?))
+    } else {
+        Context::default()
+    };
+    check_permissions(&command.permissions(account), &resolved, &request_context)?;
+    check_reserved_tags(command)
+}
+
+fn check_permissions(
+    required: &[RequiredPermission],
+    resolved: &ResolvedCaller,
+    request_context: &Context,
+) -> Result<(), Rejection> {
+    if required.is_empty() {
+        return Err(cluster_only());
+    }
+    reauthorize(required, resolved, request_context)
+}
+
+pub(super) fn cluster_only() -> Rejection {
+    Rejection::new(RejectionKind::AccessDenied, "Only the cluster itself may do this.")
+}
+
+/// Checks that the caller owns the MFA device and is using long-term credentials or a user session.
+fn check_device_owner(
+    account: &AccountState,
+    command: &UseMfaCode,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+) -> Result<(), Rejection> {
+    let uses_own_identity =
+        matches!(caller.kind, caller_kind::ROOT | caller_kind::USER | caller_kind::USER_SESSION);
+    let caller_name = match (resolved.principal.kind, resolved.principal.username.as_deref()) {
+        (PrincipalKind::Root, _) => Some(String::new()),
+        (_, name) => name.map(str::to_ascii_lowercase),
+    };
+    let device = account.resource(ResourceKind::MfaDevice, &command.name);
+    let user = device.and_then(|d| as_mfa_device(&d.value)).and_then(|d| d.user.clone());
+    if uses_own_identity && caller_name.is_some() && caller_name == user {
+        return Ok(());
+    }
+    Err(Rejection::new(
+        RejectionKind::AccessDenied,
+        "The MFA device does not belong to the caller.",
+    ))
+}
+
+/// Rejects an attempt to change another user's password.
+fn check_own_password(
+    command: &ChangePassword,
+    resolved: &ResolvedCaller,
+) -> Result<(), Rejection> {
+    let caller_name = resolved.principal.username.as_deref();
+    if caller_name.is_some_and(|name| name.eq_ignore_ascii_case(&command.user)) {
+        return Ok(());
+    }
+    Err(Rejection::new(RejectionKind::AccessDenied, "Users can change only their own password."))
+}
+
+/// Rejects a caller that is covered by a previously imported quarantine or session revocation.
+/// `time` is the log entry's timestamp.
+fn check_not_quarantined_or_revoked(
+    account: &AccountState,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+    time: u64,
+) -> Result<(), Rejection> {
+    if let Some(q) = find_quarantine(
+        None,
+        account,
+        &QuarantineSubject::from_caller(caller, resolved),
+        time,
+        &|_| true,
+    ) {
+        return Err(Rejection::new(
+            RejectionKind::Quarantined,
+            format!("The caller is quarantined by {}: {}", q.id, q.reason),
+        ));
+    }
+    // The leader validated each revocation time before importing it, so all of them apply here.
+    if caller.kind == caller_kind::SESSION
+        && is_session_revoked(None, account, &caller.id, caller.issued, u64::MAX, &|_| true)
+    {
+        return Err(Rejection::new(
+            RejectionKind::SessionRevoked,
+            "The session has been revoked: it was issued before the role's session revocation \
+             time.",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks that the caller is allowed to lift every quarantine in the command.
+fn check_lift(
+    command: &LiftQuarantine,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+) -> Result<(), Rejection> {
+    let lifter = QuarantineSubject::from_caller(caller, resolved);
+    command.quarantines.iter().try_for_each(|q| check_can_lift(q, &lifter, command.by_operator))
+}
+
+/// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
+///
+/// This excludes `AssumeRoot` sessions, which count as the root user elsewhere.
+fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
+    let is_root = caller.kind == caller_kind::ROOT
+        || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
+    if !is_root
+        && matches!(
+            c.change,
+            Some(SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_))
+        )
+    {
+        return Err(Rejection::new(
+            RejectionKind::AccessDenied,
+            "Only the root user can perform this operation.",
+        ));
+    }
+    Ok(())
+}
+
+/// Requires a recent sign-in to change an authentication factor (PCI DSS 8.3.3). Applies to every
+/// API.
+fn check_recent_sign_in(
+    account: &AccountState,
+    caller: &CallerRef,
+    command: &Command,
+    now: u64,
+) -> Result<(), Rejection> {
+    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
+    let Some(session) =
+        sign_in_session_name(&caller.lineage).and_then(|name| account.sign_in_session(&name, now))
+    else {
+        return Ok(());
+    };
+    let is_own = |user| account.user_id(user) == Some(&session.entity);
+    let changes_factor = match command {
+        // Otherwise a stolen session could bypass the check by creating its own key or password.
+        Command::CreateAccessKey(c) => is_own(&c.user),
+        Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
+        Command::ChangeResource(c) => match c.kind() {
+            Some(ResourceKind::LoginProfile) => is_own(&c.name),
+            Some(kind) if kind.is_user_owned() => {
+                !matches!(c.change, Some(ResourceChange::Delete(_)))
+                    && is_own(split_owned_name(&c.name).0)
+            }
+            _ => false,
+        },
+        Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
+        Command::ChangeSignIn(c) => matches!(
+            c.change,
+            Some(
+                AddDevice(_)
+                    | AddPasskey(_)
+                    | RemovePasskey(_)
+                    | SetRecoveryCodes(_)
+                    | SetRootPassword(_)
+            )
+        ),
+        _ => false,
+    };
+    if changes_factor && !session.is_fresh(now) {
+        let message = "This change requires a sign-in within the last five minutes. Sign in again.";
+        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+    }
+    Ok(())
+}
+
+/// Prevents users who must use MFA from removing their own last device, after which anyone with the
+/// password could enroll another. An administrator can still remove a lost device, and so can the
+/// root user's access key.
+fn check_keeps_required_mfa(
+    account: &AccountState,
+    caller: &CallerRef,
+    resolved: &ResolvedCaller,
+    command: &Command,
+    now: u64,
+) -> Result<(), Rejection> {
+    let user = match command {
+        Command::DeactivateMfaDevice(c) => &c.user,
+        Command::ChangeSignIn(c) if matches!(c.change, Some(SignInChange::RemovePasskey(_))) => {
+            &c.user
+        }
+        _ => return Ok(()),
+    };
+    let Some(entity) = account.user_id(user) else { return Ok(()) };
+    let is_own = *resolved.principal.entity_id == *entity
+        || lineage_user(&caller.lineage) == Some(entity)
+        || sign_in_session_name(&caller.lineage)
+            .and_then(|name| account.sign_in_session(&name, now))
+            .is_some_and(|session| session.entity == entity);
+    if is_own
+        && account.requires_mfa(entity, now)
+        && account.password(user).is_some()
+        && account.factor_count(user) == 1
+    {
+        return Err(Rejection::invalid(
+            "Your sign-in requires MFA. Add another MFA device before you remove your last one.",
+        ));
+    }
+    Ok(())
+}
+
+fn ends_own_sessions(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::ChangeSignIn(ChangeSignIn {
+            change: Some(SignInChange::RevokeSignIns(request)),
+            ..
+        })
+            if request.is_own
+    )
 }

@@ -1,14 +1,13 @@
-//! Compact encoding of a request's condition keys for the Raft log.
+//! Encodes an envelope and its request's condition keys for the Raft log.
 
 use bytes::Bytes;
-use prost::Message as _;
+use prost::{DecodeError, Message};
 use tidegate_base::UnixMillis;
 use tidegate_policy::{Context, Value};
 
 use crate::{
-    Envelope,
-    command::{CompactContext, ContextEntry},
-    rejection::Rejection,
+    Envelope, Rejection,
+    record::caller::{ContextEntry, caller_kind},
 };
 
 const EPOCH_TIME: &str = "aws:epochtime";
@@ -116,6 +115,45 @@ impl Envelope {
         let decoded = CompactContext::decode(self.request_context.clone());
         let malformed = |_| Rejection::invalid("The request context is malformed.");
         decoded.map(CompactContext::context).map_err(malformed)
+    }
+
+    /// Encodes the envelope.
+    pub fn to_bytes(&self) -> Bytes {
+        self.encode_to_vec().into()
+    }
+
+    /// Decodes an envelope from a log entry.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `bytes` is not a valid envelope. Decoding is deterministic, so all voters agree.
+    pub fn from_bytes(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Self::decode(bytes.clone())
+    }
+
+    /// Returns `true` if the cluster itself proposed the command.
+    pub(super) fn is_from_cluster(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.kind == caller_kind::SYSTEM)
+    }
+}
+
+messages! {
+    /// Compact encoding of a request's condition keys.
+    CompactContext {
+        /// `aws:EpochTime` and `aws:CurrentTime`, or 0 if they are absent or stored in `others`.
+        epoch_seconds: u64 = (uint64, tag = "1");
+        /// `aws:SecureTransport`: 0 if absent, 1 if false, 2 if true.
+        secure: u32 = (uint32, tag = "2");
+        /// `aws:ViaAWSService`: 0 if absent, 1 if false, 2 if true.
+        via_service: u32 = (uint32, tag = "3");
+        /// `aws:RequestedRegion`, or empty.
+        region: String = (string, tag = "4");
+        /// `aws:SourceIp`, or empty.
+        source_ip: String = (string, tag = "5");
+        /// `aws:UserAgent`, or empty.
+        user_agent: String = (string, tag = "6");
+        /// All other keys.
+        others: Vec<ContextEntry> = (message, repeated, tag = "7");
     }
 }
 

@@ -1,10 +1,14 @@
-//! Replies to commands.
+//! The results of commands.
 
 use prost::Oneof;
+use tidegate_replica::Record;
 
-use super::VersionedReply;
 use crate::{
-    federation, record, registered_resource::Registration, rejection::Rejection, resource,
+    LocalRow, Rejection,
+    record::{
+        self, AccessKey, Account, AccountPlacement, Group, Node, Placement, Policy, Role, User,
+        federation::Outbound, registered_resource::Registration, resource::Resource,
+    },
 };
 
 /// The value that a successful command returns.
@@ -14,33 +18,33 @@ pub enum Reply {
     #[prost(bool, tag = "1")]
     Done(bool),
     #[prost(message, tag = "2")]
-    User(record::User),
+    User(User),
     #[prost(message, tag = "3")]
-    Group(record::Group),
+    Group(Group),
     #[prost(message, tag = "4")]
-    Role(record::Role),
+    Role(Role),
     #[prost(message, tag = "5")]
-    Policy(record::Policy),
+    Policy(Policy),
     #[prost(message, tag = "6")]
     PolicyVersion(record::PolicyVersion),
     #[prost(message, tag = "7")]
-    AccessKey(record::AccessKey),
+    AccessKey(AccessKey),
     #[prost(message, tag = "8")]
-    Account(record::Account),
+    Account(Account),
     /// An account's entry in the directory.
     #[prost(message, tag = "9")]
-    AccountPlacement(record::AccountPlacement),
+    AccountPlacement(AccountPlacement),
     #[prost(message, tag = "10")]
-    Node(record::Node),
+    Node(Node),
     /// An instance profile, identity provider or other resource.
     #[prost(message, tag = "20")]
-    Resource(resource::Resource),
+    Resource(Resource),
     /// An account's outbound federation settings.
     #[prost(message, tag = "45")]
-    Outbound(federation::Outbound),
+    Outbound(Outbound),
     /// A Raft group's entry in the directory.
     #[prost(message, tag = "140")]
-    Placement(record::Placement),
+    Placement(Placement),
     /// A resource behind a gateway, without its policy document.
     #[prost(message, tag = "230")]
     Registration(Registration),
@@ -54,4 +58,54 @@ pub enum OutcomeResult {
     Reply(VersionedReply),
     #[prost(message, tag = "2")]
     Rejection(Rejection),
+}
+
+messages! {
+    /// The result of applying a command.
+    Outcome {
+        result: Option<OutcomeResult> = (oneof = "OutcomeResult", tags = "1, 2");
+        /// `true` if this is the stored outcome of an earlier command with the same request ID.
+        is_replay: bool = (bool, tag = "3");
+    }
+
+    /// A successful reply and its revision.
+    VersionedReply {
+        reply: Option<Reply> = (
+            oneof = "Reply",
+            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140, 230"
+        );
+        /// Log index at which the entity last changed. Used as its etag.
+        revision: u64 = (uint64, tag = "16");
+    }
+}
+
+/// The effects and result of applying a command.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ApplyOutput {
+    /// Changed records, which are replicated to all nodes.
+    pub records: Vec<Record>,
+    /// Changed rows that are private to the Raft group.
+    pub local: Vec<LocalRow>,
+    /// The result for the caller.
+    pub outcome: Outcome,
+}
+
+impl Outcome {
+    /// Creates an outcome from the result of a command.
+    pub fn new(result: Result<VersionedReply, Rejection>) -> Self {
+        let result = match result {
+            Ok(reply) => OutcomeResult::Reply(reply),
+            Err(rejection) => OutcomeResult::Rejection(rejection),
+        };
+        Self { result: Some(result), is_replay: false }
+    }
+
+    /// Converts the outcome into a `Result`. An empty outcome becomes a rejection.
+    pub fn into_result(self) -> Result<VersionedReply, Rejection> {
+        match self.result {
+            Some(OutcomeResult::Reply(reply)) => Ok(reply),
+            Some(OutcomeResult::Rejection(rejection)) => Err(rejection),
+            None => Err(Rejection::invalid("the outcome is empty")),
+        }
+    }
 }

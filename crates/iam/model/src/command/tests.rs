@@ -19,34 +19,32 @@ mod user_status;
 mod version;
 
 use proptest::prelude::*;
+use tidegate_base::AccountId;
+use tidegate_replica::{GroupId, Record};
 
-use super::*;
+use super::{OutcomeResult, VersionedReply, *};
 use crate::{
-    EntityKind, ObjectKind,
-    command::{
-        Attach, CallerRef, CreateAccessKey, CreateGroup, CreatePolicy, CreatePolicyVersion,
-        CreateRole, CreateUser, Delete, InitAccount, Membership, OutcomeResult, PutInline,
-        UpdateUser,
-    },
+    EntityKind, ObjectKind, REQUEST_ID_BYTES_MAX, RejectionKind, Reply,
+    record::{self, AccessKey, Tag, caller::caller_kind},
 };
 
-pub(super) const ACCOUNT: u64 = 123_456_789_012;
+pub(crate) const ACCOUNT: u64 = 123_456_789_012;
 const POLICY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"iam:*","Resource":"*"}}"#;
-pub(super) const TRUST: &str = concat!(
+pub(crate) const TRUST: &str = concat!(
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"#,
     r#""Action":"sts:AssumeRole"}}"#,
 );
 
-pub(super) struct World {
-    pub(super) state: GroupState,
+pub(crate) struct World {
+    pub(crate) state: GroupState,
     index: u64,
     /// Milliseconds added to the timestamp of each entry.
-    pub(super) time_offset: u64,
+    pub(crate) time_offset: u64,
     records: Vec<Record>,
 }
 
-pub(super) fn root() -> CallerRef {
+pub(crate) fn root() -> CallerRef {
     CallerRef {
         kind: caller_kind::ROOT,
         account: ACCOUNT,
@@ -60,14 +58,14 @@ fn owned(name: &str) -> String {
 }
 
 impl World {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut world = Self {
             state: GroupState::new(GroupId(1)),
             index: 0,
             time_offset: 0,
             records: Vec::new(),
         };
-        let key = record::AccessKey { id: "ROOTKEY".into(), ..record::AccessKey::default() };
+        let key = AccessKey { id: "ROOTKEY".into(), ..AccessKey::default() };
         let init = InitAccount {
             name: "test".into(),
             email: "a@b".into(),
@@ -79,7 +77,7 @@ impl World {
         world
     }
 
-    pub(super) fn apply_as(
+    pub(crate) fn apply_as(
         &mut self,
         caller: CallerRef,
         request_id: &str,
@@ -105,11 +103,11 @@ impl World {
         applied.outcome.into_result()
     }
 
-    pub(super) fn root(&mut self, command: Command) -> Result<VersionedReply, Rejection> {
+    pub(crate) fn root(&mut self, command: Command) -> Result<VersionedReply, Rejection> {
         self.apply_as(root(), "", command)
     }
 
-    pub(super) fn assert_replay_matches(&self) {
+    pub(crate) fn assert_replay_matches(&self) {
         // Voters apply an entry's records in write order, and read replicas in key order.
         let mut by_key = self.records.clone();
         by_key.sort_by_key(|record| (record.dot.sequence, record.key.clone()));
@@ -124,7 +122,7 @@ impl World {
     }
 }
 
-pub(super) fn create_user(name: &str) -> Command {
+pub(crate) fn create_user(name: &str) -> Command {
     Command::CreateUser(CreateUser {
         name: name.into(),
         id: format!("AIDA{name}"),
@@ -203,7 +201,7 @@ fn limits_policy_versions_and_protects_default() {
     }
     assert_eq!(kind(world.root(version(POLICY))), RejectionKind::LimitExceeded);
     let change = |version, delete| {
-        Command::PolicyVersion(crate::command::PolicyVersion { arn: arn.clone(), version, delete })
+        Command::PolicyVersion(PolicyVersion { arn: arn.clone(), version, delete })
     };
     assert_eq!(kind(world.root(change(5, true))), RejectionKind::DeleteConflict);
     world.root(change(1, true)).unwrap();
@@ -241,12 +239,8 @@ fn enforces_user_policies_and_rejects_deleted_key() {
     let put = PutInline::new(EntityKind::User, owned("ada"), owned("all"), owned(POLICY));
     world.root(Command::PutInline(put)).unwrap();
     world.apply_as(ada.clone(), "", create_user("bob")).unwrap();
-    let delete_key = crate::command::UpdateAccessKey {
-        user: owned("ada"),
-        id: owned("AKIA1"),
-        active: false,
-        delete: true,
-    };
+    let delete_key =
+        UpdateAccessKey { user: owned("ada"), id: owned("AKIA1"), active: false, delete: true };
     world.root(Command::UpdateAccessKey(delete_key)).unwrap();
     assert_eq!(
         kind(world.apply_as(ada, "", create_user("eve"))),
@@ -363,7 +357,7 @@ proptest! {
 #[test]
 fn rejects_entity_larger_than_row_limit() {
     let mut world = World::new();
-    let tag = |n: usize| record::Tag { key: format!("k{n}"), value: "\u{1F600}".repeat(256) };
+    let tag = |n: usize| Tag { key: format!("k{n}"), value: "\u{1F600}".repeat(256) };
     let role = CreateRole {
         name: owned("wide"),
         id: "AROAWIDE".into(),
@@ -373,11 +367,7 @@ fn rejects_entity_larger_than_row_limit() {
     };
     world.root(Command::CreateRole(role)).unwrap();
     let padded = format!("{}{TRUST}", " ".repeat(38_000));
-    let update = crate::command::UpdateRole {
-        name: owned("wide"),
-        trust_policy: padded,
-        ..crate::command::UpdateRole::default()
-    };
+    let update = UpdateRole { name: owned("wide"), trust_policy: padded, ..UpdateRole::default() };
     let rejection = world.root(Command::UpdateRole(update)).unwrap_err();
     assert_eq!(rejection.kind, i32::from(RejectionKind::LimitExceeded));
     assert!(rejection.message.contains("EntityBytes"), "{rejection}");

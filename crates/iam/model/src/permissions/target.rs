@@ -1,12 +1,13 @@
 //! The resource that a permission is checked against.
 
-use tidegate_base::Arn;
 use tidegate_policy::TagKeyCase;
 
 use crate::{
     AccountState, EntityKind, ResourceKind,
-    record::Tag,
-    resource::{Resource, split_owned_name},
+    record::{
+        Tag,
+        resource::{Resource, credentials::split_owned_name},
+    },
 };
 
 /// The resource types on which tag keys that differ only in case are different tags.
@@ -231,30 +232,5 @@ impl TargetResource {
 
     pub(super) fn has_iam_tags(&self) -> bool {
         self.has_iam_tags
-    }
-}
-
-impl AccountState {
-    /// Returns the kind and lowercase name of the user, group or role whose ARN is exactly `arn`.
-    pub fn find_entity_by_arn(&self, arn: &str) -> Option<(EntityKind, &str)> {
-        let parsed = Arn::parse(arn).ok()?;
-        let (resource_type, path) = parsed.resource().split_once('/')?;
-        let name = path.rsplit('/').next()?.to_ascii_lowercase();
-        let (kind, found, canonical) = match resource_type {
-            "user" => {
-                let (key, user) = self.users.get_key_value(name.as_str())?;
-                (EntityKind::User, key, TargetResource::user(self, &user.value.name))
-            }
-            "group" => {
-                let (key, group) = self.groups.get_key_value(name.as_str())?;
-                (EntityKind::Group, key, TargetResource::group(self, &group.value.name))
-            }
-            "role" => {
-                let (key, role) = self.roles.get_key_value(name.as_str())?;
-                (EntityKind::Role, key, TargetResource::role(self, &role.value.name))
-            }
-            _ => return None,
-        };
-        (canonical.arn == arn).then_some((kind, &**found))
     }
 }

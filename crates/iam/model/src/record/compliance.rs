@@ -1,43 +1,81 @@
 //! The parts of records that the compliance controls use.
 
-use prost::{Enumeration, Message};
+pub(crate) mod controls;
+pub(crate) mod exceptions;
+pub(crate) mod reviews;
 
-/// The status of a user. Times are in milliseconds since the Unix epoch.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct UserStatus {
-    /// Set while the user is disabled.
-    #[prost(message, optional, tag = "1")]
-    pub disabled: Option<Disabled>,
-    /// Time at which the user was last enabled again or a past end date was extended, or 0.
-    #[prost(uint64, tag = "2")]
-    pub enabled: u64,
-    /// Time from which the user has no access, or 0 for never.
-    #[prost(uint64, tag = "3")]
-    pub end_date: u64,
-    /// `true` for an application's user, which cannot sign in interactively.
-    #[prost(bool, tag = "4")]
-    pub is_service: bool,
-    /// Changes whenever the user's sessions are ended. Values are never reused.
-    #[prost(uint64, tag = "5")]
-    pub epoch: u64,
-    /// The warning that the user will be disabled for inactivity.
-    #[prost(message, optional, tag = "6")]
-    pub inactivity_warning: Option<InactivityWarning>,
-}
+use prost::Enumeration;
 
-/// The event that disabled a user.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Disabled {
-    /// In milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub time: u64,
-    #[prost(string, tag = "2")]
-    pub reason: String,
-    #[prost(enumeration = "DisableCause", tag = "3")]
-    pub cause: i32,
-    /// ARN of the caller, or empty if the cluster itself disabled the user.
-    #[prost(string, tag = "4")]
-    pub by: String,
+use super::User;
+
+/// Maximum length of the reason for disabling a user.
+pub const DISABLE_REASON_CHARS_MAX: usize = 1_000;
+const USER_ID_PREFIX: &str = "AIDA";
+
+messages! {
+    /// The status of a user. Times are in milliseconds since the Unix epoch.
+    UserStatus {
+        /// Set while the user is disabled.
+        disabled: Option<Disabled> = (message, optional, tag = "1");
+        /// Time at which the user was last enabled again or a past end date was extended, or 0.
+        enabled: u64 = (uint64, tag = "2");
+        /// Time from which the user has no access, or 0 for never.
+        end_date: u64 = (uint64, tag = "3");
+        /// `true` for an application's user, which cannot sign in interactively.
+        is_service: bool = (bool, tag = "4");
+        /// Changes whenever the user's sessions are ended. Values are never reused.
+        epoch: u64 = (uint64, tag = "5");
+        /// The warning that the user will be disabled for inactivity.
+        inactivity_warning: Option<InactivityWarning> = (message, optional, tag = "6");
+    }
+
+    /// The event that disabled a user.
+    Disabled {
+        /// In milliseconds since the Unix epoch.
+        time: u64 = (uint64, tag = "1");
+        reason: String = (string, tag = "2");
+        cause: i32 = (enumeration = "DisableCause", tag = "3");
+        /// ARN of the caller, or empty if the cluster itself disabled the user.
+        by: String = (string, tag = "4");
+    }
+
+    /// A notice that a user or access key will be disabled unless it is used.
+    #[derive(Copy)]
+    InactivityWarning {
+        /// When the warning was recorded.
+        time: u64 = (uint64, tag = "1");
+        /// The announced deadline. Stricter controls do not move it forward.
+        deadline: u64 = (uint64, tag = "2");
+    }
+
+    /// The values of the configurable controls. By default, all are off.
+    #[derive(Copy)]
+    Controls {
+        /// Days without use after which a user or access key is disabled, or 0 for never.
+        inactive_days: u32 = (uint32, tag = "1");
+        /// Days of warning before that. Less than `inactive_days`, or 0 if that is 0.
+        inactive_warning_days: u32 = (uint32, tag = "2");
+        /// Maximum age of an access key in days, or 0 for no limit.
+        key_age_days_max: u32 = (uint32, tag = "3");
+        /// Requires a second factor to sign in.
+        require_mfa: bool = (bool, tag = "4");
+        /// Requires the root user to give a reason to sign in.
+        require_root_reason: bool = (bool, tag = "5");
+    }
+
+    /// The cluster-wide minimum of the controls.
+    ControlMinimum {
+        controls: Controls = (message, required, tag = "1");
+        /// Increases with each change, so that a delayed copy cannot replace a later one.
+        version: u64 = (uint64, tag = "2");
+    }
+
+    /// The body of a `ResourceKind::DeletedUser`, whose name is the user's unique ID.
+    ///
+    /// Role sessions normally outlive the user who started them. This record keeps the deletion of
+    /// a user from reviving the sessions that their status had ended.
+    #[derive(Copy)]
+    DeletedUser {}
 }
 
 /// The process that disabled a user. The numbers are stored.
@@ -54,43 +92,66 @@ pub enum DisableCause {
     Review = 3,
 }
 
-/// A notice that a user or access key will be disabled unless it is used.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct InactivityWarning {
-    /// When the warning was recorded.
-    #[prost(uint64, tag = "1")]
-    pub time: u64,
-    /// The announced deadline. Stricter controls do not move it forward.
-    #[prost(uint64, tag = "2")]
-    pub deadline: u64,
+/// The reason that a user's status denies access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StatusDenial {
+    #[error("the user is disabled")]
+    Disabled,
+    #[error("the user's end date has passed")]
+    Ended,
+    #[error("a service user cannot sign in interactively")]
+    ServiceUser,
+    #[error("the user who started the session has been deleted")]
+    Deleted,
+    #[error(
+        "the credentials were issued before the user was disabled, or the user's status has not \
+         propagated to this node yet"
+    )]
+    StaleEpoch,
+    #[error("the session derives from a role that an access review has revoked")]
+    RevokedRole,
 }
 
-/// The values of the configurable controls. By default, all are off.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Controls {
-    /// Days without use after which a user or access key is disabled, or 0 for never.
-    #[prost(uint32, tag = "1")]
-    pub inactive_days: u32,
-    /// Days of warning before that. Less than `inactive_days`, or 0 if that is 0.
-    #[prost(uint32, tag = "2")]
-    pub inactive_warning_days: u32,
-    /// Maximum age of an access key in days, or 0 for no limit.
-    #[prost(uint32, tag = "3")]
-    pub key_age_days_max: u32,
-    /// Requires a second factor to sign in.
-    #[prost(bool, tag = "4")]
-    pub require_mfa: bool,
-    /// Requires the root user to give a reason to sign in.
-    #[prost(bool, tag = "5")]
-    pub require_root_reason: bool,
+impl UserStatus {
+    /// Returns `true` if the user has an end date and it has passed.
+    pub fn has_ended(&self, now: u64) -> bool {
+        self.end_date != 0 && now >= self.end_date
+    }
+
+    /// Returns `true` unless the user is disabled or past their end date.
+    pub fn is_active(&self, now: u64) -> bool {
+        self.check_active(now).is_ok()
+    }
+
+    /// Returns `active`, `disabled`, or `ended` if only the end date denies access.
+    pub fn state(&self, now: u64) -> &'static str {
+        match &self.disabled {
+            Some(event) if event.cause() != DisableCause::EndDate => "disabled",
+            _ if self.is_active(now) => "active",
+            _ => "ended",
+        }
+    }
+
+    pub(crate) fn check_active(&self, now: u64) -> Result<(), StatusDenial> {
+        if self.has_ended(now) {
+            Err(StatusDenial::Ended)
+        } else if self.disabled.is_some() {
+            Err(StatusDenial::Disabled)
+        } else {
+            Ok(())
+        }
+    }
 }
 
-/// The cluster-wide minimum of the controls.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ControlMinimum {
-    #[prost(message, required, tag = "1")]
-    pub controls: Controls,
-    /// Increases with each change, so that a delayed copy cannot replace a later one.
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
+/// Returns the unique ID of the user that a lineage derives from. Entries from other accounts are
+/// ignored.
+pub fn lineage_user(lineage: &[String]) -> Option<&str> {
+    lineage.iter().map(String::as_str).find(|entry| entry.starts_with(USER_ID_PREFIX))
+}
+
+impl User {
+    /// Returns the recorded inactivity warning, which may no longer apply.
+    pub fn inactivity_warning(&self) -> Option<InactivityWarning> {
+        self.status.as_ref()?.inactivity_warning
+    }
 }

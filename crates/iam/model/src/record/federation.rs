@@ -1,20 +1,9 @@
 //! Identity federation: the claims of a session's identity provider, and an account's settings for
 //! issuing its own tokens.
 
-use prost::Message;
 use tidegate_policy::{SessionContext, Value};
 
-use crate::{AccountState, command::ContextEntry};
-
-macro_rules! messages {
-    ($(
-        $(#[$doc:meta])*
-        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
-    )*) => {
-        $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
-        pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
-    };
-}
+use super::caller::ContextEntry;
 
 messages! {
     /// The claims of a session's identity provider, as stored with the caller in the Raft log.
@@ -24,15 +13,7 @@ messages! {
         /// Condition keys, such as `saml:sub` or `accounts.google.com:aud`.
         keys: Vec<ContextEntry> = (message, repeated, tag = "2");
     }
-    /// Enables or disables outbound federation, which lets an account's principals request tokens
-    /// for external services.
-    ChangeOutbound {
-        enabled: bool = (bool, tag = "1");
-        /// Issuer URL. Used only if the account does not have one yet.
-        issuer: String = (string, tag = "2");
-        /// New signing keys.
-        keys: Vec<OutboundKey> = (message, repeated, tag = "3");
-    }
+
     /// An account's outbound federation settings.
     Outbound {
         /// `true` if the account issues tokens.
@@ -43,6 +24,7 @@ messages! {
         /// verified.
         keys: Vec<OutboundKey> = (message, repeated, tag = "3");
     }
+
     /// A token signing key.
     OutboundKey {
         /// Key ID, as it appears in tokens.
@@ -81,22 +63,5 @@ impl Outbound {
     /// Returns the newest key for `algorithm`.
     pub fn signing_key(&self, algorithm: &str) -> Option<&OutboundKey> {
         self.keys.iter().find(|k| k.algorithm == algorithm)
-    }
-}
-
-impl AccountState {
-    /// Returns the account's outbound federation settings, or `None` if federation was never
-    /// enabled.
-    pub fn outbound(&self) -> Option<&Outbound> {
-        self.outbound.as_deref()
-    }
-}
-
-/// Returns the name of the IAM action that `change` requires.
-pub(crate) fn required_action(change: &ChangeOutbound) -> &'static str {
-    if change.enabled {
-        "EnableOutboundWebIdentityFederation"
-    } else {
-        "DisableOutboundWebIdentityFederation"
     }
 }

@@ -97,120 +97,55 @@ pub enum Key {
     Registration(String),
 }
 
-fn put_strings(buffer: &mut BytesMut, parts: &[&str]) {
-    for (n, part) in parts.iter().enumerate() {
+/// Concatenates the parts of a key. The names are separated by zero bytes.
+fn encode(kind: u8, number: u64, fixed: &[u8], names: &[&str]) -> Bytes {
+    let mut buffer = BytesMut::new();
+    buffer.put_u8(kind);
+    buffer.put_u64(number);
+    buffer.put_slice(fixed);
+    for (n, name) in names.iter().enumerate() {
         if n > 0 {
             buffer.put_u8(0);
         }
-        buffer.put_slice(part.as_bytes());
+        buffer.put_slice(name.as_bytes());
     }
+    buffer.freeze()
 }
 
 impl Key {
     /// Encodes the key. Keys of the same kind and account sort next to each other.
-    #[expect(clippy::too_many_lines, reason = "one arm per kind")]
     pub fn encode(&self) -> Bytes {
-        let mut b = BytesMut::new();
-        let mut head = |kind: u8, account: u64| {
-            b.put_u8(kind);
-            b.put_u64(account);
-        };
         match self {
-            Self::Account(a) => head(1, *a),
-            Self::User(a, n) => {
-                head(2, *a);
-                put_strings(&mut b, &[n]);
-            }
-            Self::Group(a, n) => {
-                head(3, *a);
-                put_strings(&mut b, &[n]);
-            }
-            Self::Role(a, n) => {
-                head(4, *a);
-                put_strings(&mut b, &[n]);
-            }
-            Self::Policy(a, n) => {
-                head(5, *a);
-                put_strings(&mut b, &[n]);
-            }
-            Self::PolicyVersion(a, n, v) => {
-                head(6, *a);
-                b.put_u32(*v);
-                put_strings(&mut b, &[n]);
-            }
-            Self::Inline(a, kind, entity, n) => {
-                head(7, *a);
-                b.put_u8(*kind as u8);
-                put_strings(&mut b, &[entity, n]);
-            }
-            Self::Attachment(a, kind, entity, n) => {
-                head(8, *a);
-                b.put_u8(*kind as u8);
-                put_strings(&mut b, &[entity, n]);
-            }
-            Self::Member(a, g, u) => {
-                head(9, *a);
-                put_strings(&mut b, &[g, u]);
-            }
-            Self::AccessKey(a, id) => {
-                head(10, *a);
-                put_strings(&mut b, &[id]);
-            }
-            Self::Resource(a, kind, n) => {
-                head(20, *a);
-                b.put_u8(*kind as u8);
-                put_strings(&mut b, &[n]);
-            }
-            Self::ImportedQuarantine(a, id) => {
-                head(32, *a);
-                put_strings(&mut b, &[id]);
-            }
-            Self::Lift(a, id) => {
-                head(33, *a);
-                put_strings(&mut b, &[id]);
-            }
-            Self::SessionRevocation(a, role) => {
-                head(34, *a);
-                put_strings(&mut b, &[role]);
-            }
-            Self::Outbound(a) => head(45, *a),
-            Self::Cluster => head(64, 0),
-            Self::Node(n) => head(65, *n),
-            Self::Placement(g) => head(66, u64::from(*g)),
-            Self::AccountPlacement(a) => head(67, *a),
-            Self::Email(e) => {
-                head(68, 0);
-                put_strings(&mut b, &[e]);
-            }
-            Self::Alias(alias) => {
-                head(50, 0);
-                put_strings(&mut b, &[alias]);
-            }
-            Self::Features => head(51, 0),
-            Self::CustomKeyId(id) => {
-                head(69, 0);
-                put_strings(&mut b, &[id]);
-            }
-            Self::Registration(name) => {
-                head(96, 0);
-                put_strings(&mut b, &[name]);
-            }
-            Self::Departed(n) => head(75, *n),
-            Self::ApplyVersion(g) => head(89, u64::from(*g)),
-            Self::MigrationSource(a, epoch) => {
-                head(77, *a);
-                b.put_u64(*epoch);
-            }
-            Self::Fence(a, epoch) => {
-                head(78, *a);
-                b.put_u64(*epoch);
-            }
-            Self::SigningKey(n, number) => {
-                head(70, *n);
-                b.put_u32(*number);
-            }
+            Self::Account(a) => encode(1, *a, &[], &[]),
+            Self::User(a, n) => encode(2, *a, &[], &[n]),
+            Self::Group(a, n) => encode(3, *a, &[], &[n]),
+            Self::Role(a, n) => encode(4, *a, &[], &[n]),
+            Self::Policy(a, n) => encode(5, *a, &[], &[n]),
+            Self::PolicyVersion(a, n, v) => encode(6, *a, &v.to_be_bytes(), &[n]),
+            Self::Inline(a, kind, entity, n) => encode(7, *a, &[*kind as u8], &[entity, n]),
+            Self::Attachment(a, kind, entity, n) => encode(8, *a, &[*kind as u8], &[entity, n]),
+            Self::Member(a, g, u) => encode(9, *a, &[], &[g, u]),
+            Self::AccessKey(a, id) => encode(10, *a, &[], &[id]),
+            Self::Resource(a, kind, n) => encode(20, *a, &[*kind as u8], &[n]),
+            Self::ImportedQuarantine(a, id) => encode(32, *a, &[], &[id]),
+            Self::Lift(a, id) => encode(33, *a, &[], &[id]),
+            Self::SessionRevocation(a, role) => encode(34, *a, &[], &[role]),
+            Self::Outbound(a) => encode(45, *a, &[], &[]),
+            Self::Cluster => encode(64, 0, &[], &[]),
+            Self::Node(n) => encode(65, *n, &[], &[]),
+            Self::Placement(g) => encode(66, u64::from(*g), &[], &[]),
+            Self::AccountPlacement(a) => encode(67, *a, &[], &[]),
+            Self::Email(e) => encode(68, 0, &[], &[e]),
+            Self::Alias(alias) => encode(50, 0, &[], &[alias]),
+            Self::Features => encode(51, 0, &[], &[]),
+            Self::CustomKeyId(id) => encode(69, 0, &[], &[id]),
+            Self::Registration(name) => encode(96, 0, &[], &[name]),
+            Self::Departed(n) => encode(75, *n, &[], &[]),
+            Self::ApplyVersion(g) => encode(89, u64::from(*g), &[], &[]),
+            Self::MigrationSource(a, epoch) => encode(77, *a, &epoch.to_be_bytes(), &[]),
+            Self::Fence(a, epoch) => encode(78, *a, &epoch.to_be_bytes(), &[]),
+            Self::SigningKey(n, number) => encode(70, *n, &number.to_be_bytes(), &[]),
         }
-        b.freeze()
     }
 
     /// Decodes a key, or returns `None` if `bytes` is not a valid key.

@@ -1,19 +1,8 @@
-//! MFA device records, MFA and password commands, and TOTP time steps.
-//!
-//! The serving node decrypts the seed and finds the time step that a code belongs to. The account's
-//! Raft group then decides whether that step can be used: it must be close to the entry's timestamp
-//! and later than every step used before. A code is therefore accepted only once, even if it is
-//! sent to several nodes concurrently.
+//! MFA device records and TOTP time steps.
 
 use core::ops::RangeInclusive;
-use std::sync::Arc;
 
-use prost::Message;
-
-use crate::{
-    AccountState, ResourceKind,
-    resource::{Resource, ResourceBody},
-};
+use super::resource::{Resource, ResourceBody};
 
 /// Length of a TOTP time step in milliseconds. Authenticator apps use 30 seconds.
 pub const MFA_STEP_MILLIS: u64 = 30_000;
@@ -29,93 +18,20 @@ const HARDWARE_PREFIX: &str = "hardware:";
 /// Valid lengths of a hardware token's serial number. AWS requires at least nine characters.
 const HARDWARE_SERIAL_CHARS: RangeInclusive<usize> = 9..=64;
 
-/// A virtual MFA device or a hardware token.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct MfaDevice {
-    /// The TOTP seed, sealed with a cluster key and bound to the device's ARN.
-    #[prost(bytes = "vec", tag = "1")]
-    pub sealed_seed: Vec<u8>,
-    /// Lowercase name of the assigned user. Empty for the root user, and `None` if unassigned.
-    #[prost(string, optional, tag = "2")]
-    pub user: Option<String>,
-    /// Time the device was enabled, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "3")]
-    pub enabled: u64,
-    /// Time step of the last code used.
-    #[prost(uint64, tag = "4")]
-    pub last_step: u64,
-    /// Number of steps by which the device's clock is ahead.
-    #[prost(sint64, tag = "5")]
-    pub drift: i64,
-}
-
-/// Assigns an MFA device to a user.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct EnableMfaDevice {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The device's unique ID when the codes were verified.
-    #[prost(string, tag = "2")]
-    pub id: String,
-    /// User name, or empty for the root user.
-    #[prost(string, tag = "3")]
-    pub user: String,
-    /// Time step of the second of two consecutive codes.
-    #[prost(uint64, tag = "4")]
-    pub step: u64,
-}
-
-/// Records an MFA device's clock drift.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ResyncMfaDevice {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The device's unique ID when the codes were verified.
-    #[prost(string, tag = "2")]
-    pub id: String,
-    /// Name of the assigned user, or empty for the root user.
-    #[prost(string, tag = "3")]
-    pub user: String,
-    /// Time step of the second of two consecutive codes.
-    #[prost(uint64, tag = "4")]
-    pub step: u64,
-}
-
-/// Unassigns an MFA device from its user.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct DeactivateMfaDevice {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Name of the assigned user, or empty for the root user.
-    #[prost(string, tag = "2")]
-    pub user: String,
-}
-
-/// Consumes a code from the caller's own MFA device.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct UseMfaCode {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The device's unique ID when the code was verified.
-    #[prost(string, tag = "2")]
-    pub id: String,
-    /// Time step of the code.
-    #[prost(uint64, tag = "3")]
-    pub step: u64,
-}
-
-/// Changes the caller's own password.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ChangePassword {
-    /// The caller's user name.
-    #[prost(string, tag = "1")]
-    pub user: String,
-    /// The stored hash that the old password was verified against.
-    #[prost(string, tag = "2")]
-    pub old_hash: String,
-    /// Hash of the new password.
-    #[prost(string, tag = "3")]
-    pub hash: String,
+messages! {
+    /// A virtual MFA device or a hardware token.
+    MfaDevice {
+        /// The TOTP seed, sealed with a cluster key and bound to the device's ARN.
+        sealed_seed: Vec<u8> = (bytes = "vec", tag = "1");
+        /// Lowercase name of the assigned user. Empty for the root user, and `None` if unassigned.
+        user: Option<String> = (string, optional, tag = "2");
+        /// Time the device was enabled, in milliseconds since the Unix epoch.
+        enabled: u64 = (uint64, tag = "3");
+        /// Time step of the last code used.
+        last_step: u64 = (uint64, tag = "4");
+        /// Number of steps by which the device's clock is ahead.
+        drift: i64 = (sint64, tag = "5");
+    }
 }
 
 /// Returns the time step that contains `time`, in milliseconds since the Unix epoch.
@@ -171,45 +87,6 @@ pub fn hardware_serial(name: &str) -> Option<&str> {
     let (prefix, serial) = name.split_at_checked(HARDWARE_PREFIX.len())?;
     // Resource lookups are case-insensitive, so the prefix check must be too.
     (prefix.eq_ignore_ascii_case(HARDWARE_PREFIX) && is_hardware_serial(serial)).then_some(serial)
-}
-
-impl AccountState {
-    /// Returns a device's serial number: the number on a hardware token, or a virtual device's ARN.
-    pub fn mfa_serial(&self, device: &Resource) -> String {
-        hardware_serial(&device.name).map_or_else(|| self.mfa_arn(device), str::to_owned)
-    }
-
-    /// Returns a device's ARN. The sealed seed is bound to this ARN, and therefore to this account.
-    pub fn mfa_arn(&self, device: &Resource) -> String {
-        ResourceKind::MfaDevice.arn(self, &device.path, &device.name)
-    }
-
-    /// Returns the device with the given serial number.
-    pub fn mfa_device(&self, serial: &str) -> Option<(&Resource, &MfaDevice)> {
-        let hardware = hardware_name(serial);
-        let name = hardware.as_deref().or_else(|| Some(serial.split_once(":mfa/")?.1))?;
-        let resource = &self.resource(ResourceKind::MfaDevice, name)?.value;
-        let device = as_mfa_device(resource).filter(|_| self.mfa_serial(resource) == serial)?;
-        Some((resource, device))
-    }
-
-    /// Returns all devices, ordered by name.
-    pub fn mfa_devices(&self) -> impl Iterator<Item = (&Resource, &MfaDevice)> {
-        self.resources(ResourceKind::MfaDevice)
-            .filter_map(|r| Some((&r.value, as_mfa_device(&r.value)?)))
-    }
-
-    /// Returns a user's devices. An empty name means the root user.
-    pub fn mfa_devices_of(&self, user: &str) -> impl Iterator<Item = (&Resource, &MfaDevice)> {
-        let user: Arc<str> = user.to_ascii_lowercase().into();
-        let from = (Arc::clone(&user), Arc::default());
-        let names = self.indexes.mfa_devices.range(from..).take_while(move |(u, _)| *u == user);
-        names.filter_map(|(_, name)| {
-            let key = (ResourceKind::MfaDevice, Arc::clone(name));
-            let resource = &self.resources.get(&key)?.value;
-            Some((resource, as_mfa_device(resource)?))
-        })
-    }
 }
 
 #[cfg(test)]

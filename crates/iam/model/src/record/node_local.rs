@@ -1,9 +1,19 @@
-//! Values of node-local records. These are Protobuf messages, and fields are only ever added.
+//! Records that any node can write without consensus, even while partitioned: quarantines, session
+//! revocations and last-used times.
+//!
+//! A record's key includes the node and incarnation that wrote it, so every key has a single writer
+//! and the newest record for a key wins. The cluster-wide value is the join over all writers,
+//! computed by `NodeLocalState` as records arrive: the union of the quarantines, and each
+//! writer's latest time.
+//!
+//! Lifting a quarantine is not a node-local write. It is a command in the account's Raft group that
+//! names the quarantines to lift. Quarantines and lifts form a two-phase set
+//! (`active_quarantines`), so their arrival order does not matter.
+
+pub(crate) mod checkpoint;
+pub(crate) mod key;
 
 use prost::Message;
-use tidegate_policy::PrincipalKind;
-
-use crate::{CallerRef, ResolvedCaller};
 
 /// Maximum tolerated clock skew between nodes, in milliseconds.
 ///
@@ -120,98 +130,19 @@ pub fn last_access_key(entity: &str, service: &str, action: Option<&str>) -> Str
     }
 }
 
-/// A record that a quarantine was lifted. It is written by the account's Raft group.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Lift {
-    /// The quarantine's original expiry. The record must be kept at least until then.
-    #[prost(uint64, tag = "1")]
-    pub until: u64,
-    /// Time of the lift, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "2")]
-    pub time: u64,
-    /// The access key that signed the lift request.
-    #[prost(string, tag = "3")]
-    pub access_key: String,
-}
-
-/// A caller or principal to check against quarantines.
-#[derive(Clone, Copy, Debug)]
-pub struct QuarantineSubject<'a> {
-    pub account: u64,
-    pub is_root: bool,
-    /// Unique ID of the user or role, or empty for the root user.
-    pub entity: &'a str,
-    /// The access key that signed the request, or empty when checking a principal.
-    pub access_key: &'a str,
-    /// The principals and access keys that the session derives from.
-    pub lineage: &'a [String],
-}
-
-/// The root user's entry in a lineage.
-const ROOT_IN_LINEAGE: &str = "root";
-
-impl<'a> QuarantineSubject<'a> {
-    /// Creates a subject from a resolved caller.
-    pub fn from_caller(reference: &'a CallerRef, resolved: &'a ResolvedCaller) -> Self {
-        Self {
-            account: reference.account,
-            is_root: is_root(resolved),
-            entity: &resolved.principal.entity_id,
-            access_key: &reference.access_key,
-            lineage: &reference.lineage,
-        }
-    }
-
-    /// Creates a subject for a principal, independent of any credential.
-    pub fn from_principal(account: u64, resolved: &'a ResolvedCaller) -> Self {
-        let entity = &resolved.principal.entity_id;
-        Self { account, is_root: is_root(resolved), entity, access_key: "", lineage: &[] }
-    }
-
-    /// Returns the lineage of a session created by this subject.
-    pub fn child_lineage(&self) -> Vec<String> {
-        let own = if self.is_root { ROOT_IN_LINEAGE } else { self.entity };
-        let own = [own, self.access_key].map(str::to_owned);
-        let mut lineage: Vec<String> = self.lineage.iter().cloned().chain(own).collect();
-        lineage.sort();
-        lineage.dedup();
-        lineage
-    }
-
-    fn matches_id(&self, id: &str) -> bool {
-        self.entity == id || self.access_key == id || self.lineage.iter().any(|l| l == id)
-    }
-}
-
-fn is_root(resolved: &ResolvedCaller) -> bool {
-    resolved.principal.kind == PrincipalKind::Root
-}
-
-impl Target {
-    /// Returns `true` if `subject` is the target or a session derived from it.
-    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
-        match self.kind {
-            target_kind::ACCOUNT => true,
-            target_kind::ROOT_IN_LINEAGE => {
-                subject.is_root || subject.lineage.iter().any(|l| l == ROOT_IN_LINEAGE)
-            }
-            target_kind::PRINCIPAL | target_kind::ACCESS_KEY => {
-                !self.id.is_empty() && subject.matches_id(&self.id)
-            }
-            // A target kind from a newer build matches nothing.
-            _ => false,
-        }
+messages! {
+    /// A record that a quarantine was lifted. It is written by the account's Raft group.
+    Lift {
+        /// The quarantine's original expiry. The record must be kept at least until then.
+        until: u64 = (uint64, tag = "1");
+        /// Time of the lift, in milliseconds since the Unix epoch.
+        time: u64 = (uint64, tag = "2");
+        /// The access key that signed the lift request.
+        access_key: String = (string, tag = "3");
     }
 }
 
 impl Quarantine {
-    /// Returns `true` if the quarantine applies to `subject` while it is active.
-    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
-        self.account == subject.account
-            && !(self.excludes_root && subject.is_root)
-            && self.target.as_ref().is_some_and(|t| t.covers(subject))
-    }
-
     /// Returns `true` if the quarantine is in effect at `now`, by the local clock.
     ///
     /// One whose issue time is more than the maximum duration in the future is not in effect yet.

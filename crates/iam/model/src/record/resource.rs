@@ -4,27 +4,30 @@
 //! They all share one record type. Adding a kind takes a [`ResourceBody`] variant, an entry in the
 //! kind table and its validation rules.
 
-mod credentials;
-mod instance;
-mod password;
-mod service_definition;
-mod sink;
+pub(crate) mod credentials;
+pub(crate) mod sink;
 
-use prost::{Message, Oneof};
+use prost::Oneof;
 
-use crate::{AccountState, Quota, compliance::reviews, mfa::MfaDevice, record::Tag, sign_in};
-
-pub use crate::command::{ChangeResource, ChangeTags};
-pub use credentials::{
-    AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
-    ServiceCredential, SigningCertificate, SshPublicKey, TokenPreferences, owned_name,
-    split_owned_name,
+use self::{
+    credentials::{
+        AccessReport, AccountProperties, CredentialReport, RoleDeletion, ServerCertificate,
+        ServiceCredential, SigningCertificate, SshPublicKey, TokenPreferences,
+    },
+    sink::AuditSink,
 };
-pub(crate) use instance::instance_entity_id;
-pub use instance::{EC2, instance_role, trusts_service};
-pub use password::PasswordState;
-pub use service_definition::StoredDefinition;
-pub use sink::{AuditSink, DELETED_SINKS_MAX, SINK_GRACE_MILLIS, SinkDeletion, deleted_sink_name};
+use super::{
+    Tag,
+    compliance::{
+        DeletedUser,
+        controls::ControlSettings,
+        exceptions::{EXCEPTIONS_MAX, Exception},
+        reviews::{Item, Review, Schedule},
+    },
+    mfa::MfaDevice,
+    sign_in::{SignInProvider, SignInRules, SignInSession, SignInState, UsedAssertion},
+};
+use crate::{Quota, SERVICE_CREDENTIALS_MAX, SIGNING_CERTIFICATES_MAX, SSH_KEYS_MAX, TASKS_MAX};
 
 /// The kind of a [`Resource`]. The numbers are stored and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,21 +76,21 @@ pub enum ResourceKind {
     ControlSettings = 92,
     /// See [`crate::compliance::Exception`].
     ControlException = 93,
-    /// See [`sign_in::SignInState`].
+    /// See `sign_in::SignInState`.
     SignInState = 80,
-    /// See [`sign_in::SignInSession`].
+    /// See `sign_in::SignInSession`.
     SignInSession = 81,
-    /// See [`sign_in::SignInRules`].
+    /// See `sign_in::SignInRules`.
     SignInRules = 82,
-    /// See [`sign_in::SignInProvider`].
+    /// See `sign_in::SignInProvider`.
     SignInProvider = 83,
-    /// See [`sign_in::UsedAssertion`].
+    /// See `sign_in::UsedAssertion`.
     UsedAssertion = 84,
-    /// See [`reviews::Review`].
+    /// See `reviews::Review`.
     AccessReview = 98,
-    /// See [`reviews::Item`].
+    /// See `reviews::Item`.
     ReviewItem = 99,
-    /// See [`reviews::Schedule`].
+    /// See `reviews::Schedule`.
     ReviewSchedule = 100,
 }
 
@@ -164,20 +167,16 @@ impl ResourceKind {
                 Quota::SERVER_CERTIFICATES.name_and_default(),
             ),
             Self::SigningCertificate => {
-                info("Certificate", "", ("CertificatesPerUser", crate::SIGNING_CERTIFICATES_MAX))
+                info("Certificate", "", ("CertificatesPerUser", SIGNING_CERTIFICATES_MAX))
             }
-            Self::SshPublicKey => {
-                info("Public Key", "", ("SSHPublicKeysPerUser", crate::SSH_KEYS_MAX))
-            }
+            Self::SshPublicKey => info("Public Key", "", ("SSHPublicKeysPerUser", SSH_KEYS_MAX)),
             Self::ServiceCredential => info(
                 "Service Specific Credential",
                 "",
-                ("ServiceSpecificCredentialsPerUser", crate::SERVICE_CREDENTIALS_MAX),
+                ("ServiceSpecificCredentialsPerUser", SERVICE_CREDENTIALS_MAX),
             ),
-            Self::RoleDeletion => {
-                info("Deletion Task", "", ("RoleDeletionsPerAccount", crate::TASKS_MAX))
-            }
-            Self::AccessReport => info("Job", "", ("AccessReportsPerAccount", crate::TASKS_MAX)),
+            Self::RoleDeletion => info("Deletion Task", "", ("RoleDeletionsPerAccount", TASKS_MAX)),
+            Self::AccessReport => info("Job", "", ("AccessReportsPerAccount", TASKS_MAX)),
             Self::AccountProperties => {
                 info("Account Properties", "", ("AccountPropertiesPerAccount", 1))
             }
@@ -190,7 +189,7 @@ impl ResourceKind {
             Self::SignInState | Self::SignInRules => info("Sign-in", "", ("", usize::MAX)),
             Self::ControlSettings => info("Controls", "", ("ControlSettingsPerAccount", 1)),
             Self::ControlException => {
-                info("Exception", "", ("ExceptionsPerAccount", crate::compliance::EXCEPTIONS_MAX))
+                info("Exception", "", ("ExceptionsPerAccount", EXCEPTIONS_MAX))
             }
             Self::SignInSession => info("Session", "", ("SignInSessionsPerAccount", 10_000)),
             Self::SignInProvider => info("Provider", "", ("SignInProvidersPerAccount", 20)),
@@ -219,66 +218,11 @@ impl ResourceKind {
         self.info().title
     }
 
-    /// Returns the ARN of a resource of this kind.
-    ///
-    /// Kinds without their own ARN use that of the owning user, or `*`. For an instance, `path` is
-    /// its region.
-    pub fn arn(self, account: &AccountState, path: &str, name: &str) -> String {
-        let path = if path.is_empty() { "/" } else { path };
-        match self {
-            Self::AccountAlias
-            | Self::PasswordPolicy
-            | Self::DeletedUser
-            | Self::RoleDeletion
-            | Self::AccessReport
-            | Self::ControlSettings
-            | Self::ControlException
-            | Self::AccountProperties
-            | Self::TokenPreferences
-            | Self::AuditSink
-            | Self::SignInState
-            | Self::SignInSession
-            | Self::SignInRules
-            | Self::SignInProvider
-            | Self::UsedAssertion
-            | Self::AccessReview
-            | Self::ReviewItem
-            | Self::ReviewSchedule
-            | Self::CredentialReport => "*".to_owned(),
-            Self::SigningCertificate | Self::SshPublicKey | Self::ServiceCredential => {
-                credentials::owner_arn(account, name)
-            }
-            Self::LoginProfile => {
-                let path = account.user(name).map_or("/", |u| u.value.path.as_str());
-                account.arn(crate::EntityKind::User, path, name)
-            }
-            Self::Instance => instance::arn(account, path, name),
-            // Policies can name only AWS's own resource types in `iam` ARNs.
-            Self::ServiceDefinition => {
-                format!("arn:{}:tidegate::{}:service/{name}", account.partition(), account.id())
-            }
-            Self::InstanceProfile
-            | Self::OidcProvider
-            | Self::SamlProvider
-            | Self::MfaDevice
-            | Self::ServerCertificate => {
-                let (partition, resource_type) = (account.partition(), self.info().arn);
-                format!("arn:{partition}:iam::{}:{resource_type}{path}{name}", account.id())
-            }
-        }
+    /// Returns the resource type in ARNs, or an empty string if the kind has none.
+    pub(crate) fn arn_type(self) -> &'static str {
+        self.info().arn
     }
 }
-
-macro_rules! messages {
-    ($(
-        $(#[$doc:meta])*
-        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
-    )*) => {
-        $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
-        pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
-    };
-}
-pub(crate) use messages;
 
 messages! {
     /// The stored record of a resource.
@@ -301,11 +245,13 @@ messages! {
         /// [`crate::record::AccessKey::creators`].
         creators: Vec<String> = (string, repeated, tag = "190");
     }
+
     /// The body of a [`ResourceKind::InstanceProfile`].
     InstanceProfile {
         /// Lowercase name of the role, or empty for none.
         role: String = (string, tag = "1");
     }
+
     /// The body of a [`ResourceKind::OidcProvider`].
     OidcProvider {
         /// Accepted audiences.
@@ -313,6 +259,7 @@ messages! {
         /// SHA-1 fingerprints of certificates, in hexadecimal.
         thumbprints: Vec<String> = (string, repeated, tag = "2");
     }
+
     /// The body of a [`ResourceKind::SamlProvider`].
     SamlProvider {
         /// The metadata document, compressed with DEFLATE. Real documents do not fit in a Raft log
@@ -321,11 +268,13 @@ messages! {
         /// Expiry of the metadata, in milliseconds since the Unix epoch.
         valid_until: u64 = (uint64, tag = "2");
     }
+
     /// The body of a [`ResourceKind::AccountAlias`].
     AccountAlias {
         /// Directory log index at which the alias was reserved.
         reserved: u64 = (uint64, tag = "1");
     }
+
     /// The body of a [`ResourceKind::PasswordPolicy`]. A value of 0 means no requirement.
     PasswordPolicy {
         /// Minimum length.
@@ -347,6 +296,7 @@ messages! {
         /// Prevents users from changing their own expired password.
         hard_expiry: Option<bool> = (bool, optional, tag = "9");
     }
+
     /// The body of a [`ResourceKind::LoginProfile`]. The resource name is the user name.
     LoginProfile {
         /// The password hash, including its algorithm and parameters.
@@ -360,6 +310,7 @@ messages! {
         /// policy can require.
         previous: Vec<String> = (string, repeated, tag = "4");
     }
+
     /// The body of a [`ResourceKind::Instance`]. The resource name is the instance ID (`i-...`).
     Instance {
         /// Lowercase name of the instance profile, or empty if `role` is set.
@@ -373,13 +324,11 @@ messages! {
         /// the same name. Empty in a command.
         entity_id: String = (string, tag = "190");
     }
-    /// Changes an IAM group's name or path.
-    UpdateGroup {
-        name: String = (string, tag = "1");
-        /// New name, or empty to keep the current one.
-        new_name: String = (string, tag = "2");
-        /// New path, or empty to keep the current one.
-        new_path: String = (string, tag = "3");
+
+    /// The body of a [`ResourceKind::ServiceDefinition`]. The resource name is the service prefix.
+    StoredDefinition {
+        /// The JSON document, as it was submitted.
+        document: String = (string, tag = "1");
     }
 }
 
@@ -399,7 +348,7 @@ pub enum ResourceBody {
     #[prost(message, tag = "21")]
     LoginProfile(LoginProfile),
     #[prost(message, tag = "90")]
-    DeletedUser(crate::compliance::DeletedUser),
+    DeletedUser(DeletedUser),
     #[prost(message, tag = "50")]
     ServerCertificate(ServerCertificate),
     #[prost(message, tag = "51")]
@@ -427,25 +376,25 @@ pub enum ResourceBody {
     #[prost(message, tag = "71")]
     ServiceDefinition(StoredDefinition),
     #[prost(message, tag = "92")]
-    ControlSettings(Box<crate::compliance::ControlSettings>),
+    ControlSettings(Box<ControlSettings>),
     #[prost(message, tag = "93")]
-    ControlException(Box<crate::compliance::Exception>),
+    ControlException(Box<Exception>),
     #[prost(message, tag = "80")]
-    SignInState(Box<sign_in::SignInState>),
+    SignInState(Box<SignInState>),
     #[prost(message, tag = "81")]
-    SignInSession(Box<sign_in::SignInSession>),
+    SignInSession(Box<SignInSession>),
     #[prost(message, tag = "82")]
-    SignInRules(sign_in::SignInRules),
+    SignInRules(SignInRules),
     #[prost(message, tag = "83")]
-    SignInProvider(Box<sign_in::SignInProvider>),
+    SignInProvider(Box<SignInProvider>),
     #[prost(message, tag = "84")]
-    UsedAssertion(sign_in::UsedAssertion),
+    UsedAssertion(UsedAssertion),
     #[prost(message, tag = "98")]
-    AccessReview(Box<reviews::Review>),
+    AccessReview(Box<Review>),
     #[prost(message, tag = "99")]
-    ReviewItem(Box<reviews::Item>),
+    ReviewItem(Box<Item>),
     #[prost(message, tag = "100")]
-    ReviewSchedule(reviews::Schedule),
+    ReviewSchedule(Schedule),
 }
 
 impl ResourceBody {
@@ -498,65 +447,12 @@ impl ResourceBody {
     }
 }
 
-/// An operation on a resource.
-#[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum ResourceChange {
-    #[prost(message, tag = "16")]
-    Create(Resource),
-    /// Updates the fields that the body specifies and keeps the rest.
-    #[prost(message, tag = "17")]
-    Update(Resource),
-    #[prost(bool, tag = "18")]
-    Delete(bool),
-    /// Adds a role or client ID.
-    #[prost(string, tag = "19")]
-    Add(String),
-    /// Removes a role or client ID.
-    #[prost(string, tag = "20")]
-    Remove(String),
-}
-
-/// Returns the action that a resource change requires. The `iam:` prefix is omitted. An empty
-/// string means that only the cluster itself can make the change.
-pub(crate) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'static str {
-    match (kind, change) {
-        (ResourceKind::InstanceProfile, ResourceChange::Create(_)) => "CreateInstanceProfile",
-        (ResourceKind::InstanceProfile, ResourceChange::Add(_)) => "AddRoleToInstanceProfile",
-        (ResourceKind::InstanceProfile, ResourceChange::Remove(_)) => {
-            "RemoveRoleFromInstanceProfile"
+impl StoredDefinition {
+    /// Returns the document of `resource`, or `None` if it is not a service definition.
+    pub fn document_of(resource: &Resource) -> Option<&str> {
+        match &resource.body {
+            Some(ResourceBody::ServiceDefinition(stored)) => Some(&stored.document),
+            _ => None,
         }
-        (ResourceKind::InstanceProfile, _) => "DeleteInstanceProfile",
-        (ResourceKind::OidcProvider, ResourceChange::Create(_)) => "CreateOpenIDConnectProvider",
-        (ResourceKind::OidcProvider, ResourceChange::Update(_)) => {
-            "UpdateOpenIDConnectProviderThumbprint"
-        }
-        (ResourceKind::OidcProvider, ResourceChange::Add(_)) => {
-            "AddClientIDToOpenIDConnectProvider"
-        }
-        (ResourceKind::OidcProvider, ResourceChange::Remove(_)) => {
-            "RemoveClientIDFromOpenIDConnectProvider"
-        }
-        (ResourceKind::OidcProvider, _) => "DeleteOpenIDConnectProvider",
-        (ResourceKind::SamlProvider, ResourceChange::Create(_)) => "CreateSAMLProvider",
-        (ResourceKind::SamlProvider, ResourceChange::Update(_)) => "UpdateSAMLProvider",
-        (ResourceKind::SamlProvider, _) => "DeleteSAMLProvider",
-        (ResourceKind::AccountAlias, ResourceChange::Create(_)) => "CreateAccountAlias",
-        (ResourceKind::AccountAlias, _) => "DeleteAccountAlias",
-        (ResourceKind::PasswordPolicy, ResourceChange::Delete(_)) => "DeleteAccountPasswordPolicy",
-        (ResourceKind::PasswordPolicy, _) => "UpdateAccountPasswordPolicy",
-        (ResourceKind::LoginProfile, ResourceChange::Create(_)) => "CreateLoginProfile",
-        (ResourceKind::LoginProfile, ResourceChange::Update(_)) => "UpdateLoginProfile",
-        (ResourceKind::LoginProfile, _) => "DeleteLoginProfile",
-        (ResourceKind::Instance, ResourceChange::Create(_)) => "tidegate:RegisterInstance",
-        (ResourceKind::Instance, _) => "tidegate:DeregisterInstance",
-        (ResourceKind::AuditSink, ResourceChange::Create(_)) => "tidegate:CreateSink",
-        (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
-        (ResourceKind::ServiceDefinition, ResourceChange::Delete(_)) => {
-            "tidegate:DeleteServiceDefinition"
-        }
-        (ResourceKind::ServiceDefinition, _) => "tidegate:PutServiceDefinition",
-        (ResourceKind::MfaDevice, ResourceChange::Create(_)) => "CreateVirtualMFADevice",
-        (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",
-        (kind, change) => credentials::required_action(kind, change),
     }
 }

@@ -1,11 +1,29 @@
-//! Stored sign-in state. All times are in milliseconds since the Unix epoch.
+//! Stored sign-in state: passwords, passkeys, lockouts and sessions. All times are in milliseconds
+//! since the Unix epoch.
+//!
+//! This state is part of the account, so the Raft log orders all sign-in attempts. A session's
+//! credentials name the session in their lineage. Deleting its record invalidates them, along with
+//! every session derived from them. See `docs/adr/0019-commit-sign-in-attempts-through-raft.md`.
 
-use prost::Message;
+pub(crate) mod lockout;
+pub(crate) mod refresh;
 
-use super::Lockout;
-use crate::resource::LoginProfile;
+use self::lockout::Lockout;
+use super::resource::{LoginProfile, credentials::owned_name};
 
-crate::resource::messages! {
+/// Maximum lifetime of a sign-in and its sessions, in milliseconds.
+pub const SIGN_IN_SESSION_MILLIS_MAX: u64 = 12 * 3_600_000;
+/// Milliseconds for which a sign-in counts as recent. Also the lifetime of tickets, challenges and
+/// authorization codes.
+pub const FRESH_MILLIS: u64 = 5 * 60_000;
+/// One day in milliseconds, which is the waiting period for root user recovery.
+pub const DAY_MILLIS: u64 = 86_400_000;
+/// Maximum length of the root user's reason for signing in.
+pub const SIGN_IN_REASON_CHARS_MAX: usize = 256;
+/// Prefix of the lineage entry that names a sign-in session.
+const LINEAGE_PREFIX: &str = "signin:";
+
+messages! {
     /// The sign-in state of a user or the root user. The resource name is the unique ID, or `root`.
     SignInState {
         lockout: Lockout = (message, required, tag = "1");
@@ -31,6 +49,7 @@ crate::resource::messages! {
         /// The lineage of the caller who set the root user's password.
         password_creators: Vec<String> = (string, repeated, tag = "11");
     }
+
     /// A sign-in that has completed some of its steps.
     PendingSignIn {
         /// The hash of the browser's ticket.
@@ -48,6 +67,7 @@ crate::resource::messages! {
         /// The root user's reason for signing in, once it has been given.
         reason: String = (string, tag = "7");
     }
+
     /// A `WebAuthn` credential.
     Passkey {
         /// A short hash of the credential ID.
@@ -67,6 +87,7 @@ crate::resource::messages! {
         /// The lineage of the caller who added it.
         creators: Vec<String> = (string, repeated, tag = "8");
     }
+
     /// A root user recovery, started by a signed admin command.
     RootRecovery {
         /// Timestamp in the signed command. It must increase with each command, which prevents
@@ -77,6 +98,7 @@ crate::resource::messages! {
         /// End of the waiting period.
         due: u64 = (uint64, tag = "3");
     }
+
     /// A sign-in session. The resource name is `ENTITY/ID`.
     SignInSession {
         /// The access key ID shared by all of the session's credentials. A brokered session's
@@ -114,6 +136,7 @@ crate::resource::messages! {
         /// including their own. Empty for all other sessions.
         lineage: Vec<String> = (string, repeated, tag = "20");
     }
+
     /// The OAuth authorization code or refresh token of a CLI session.
     CliGrant {
         /// The OAuth client ID.
@@ -133,11 +156,13 @@ crate::resource::messages! {
         /// The last token response, encrypted with the previous refresh token.
         last_response: Vec<u8> = (bytes = "vec", tag = "8");
     }
+
     /// The account's sign-in rules. The resource name is the account ID.
     SignInRules {
         /// `true` for `pci`, `false` for `modern`.
         is_pci: bool = (bool, tag = "1");
     }
+
     /// An identity provider that users can sign in with.
     SignInProvider {
         /// The ARN of its OIDC or SAML provider in IAM.
@@ -156,10 +181,76 @@ crate::resource::messages! {
         /// SAML: `true` to accept unsolicited responses, which the provider initiates.
         allows_unsolicited: bool = (bool, tag = "7");
     }
+
     /// An assertion or ID token that has been used to create a session. The resource name is
     /// `SUBJECT/ID`, both hashed.
     UsedAssertion {
         /// Time after which every node rejects it as expired, so the record can be deleted.
         expires: u64 = (uint64, tag = "1");
     }
+}
+
+impl SignInSession {
+    /// Returns the session's resource name.
+    pub fn name(&self) -> String {
+        owned_name(&self.entity, &self.id)
+    }
+
+    /// Returns the session's entry in the lineage of its credentials. It avoids `/`, which marks
+    /// another account in a lineage.
+    pub fn lineage_entry(&self) -> String {
+        format!("{LINEAGE_PREFIX}{}:{}", self.entity, self.id)
+    }
+
+    /// Returns `true` if the session uses existing temporary credentials, which an identity broker
+    /// presented at the federation endpoint. They stay valid after the session has ended.
+    pub fn is_brokered(&self) -> bool {
+        !self.lineage.is_empty()
+    }
+
+    /// Returns `true` if both sessions belong to the same user.
+    pub fn has_same_owner(&self, other: &Self) -> bool {
+        (&self.entity, &self.provider, &self.subject, self.is_brokered())
+            == (&other.entity, &other.provider, &other.subject, other.is_brokered())
+    }
+
+    /// Returns `true` unless the session, or its unredeemed authorization code, has expired.
+    pub fn is_active(&self, now: u64) -> bool {
+        let is_unclaimed =
+            |grant: &CliGrant| grant.key.is_empty() && now >= grant.rotated + FRESH_MILLIS;
+        now < self.expires && !self.grant.as_ref().is_some_and(is_unclaimed)
+    }
+
+    /// Returns `true` if the sign-in is recent enough to change authentication factors.
+    pub fn is_fresh(&self, now: u64) -> bool {
+        now < self.authenticated.saturating_add(FRESH_MILLIS)
+    }
+}
+
+impl RootRecovery {
+    /// Returns `true` during the waiting period and for one week after it, unless the recovery was
+    /// used or canceled.
+    pub fn is_open(&self, now: u64) -> bool {
+        !self.code.is_empty() && now < self.due.saturating_add(7 * DAY_MILLIS)
+    }
+}
+
+impl SignInState {
+    /// Returns `true` if the user has signed in from the device with this cookie hash.
+    pub fn is_known_device(&self, device: &[u8]) -> bool {
+        self.devices.iter().any(|known| known == device)
+    }
+
+    /// Returns the unexpired pending sign-in with this ticket hash.
+    pub fn pending_sign_in(&self, ticket: &[u8], now: u64) -> Option<&PendingSignIn> {
+        self.pending.iter().find(|p| p.ticket == ticket && now < p.time + FRESH_MILLIS)
+    }
+}
+
+/// Returns the resource name of the sign-in session that a lineage derives from.
+pub fn sign_in_session_name(lineage: &[String]) -> Option<String> {
+    lineage
+        .iter()
+        .find_map(|entry| entry.strip_prefix(LINEAGE_PREFIX))
+        .map(|name| name.replace(':', "/"))
 }

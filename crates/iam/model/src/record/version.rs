@@ -12,10 +12,19 @@
 //! same bytes.
 
 use bytes::{Bytes, BytesMut};
-use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
+use prost::{
+    Message,
+    encoding::{DecodeContext, WireType, decode_key, skip_field},
+};
 
-use crate::{Key, federation, node_local, record, resource};
+use super::{
+    AccessKey, Account, AccountPlacement, Cluster, Group, InlinePolicy, Node, Placement, Policy,
+    Role, User,
+    federation::Outbound,
+    node_local::{Lift, Quarantine, SessionRevocation},
+    resource::Resource,
+};
+use crate::{Key, record};
 
 /// The highest version that a production node announces and applies.
 pub const APPLY_VERSION: u32 = 1;
@@ -28,32 +37,6 @@ pub const TEST_VERSION: u32 = APPLY_VERSION + 1;
 
 /// The observable effect of [`TEST_VERSION`].
 pub const TEST_VERSION_PREFIX: &str = "test-version:";
-
-/// Raises a Raft group's apply version. The cluster itself proposes this once every voter supports
-/// the version.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct RaiseVersion {
-    /// The new version, which must be the next one.
-    #[prost(uint32, tag = "1")]
-    pub version: u32,
-}
-
-/// A node's report of its own capabilities.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct AnnounceNode {
-    #[prost(uint64, tag = "1")]
-    pub node: u64,
-    /// The highest apply version that the node supports.
-    #[prost(uint32, tag = "2")]
-    pub apply_version_max: u32,
-    /// IDs of the node's sealing keys, newest first.
-    #[prost(fixed32, repeated, tag = "3")]
-    pub sealing_keys: Vec<u32>,
-    /// Set by a standby: its proof that it has the sealing key in use. The leader verifies it
-    /// before proposing the command.
-    #[prost(bytes = "vec", tag = "4")]
-    pub standby_proof: Vec<u8>,
-}
 
 /// Splits an encoded message into its top-level fields, as numbers and raw bytes. Returns `None` if
 /// it is malformed.
@@ -86,23 +69,23 @@ fn unknown_fields<M: Message + Default>(bytes: &[u8]) -> Option<Vec<u8>> {
 pub fn preserve_unknown_fields(key: &[u8], old: &[u8], new: Bytes) -> Bytes {
     let Some((_, key)) = Key::decode_at(key) else { return new };
     let unknown = match key {
-        Key::Account(_) => unknown_fields::<record::Account>(old),
-        Key::User(..) => unknown_fields::<record::User>(old),
-        Key::Group(..) => unknown_fields::<record::Group>(old),
-        Key::Role(..) => unknown_fields::<record::Role>(old),
-        Key::Policy(..) => unknown_fields::<record::Policy>(old),
+        Key::Account(_) => unknown_fields::<Account>(old),
+        Key::User(..) => unknown_fields::<User>(old),
+        Key::Group(..) => unknown_fields::<Group>(old),
+        Key::Role(..) => unknown_fields::<Role>(old),
+        Key::Policy(..) => unknown_fields::<Policy>(old),
         Key::PolicyVersion(..) => unknown_fields::<record::PolicyVersion>(old),
-        Key::Inline(..) => unknown_fields::<record::InlinePolicy>(old),
-        Key::AccessKey(..) => unknown_fields::<record::AccessKey>(old),
-        Key::Resource(..) => unknown_fields::<resource::Resource>(old),
-        Key::Outbound(_) => unknown_fields::<federation::Outbound>(old),
-        Key::ImportedQuarantine(..) => unknown_fields::<node_local::Quarantine>(old),
-        Key::Lift(..) => unknown_fields::<node_local::Lift>(old),
-        Key::SessionRevocation(..) => unknown_fields::<node_local::SessionRevocation>(old),
-        Key::Cluster => unknown_fields::<record::Cluster>(old),
-        Key::Node(_) => unknown_fields::<record::Node>(old),
-        Key::Placement(_) => unknown_fields::<record::Placement>(old),
-        Key::AccountPlacement(_) => unknown_fields::<record::AccountPlacement>(old),
+        Key::Inline(..) => unknown_fields::<InlinePolicy>(old),
+        Key::AccessKey(..) => unknown_fields::<AccessKey>(old),
+        Key::Resource(..) => unknown_fields::<Resource>(old),
+        Key::Outbound(_) => unknown_fields::<Outbound>(old),
+        Key::ImportedQuarantine(..) => unknown_fields::<Quarantine>(old),
+        Key::Lift(..) => unknown_fields::<Lift>(old),
+        Key::SessionRevocation(..) => unknown_fields::<SessionRevocation>(old),
+        Key::Cluster => unknown_fields::<Cluster>(old),
+        Key::Node(_) => unknown_fields::<Node>(old),
+        Key::Placement(_) => unknown_fields::<Placement>(old),
+        Key::AccountPlacement(_) => unknown_fields::<AccountPlacement>(old),
         _ => None,
     };
     match unknown {
@@ -141,7 +124,7 @@ mod tests {
             numbers: vec![1, 300],
         };
         let key = Key::User(7, "ada".to_owned()).encode();
-        let mut user = record::User::decode(&*newer.encode_to_vec()).unwrap();
+        let mut user = User::decode(&*newer.encode_to_vec()).unwrap();
         user.path = "/moved/".to_owned();
         let preserved =
             preserve_unknown_fields(&key, &newer.encode_to_vec(), user.encode_to_vec().into());

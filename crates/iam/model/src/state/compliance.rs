@@ -1,17 +1,37 @@
-//! Finds the administrators who can authenticate, so that no change locks out the last one.
+//! Determines who is subject to an account's controls, and which administrators can still
+//! authenticate, so that no change locks out the last one.
+//!
+//! Nothing is stored when a key or an exception expires. Each request is evaluated against the
+//! clock, so these controls also hold in a partitioned region. Methods that take [`Controls`] can
+//! be used to preview values that are not in effect yet.
 //!
 //! Only two controls prevent authentication: the maximum key age and the ban on sign-in by service
 //! users. Users who lack a required second factor enroll when they sign in.
 
-use super::{Control, Controls, UserStatus};
+pub(crate) mod reviews;
+mod user_status;
+
+use std::{collections::BTreeSet, sync::Arc};
+
 use crate::{
-    AccountState,
-    node_local::ROOT_ENTITY,
-    record::{AccessKey, User},
+    AccountState, CallerRef, EntityKind, Rejection, RejectionKind, ResourceKind,
+    record::{
+        AccessKey, ControlMinimum, Controls, User, UserStatus,
+        compliance::{
+            controls::{Control, ControlSettings, tag_requires_mfa},
+            exceptions::{Exception, name_prefix},
+            lineage_user,
+        },
+        node_local::ROOT_ENTITY,
+        resource::ResourceBody,
+        sign_in::SignInSession,
+    },
 };
 
 /// A credential counts only if it stays valid for long enough to replace it.
 const MARGIN_MILLIS: u64 = 3_600_000;
+
+const KIND: ResourceKind = ResourceKind::ControlException;
 
 /// Determines who can authenticate at a given time, optionally after a proposed change.
 #[derive(Clone, Copy)]
@@ -114,5 +134,188 @@ impl AccountState {
     pub fn remaining_administrators(&self, now: u64) -> Vec<&User> {
         let check = LockoutCheck::new(self, now);
         if check.root_has_access() { Vec::new() } else { check.administrators().collect() }
+    }
+
+    /// Returns all exceptions, including ended ones, ordered by control and entity.
+    pub fn exceptions(&self) -> impl Iterator<Item = &Exception> {
+        self.resources(KIND).filter_map(|stored| Exception::of(&stored.value))
+    }
+
+    /// Returns the exception with this ID.
+    pub fn exception(&self, id: &str) -> Option<&Exception> {
+        self.exceptions().find(|exception| exception.id == id)
+    }
+
+    /// Returns the ARN of the user with this unique ID, or of the root user for [`ROOT_ENTITY`].
+    pub fn subject_arn(&self, entity_id: &str) -> Option<String> {
+        if entity_id == ROOT_ENTITY {
+            return Some(self.root_arn());
+        }
+        self.user_by_id(entity_id).map(|user| self.arn(EntityKind::User, &user.path, &user.name))
+    }
+
+    /// Returns the exceptions of one entity to `control`, including ended ones.
+    pub fn exceptions_of(
+        &self,
+        control: Control,
+        entity_id: &str,
+    ) -> impl Iterator<Item = &Exception> + use<'_> {
+        let prefix = name_prefix(control as u32, entity_id);
+        self.resources
+            .range((KIND, Arc::from(prefix.as_str()))..)
+            .take_while(move |((kind, name), _)| *kind == KIND && name.starts_with(&prefix))
+            .filter_map(|(_, stored)| Exception::of(&stored.value))
+    }
+
+    /// Returns `true` if an active exception exempts an entity from `control`. `entity_id` is a
+    /// user's unique ID or [`ROOT_ENTITY`].
+    pub fn has_exception(&self, control: Control, entity_id: &str, now_ms: u64) -> bool {
+        self.exceptions_of(control, entity_id).any(|exception| exception.is_active(now_ms))
+    }
+
+    /// Returns the stored settings, or `None` if no control has ever been set.
+    pub fn control_settings(&self) -> Option<&ControlSettings> {
+        // This runs for every request. Unlike a lookup by name, it does not build a key.
+        match &self.resources(ResourceKind::ControlSettings).next()?.value.body {
+            Some(ResourceBody::ControlSettings(settings)) => Some(settings),
+            _ => None,
+        }
+    }
+
+    /// Returns the effective controls: the stricter of the account's own and the minimum.
+    pub fn controls(&self) -> Controls {
+        self.control_settings().map(ControlSettings::effective).unwrap_or_default()
+    }
+
+    /// Returns the time since which the effective value of `control` has applied, in milliseconds
+    /// since the Unix epoch, or `None` if the control is off.
+    pub fn control_since(&self, control: Control) -> Option<u64> {
+        if control == Control::ServiceSignIn {
+            return self.account().map(|account| account.created);
+        }
+        let settings = self.control_settings().filter(|s| s.effective().is_on(control))?;
+        settings.since.get(control as usize - 1).copied()
+    }
+
+    /// Returns the account's copy of the cluster-wide minimum.
+    pub fn control_minimum(&self) -> ControlMinimum {
+        self.control_settings().map(|settings| settings.minimum.clone()).unwrap_or_default()
+    }
+
+    /// Returns the values that the account has chosen.
+    pub fn own_controls(&self) -> Controls {
+        self.control_settings().map(|settings| settings.own).unwrap_or_default()
+    }
+
+    /// Returns `true` if `key` has reached the maximum age and its owner has no exception.
+    pub fn is_key_expired(&self, key: &AccessKey, controls: Controls, now: u64) -> bool {
+        let is_exempt = |entity| self.has_exception(Control::KeyAge, entity, now);
+        controls.key_expiration(key).is_some_and(|expiration| now >= expiration)
+            && !self.user_id(&key.user).is_some_and(is_exempt)
+    }
+
+    /// Returns the active keys that `controls` reject at `now`, including the root user's.
+    pub fn expired_keys(&self, controls: Controls, now: u64) -> impl Iterator<Item = &AccessKey> {
+        self.all_access_keys()
+            .map(|key| &**key)
+            .filter(move |key| key.active && self.is_key_expired(key, controls, now))
+    }
+
+    /// Rejects a key that has expired under the effective controls.
+    ///
+    /// # Errors
+    ///
+    /// `AccessKeyExpired`. The signature may not have been verified yet, so the message reveals
+    /// neither the key's owner nor the account's settings.
+    pub fn check_key_age(&self, key: &AccessKey, now: u64) -> Result<(), Rejection> {
+        if !self.is_key_expired(key, self.controls(), now) {
+            return Ok(());
+        }
+        let message = format!(
+            "The access key {} has expired because it is older than the account's maximum key \
+             age. Sign in to create a new key, or ask an administrator for one.",
+            key.id
+        );
+        Err(Rejection::new(RejectionKind::AccessKeyExpired, message))
+    }
+
+    /// Returns `true` if an entity must use a second factor to sign in. `entity` is a user's unique
+    /// ID or [`ROOT_ENTITY`].
+    pub fn requires_mfa(&self, entity: &str, now: u64) -> bool {
+        self.controls().require_mfa && !self.has_exception(Control::Mfa, entity, now)
+            || self.user_by_id(entity).is_some_and(|user| {
+                user.tags.iter().any(|tag| tag_requires_mfa(&tag.key, &tag.value))
+            })
+    }
+
+    /// Returns `true` if an entity must give a reason to sign in.
+    pub fn requires_sign_in_reason(&self, entity: &str, now: u64) -> bool {
+        entity == ROOT_ENTITY
+            && self.controls().require_root_reason
+            && !self.has_exception(Control::RootReason, entity, now)
+    }
+
+    /// Returns the names of the users who have a password but no second factor and no exception.
+    /// While MFA is required, they must enroll at their next sign-in. The root user's name is
+    /// empty.
+    pub fn users_without_mfa(&self, now: u64) -> impl Iterator<Item = &str> {
+        let device_owners: BTreeSet<&str> =
+            self.mfa_devices().filter_map(|(_, device)| device.user.as_deref()).collect();
+        let users = self.users().map(|user| (&*user.value.name, &*user.value.id));
+        [("", ROOT_ENTITY)].into_iter().chain(users).filter_map(move |(name, entity)| {
+            let is_covered = device_owners.contains(&*name.to_ascii_lowercase())
+                || !self.passkeys(name).is_empty()
+                || self.has_exception(Control::Mfa, entity, now);
+            (self.password(name).is_some() && !is_covered).then_some(name)
+        })
+    }
+
+    /// Returns `true` if a session used only a password, although its user must use MFA. Identity
+    /// providers are responsible for the factors of federated users. A brokered session has the
+    /// exception of the user who obtained its credentials.
+    pub fn lacks_required_mfa(&self, session: &SignInSession, now: u64) -> bool {
+        session.factor.is_empty()
+            && session.provider.is_empty()
+            && self.requires_mfa(lineage_user(&session.lineage).unwrap_or(&session.entity), now)
+    }
+
+    /// Returns `true` if the caller's access key has expired or its sign-in is no longer valid.
+    /// Either can happen without a change to the account.
+    pub fn have_credentials_lapsed(&self, caller: &CallerRef, now: u64) -> bool {
+        if caller.expires != 0 {
+            return self.is_sign_in_revoked(&caller.lineage, caller.issued, now);
+        }
+        let controls = self.controls();
+        let is_expired = |key: &AccessKey| self.is_key_expired(key, controls, now);
+        controls.key_age_days_max > 0
+            && self.access_key(&caller.access_key).is_some_and(|key| is_expired(key))
+    }
+
+    /// Returns the latest event in the account's log that restarts the inactivity period of a user,
+    /// or of one of the user's keys.
+    pub fn inactivity_restart(&self, user: &User, key: Option<&AccessKey>, now: u64) -> u64 {
+        let own = match key {
+            Some(key) => key.created.max(key.reactivated),
+            None => user.created.max(self.last_sign_in(user)),
+        };
+        let enabled = user.status.as_ref().map_or(0, |status| status.enabled);
+        let exceptions = self.exceptions_of(Control::Inactivity, &user.id);
+        let ended = exceptions.filter(|e| !e.is_active(now)).map(Exception::end);
+        ended.fold(own.max(enabled), u64::max)
+    }
+
+    /// Returns the time of a user's last successful sign-in, or 0.
+    pub fn last_sign_in(&self, user: &User) -> u64 {
+        self.sign_in_state(&user.name).map_or(0, |state| state.signed_in)
+    }
+
+    /// Returns `true` if a user has a password and is allowed to use it.
+    pub fn has_usable_password(&self, user: &User, now: u64) -> bool {
+        self.password(&user.name).is_some() && self.check_can_sign_in(&user.id, now).is_ok()
+    }
+
+    /// Returns `true` if a key is active and has not reached the maximum age.
+    pub fn is_key_usable(&self, key: &AccessKey, now: u64) -> bool {
+        key.active && !self.is_key_expired(key, self.controls(), now)
     }
 }

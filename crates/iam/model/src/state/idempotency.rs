@@ -5,14 +5,10 @@ use std::{borrow::Borrow, cmp::Ordering, sync::Arc};
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::{
-    Envelope, Outcome, REQUEST_RETENTION_MILLIS, REQUESTS_MAX, REQUESTS_PER_GROUP_MAX,
-    command::{CallerRef, caller_kind},
-    node_local::CLOCK_SKEW_MAX_MILLIS,
-    rejection::{Rejection, RejectionKind},
-    state::{BadRecord, LocalRow},
+    BadRecord, LocalRow, REQUEST_RETENTION_MILLIS, REQUESTS_MAX, REQUESTS_PER_GROUP_MAX,
+    record::node_local::CLOCK_SKEW_MAX_MILLIS,
 };
 
 #[derive(Clone, PartialEq, Message)]
@@ -25,7 +21,7 @@ pub(crate) struct IdempotencyRecord {
     time: u64,
     #[prost(bytes = "vec", tag = "4")]
     fingerprint: Vec<u8>,
-    /// An encoded [`Outcome`].
+    /// An encoded `Outcome`.
     #[prost(bytes = "vec", tag = "5")]
     outcome: Vec<u8>,
 }
@@ -42,7 +38,7 @@ struct Entry {
 
 impl Entry {
     /// Decodes a row into its account and entry.
-    fn decode(row: &[u8]) -> Result<(u64, Self), BadRecord> {
+    pub(crate) fn decode(row: &[u8]) -> Result<(u64, Self), BadRecord> {
         let row = IdempotencyRecord::decode(row).map_err(|_| invalid_row())?;
         let entry = Self {
             time: row.time,
@@ -135,76 +131,26 @@ fn invalid_row() -> BadRecord {
     BadRecord("invalid idempotency record".to_owned())
 }
 
-/// Identifies a role session by its role and name, because an SDK may refresh its credentials
-/// between two attempts of a request.
-fn stable_identity(caller: &CallerRef) -> CallerRef {
-    if caller.kind != caller_kind::SESSION {
-        return caller.clone();
-    }
-    CallerRef {
-        kind: caller.kind,
-        account: caller.account,
-        id: caller.id.clone(),
-        session: caller.session.clone(),
-        ..CallerRef::default()
-    }
-}
-
-/// Hashes the parts of a request that all of its attempts have in common.
-fn fingerprint(envelope: &Envelope) -> [u8; 32] {
-    let mut normalized = Envelope {
-        request_id: envelope.request_id.clone(),
-        account: envelope.account,
-        caller: envelope.caller.as_ref().map(stable_identity),
-        command: envelope.command.clone(),
-        ..Envelope::default()
-    };
-    if let Some(command) = normalized.command.as_mut() {
-        command.clear_generated();
-    }
-    Sha256::digest(normalized.encode_to_vec()).into()
-}
-
 impl IdempotencyStore {
-    /// Returns the stored outcome if the request ID was used before, or an `IdempotencyMismatch`
-    /// rejection if it was used for a different request.
-    pub(crate) fn lookup(&self, envelope: &Envelope) -> Option<Outcome> {
-        if envelope.request_id.is_empty() {
-            return None;
-        }
-        let entries = self.accounts.get(&envelope.account)?;
-        let ById(entry) = entries.by_id.get(envelope.request_id.as_str())?;
-        if entry.fingerprint == fingerprint(envelope)
-            && let Ok(outcome) = Outcome::decode(&*entry.outcome)
-        {
-            return Some(Outcome { is_replay: true, ..outcome });
-        }
-        let message = format!(
-            "The request ID `{}` was already used for a different request.",
-            envelope.request_id
-        );
-        Some(Outcome::new(Err(Rejection::new(RejectionKind::IdempotencyMismatch, message))))
+    /// Returns the fingerprint and the encoded outcome of a request.
+    pub(crate) fn get(&self, account: u64, request_id: &str) -> Option<(&[u8; 32], &[u8])> {
+        let ById(entry) = self.accounts.get(&account)?.by_id.get(request_id)?;
+        Some((&entry.fingerprint, &entry.outcome))
     }
 
-    /// Stores an outcome and evicts expired or excess records. Returns the rows to write.
+    /// Stores an encoded outcome and evicts expired or excess records. Returns the rows to write.
     pub(crate) fn record(
         &mut self,
-        envelope: &Envelope,
+        (account, request_id): (u64, &str),
         time: u64,
-        outcome: &Outcome,
+        fingerprint: [u8; 32],
+        outcome: Vec<u8>,
     ) -> Vec<LocalRow> {
-        if envelope.request_id.is_empty() {
-            return Vec::new();
-        }
-        let entry = Entry {
-            time,
-            request_id: envelope.request_id.as_str().into(),
-            fingerprint: fingerprint(envelope),
-            outcome: outcome.encode_to_vec().into(),
-        };
-        let mut rows = vec![entry.to_row(envelope.account)];
-        self.insert(envelope.account, entry);
-        while let Some((account, entry)) = self.next_eviction(envelope.account, time) {
+        let entry =
+            Entry { time, request_id: request_id.into(), fingerprint, outcome: outcome.into() };
+        let mut rows = vec![entry.to_row(account)];
+        self.insert(account, entry);
+        while let Some((account, entry)) = self.next_eviction(account, time) {
             self.update_account(account, |entries| entries.remove(&entry.request_id));
             rows.push(LocalRow { key: row_key(account, &entry.request_id), value: None });
         }
@@ -260,7 +206,7 @@ impl IdempotencyStore {
 
     /// Returns an account's records with IDs greater than `after`, encoded for
     /// [`IdempotencyStore::import`].
-    pub(crate) fn export_after(
+    pub(super) fn export_after(
         &self,
         account: u64,
         after: Option<&str>,
@@ -284,7 +230,7 @@ impl IdempotencyStore {
         Ok(local)
     }
 
-    pub(crate) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
+    pub(super) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
         if let Some(value) = value {
             let (account, entry) = Entry::decode(value)?;
             self.insert(account, entry);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use super::PolicyEdges;
-use crate::{EntityKind, ResourceKind, record::AccessKey, secrets::sealed_header};
+use super::{PolicyEdges, resources::sealed_header};
+use crate::{EntityKind, ResourceKind, record::AccessKey};
 
 /// Data that is derived from an account's records. Names are lowercase.
 #[derive(Clone, Debug, Default, PartialEq)]

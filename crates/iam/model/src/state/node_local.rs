@@ -1,5 +1,9 @@
 //! The merged state of all nodes' local records.
 
+pub(crate) mod rules;
+pub(crate) mod status;
+mod times;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,12 +14,19 @@ use tidegate_replica::{
     lattice::{Lattice, MaxReg},
 };
 
-use super::{
-    CLOCK_SKEW_MAX_MILLIS, Claim, ClaimFilter, LastUsed, NodeLocalKey, Quarantine,
-    SessionRevocation, StoredCheckpoint, UsageCheckpoint, check_quarantine,
+use self::{
+    rules::check_quarantine,
+    status::{Claim, ClaimFilter},
     times::{TimesByWriter, Timestamped},
 };
-use crate::BadRecord;
+use crate::{
+    BadRecord,
+    record::node_local::{
+        CLOCK_SKEW_MAX_MILLIS, LastUsed, Quarantine, SessionRevocation,
+        checkpoint::{StoredCheckpoint, UsageCheckpoint},
+        key::NodeLocalKey,
+    },
+};
 
 /// The longest time a node can be offline before eviction (24 hours) plus a one-hour grace period,
 /// in milliseconds.
@@ -314,3 +325,6 @@ impl Timestamped for LastUsed {
         self.minute.saturating_mul(60_000)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -32,13 +32,13 @@ pub(crate) struct CacheKey(u64);
 
 impl CacheKey {
     /// Returns a key that was never returned before.
-    pub(crate) fn unique() -> Self {
+    pub(super) fn unique() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Returns the cached policy, or else calls `compile` without holding the cache's lock.
-    pub(crate) fn get_or_compile(self, compile: impl FnOnce() -> Compiled) -> Compiled {
+    pub(super) fn get_or_compile(self, compile: impl FnOnce() -> Compiled) -> Compiled {
         let cached = CACHE.lock().get(self);
         cached.unwrap_or_else(|| {
             let policy = compile();

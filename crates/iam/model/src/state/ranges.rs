@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{AccountState, Entity, PolicyState, indexes::MultiMap};
+use super::indexes::MultiMap;
 use crate::{
-    EntityKind, ResourceKind,
-    record::{Group, Role, User},
-    resource::Resource,
+    AccountState, Entity, EntityKind, PolicyState, ResourceKind,
+    record::{Group, Role, User, resource::Resource},
 };
 
 fn values_from<'a, V>(

@@ -3,13 +3,22 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{AccountState, CacheKey, Entity, InlinePolicyState, PolicyState, indexes::shared_key};
+use bytes::Bytes;
+use imbl::OrdMap;
+use prost::Message;
+use tidegate_policy::catalog::ServiceDefinition;
+
+use super::{
+    InlinePolicyState, caller::administrator::may_allow_iam_or_sts, decode, indexes::shared_key,
+    policy_cache::CacheKey,
+};
 use crate::{
-    EntityKind, ResourceKind,
-    caller::may_allow_iam_or_sts,
-    mfa::as_mfa_device,
-    record::{AccessKey, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
-    resource::Resource,
+    AccountState, BadRecord, Entity, EntityKind, Key, PolicyState, ResourceKind,
+    record::{
+        AccessKey, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User,
+        mfa::as_mfa_device,
+        resource::{Resource, StoredDefinition},
+    },
 };
 
 impl AccountState {
@@ -21,7 +30,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_user(&mut self, name: &str, user: Option<User>, revision: u64) {
+    fn set_user(&mut self, name: &str, user: Option<User>, revision: u64) {
         let name = shared_key(&self.users, name);
         let entity = (EntityKind::User, Arc::clone(&name));
         if let Some(old) = self.users.get(&name) {
@@ -47,7 +56,7 @@ impl AccountState {
         self.users.insert(name, Arc::new(Entity { value, revision }));
     }
 
-    pub(super) fn set_group(&mut self, name: &str, group: Option<Group>, revision: u64) {
+    fn set_group(&mut self, name: &str, group: Option<Group>, revision: u64) {
         let name = shared_key(&self.groups, name);
         match group {
             Some(value) => drop(self.groups.insert(name, Arc::new(Entity { value, revision }))),
@@ -55,7 +64,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_role(&mut self, name: &str, role: Option<Role>, revision: u64) {
+    fn set_role(&mut self, name: &str, role: Option<Role>, revision: u64) {
         let name = shared_key(&self.roles, name);
         let entity = (EntityKind::Role, Arc::clone(&name));
         if let Some(old) = self.roles.remove(&name) {
@@ -72,7 +81,7 @@ impl AccountState {
         self.roles.insert(name, Arc::new(Entity { value, revision }));
     }
 
-    pub(super) fn set_policy(&mut self, name: &str, meta: Option<Policy>, revision: u64) {
+    fn set_policy(&mut self, name: &str, meta: Option<Policy>, revision: u64) {
         let Some(meta) = meta else {
             self.policies.remove(name);
             return;
@@ -84,12 +93,7 @@ impl AccountState {
 
     /// A version can arrive before its policy: frames are ordered by log index, but the records
     /// within a frame are not.
-    pub(super) fn set_policy_version(
-        &mut self,
-        name: &str,
-        number: u32,
-        version: Option<PolicyVersion>,
-    ) {
+    fn set_policy_version(&mut self, name: &str, number: u32, version: Option<PolicyVersion>) {
         let (meta, revision, mut versions) = match self.policies.get(name) {
             Some(old) => (old.meta.clone(), old.revision, old.versions.clone()),
             None => (Policy::default(), 0, BTreeMap::new()),
@@ -106,7 +110,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_inline(
+    fn set_inline(
         &mut self,
         kind: EntityKind,
         entity: &str,
@@ -131,13 +135,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_attached(
-        &mut self,
-        kind: EntityKind,
-        entity: &str,
-        arn: &str,
-        is_attached: bool,
-    ) {
+    fn set_attached(&mut self, kind: EntityKind, entity: &str, arn: &str, is_attached: bool) {
         let entity = self.shared_name(kind, entity);
         if is_attached {
             let arn = self.indexes.attached.insert(arn, (kind, Arc::clone(&entity)));
@@ -148,7 +146,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_member(&mut self, group: &str, user: &str, is_member: bool) {
+    fn set_member(&mut self, group: &str, user: &str, is_member: bool) {
         let user = shared_key(&self.users, user);
         if is_member {
             let group = self.indexes.members.insert(group, Arc::clone(&user));
@@ -159,7 +157,7 @@ impl AccountState {
         }
     }
 
-    pub(super) fn set_access_key(&mut self, id: &str, key: Option<AccessKey>) {
+    fn set_access_key(&mut self, id: &str, key: Option<AccessKey>) {
         let new = key.map(|mut key| {
             key.creators.shrink_to_fit();
             Arc::new(key)
@@ -171,7 +169,7 @@ impl AccountState {
         self.indexes.replace_access_key(old, new);
     }
 
-    pub(super) fn set_resource(
+    fn set_resource(
         &mut self,
         kind: ResourceKind,
         name: &str,
@@ -194,5 +192,144 @@ impl AccountState {
         self.indexes.resource_counts.increment(kind);
         self.indexes.mfa_devices.extend(device_key(&value));
         self.resources.insert(key, Arc::new(Entity { value, revision }));
+    }
+
+    pub(crate) fn apply_record(
+        &mut self,
+        key: &Key,
+        value: Option<&Bytes>,
+        revision: u64,
+    ) -> Result<(), BadRecord> {
+        self.stamps.invalidate(key);
+        let arc = |s: &String| -> Arc<str> { s.as_str().into() };
+        match key {
+            Key::Account(_) => self.account = value.map(decode).transpose()?,
+            Key::User(_, n) => self.set_user(n, value.map(decode).transpose()?, revision),
+            Key::Group(_, n) => self.set_group(n, value.map(decode).transpose()?, revision),
+            Key::Role(_, n) => self.set_role(n, value.map(decode).transpose()?, revision),
+            Key::Policy(_, n) => self.set_policy(n, value.map(decode).transpose()?, revision),
+            Key::PolicyVersion(_, n, number) => {
+                self.set_policy_version(n, *number, value.map(decode).transpose()?);
+            }
+            Key::Inline(_, kind, entity, n) => {
+                self.set_inline(*kind, entity, n, value.map(decode).transpose()?);
+            }
+            Key::Attachment(_, kind, entity, arn) => {
+                let edge = value.map(decode::<Edge>).transpose()?;
+                self.set_attached(*kind, entity, arn, edge.is_some());
+            }
+            Key::Member(_, group, user) => {
+                let edge = value.map(decode::<Edge>).transpose()?;
+                self.set_member(group, user, edge.is_some());
+            }
+            Key::AccessKey(_, id) => self.set_access_key(id, value.map(decode).transpose()?),
+            Key::Resource(_, kind, n) => {
+                self.set_resource(*kind, n, value.map(decode).transpose()?, revision);
+            }
+            Key::ImportedQuarantine(_, id) => apply_entry(&mut self.imported, arc(id), value)?,
+            Key::Lift(_, id) => apply_entry(&mut self.lifted, arc(id), value)?,
+            Key::SessionRevocation(_, role) => {
+                apply_entry(&mut self.revocations, arc(role), value)?;
+            }
+            Key::MigrationSource(..) => {
+                self.placement.source = value.map(decode).transpose()?.map(Arc::new);
+            }
+            Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
+            Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
+            _ => return Err(BadRecord("directory key found in an account".to_owned())),
+        }
+        if let Key::Resource(_, ResourceKind::ServiceDefinition, prefix) = key {
+            self.reparse_service_definition(prefix);
+        }
+        Ok(())
+    }
+
+    /// Updates the parsed definition of `prefix` after its record has changed.
+    fn reparse_service_definition(&mut self, prefix: &str) {
+        let stored = self.resource(ResourceKind::ServiceDefinition, prefix);
+        let document = stored.and_then(|stored| StoredDefinition::document_of(&stored.value));
+        match document.and_then(|document| ServiceDefinition::parse_stored(document).ok()) {
+            Some(parsed) if parsed.prefix() == prefix => self.service_definitions.insert(parsed),
+            _ => self.service_definitions.remove(prefix),
+        }
+    }
+
+    /// Returns the keys of all the account's records, starting with the account record.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> + '_ {
+        let a = self.id().as_u64();
+        let text = |s: &Arc<str>| s.to_string();
+        let versions = self.policies.iter().flat_map(move |(name, policy)| {
+            policy.versions.keys().map(move |v| Key::PolicyVersion(a, text(name), *v))
+        });
+        let inline = self.inline.keys();
+        self.account
+            .iter()
+            .map(move |_| Key::Account(a))
+            .chain(self.access_keys.keys().map(move |n| Key::AccessKey(a, text(n))))
+            .chain(self.users.keys().map(move |n| Key::User(a, text(n))))
+            .chain(self.groups.keys().map(move |n| Key::Group(a, text(n))))
+            .chain(self.roles.keys().map(move |n| Key::Role(a, text(n))))
+            .chain(versions)
+            .chain(self.policies.keys().map(move |n| Key::Policy(a, text(n))))
+            .chain(inline.map(move |(kind, e, n)| Key::Inline(a, *kind, text(e), text(n))))
+            .chain(
+                self.attachments
+                    .iter()
+                    .map(move |(kind, e, n)| Key::Attachment(a, *kind, text(e), text(n))),
+            )
+            .chain(self.memberships.iter().map(move |(u, g)| Key::Member(a, text(g), text(u))))
+            .chain(self.resources.keys().map(move |(kind, n)| Key::Resource(a, *kind, text(n))))
+            .chain(self.imported.keys().map(move |id| Key::ImportedQuarantine(a, text(id))))
+            .chain(self.lifted.keys().map(move |id| Key::Lift(a, text(id))))
+            .chain(self.revocations.keys().map(move |id| Key::SessionRevocation(a, text(id))))
+            .chain(self.outbound.iter().map(move |_| Key::Outbound(a)))
+    }
+
+    /// Returns `true` if the account has no records left.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys().next().is_none()
+    }
+}
+
+/// Inserts the decoded value under `name`, or removes the entry if `value` is `None`.
+pub(super) fn apply_entry<K: Ord + Clone, M: Message + Default>(
+    map: &mut OrdMap<K, Arc<M>>,
+    name: K,
+    value: Option<&Bytes>,
+) -> Result<(), BadRecord> {
+    match value.map(decode).transpose()? {
+        Some(value) => drop(map.insert(name, Arc::new(value))),
+        None => drop(map.remove(&name)),
+    }
+    Ok(())
+}
+
+impl PartialEq for AccountState {
+    /// Compares the records, and the indexes that span several of them.
+    fn eq(&self, other: &Self) -> bool {
+        let policy = |p: &OrdMap<Arc<str>, Arc<PolicyState>>| -> Vec<_> {
+            p.values().map(|p| (p.meta.clone(), p.revision, p.versions.clone())).collect()
+        };
+        let inline = |i: &OrdMap<_, Arc<InlinePolicyState>>| -> Vec<_> {
+            i.values().map(|i| i.value.clone()).collect()
+        };
+        self.account == other.account
+            && self.users == other.users
+            && self.user_ids == other.user_ids
+            && self.role_ids == other.role_ids
+            && self.groups == other.groups
+            && self.roles == other.roles
+            && policy(&self.policies) == policy(&other.policies)
+            && inline(&self.inline) == inline(&other.inline)
+            && self.attachments == other.attachments
+            && self.memberships == other.memberships
+            && self.access_keys == other.access_keys
+            && self.resources == other.resources
+            && self.indexes == other.indexes
+            && self.imported == other.imported
+            && self.lifted == other.lifted
+            && self.revocations == other.revocations
+            && self.placement == other.placement
+            && self.outbound == other.outbound
     }
 }

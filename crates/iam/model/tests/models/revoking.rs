@@ -202,7 +202,8 @@ impl State {
     /// Returns the outstanding import, if any.
     fn to_import(&self) -> Option<ImportLocalRecords> {
         let home = &self.nodes[0];
-        home.group.account(account())?.pending_import(&home.region, self.clock(0), 50, &|_| true)
+        let state = home.group.account(account())?;
+        ImportLocalRecords::pending(state, &home.region, self.clock(0), 50, &|_| true)
     }
 
     /// Returns `true` if the node's prefix of the log contains the lift.

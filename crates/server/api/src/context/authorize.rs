@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidegate_model::{
     AccountState, Command, check_command, check_control_characters, check_documents,
-    check_reserved_tags, permissions::required_permissions,
+    check_reserved_tags,
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{Caller, Reason, ServiceError, View, check, check_permissions, is_operator};
@@ -215,7 +215,7 @@ impl Context {
     ) -> Result<Caller, ServiceError> {
         let caller = self.revalidated(view, caller)?;
         check_command(&caller.state, &caller.reference, &caller.resolved, command)?;
-        check_permissions(&caller, &required_permissions(command, &caller.state))?;
+        check_permissions(&caller, &command.permissions(&caller.state))?;
         check_reserved_tags(command)?;
         check_control_characters(command)?;
         check_documents(command)?;

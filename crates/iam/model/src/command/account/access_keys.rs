@@ -1,63 +1,95 @@
 //! Access key commands.
 
+use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    ACCESS_KEYS_MAX, Key, Reply,
-    apply::{ApplyContext, ApplyResult},
-    command::{CreateAccessKey, UpdateAccessKey},
-    record::AccessKey,
-    rejection::{Rejection, RejectionKind},
+    ACCESS_KEYS_MAX, AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission,
+    TargetResource, record::AccessKey,
 };
 
-impl ApplyContext<'_> {
-    fn key_owner(&self, user: &str) -> Result<String, Rejection> {
-        if user.is_empty() {
-            return Ok(String::new());
-        }
-        let user = self.account.user(user).ok_or_else(|| Rejection::no_such("user", user))?;
-        Ok(user.value.name.to_ascii_lowercase())
+impl Apply for CreateAccessKey {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("CreateAccessKey", TargetResource::user(account, &self.user))]
     }
 
-    pub(crate) fn create_access_key(&mut self, c: &CreateAccessKey) -> ApplyResult {
-        let user = self.key_owner(&c.user)?;
-        if self.account.access_keys(&user).count() >= ACCESS_KEYS_MAX {
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = cx.owner_name(&self.user)?;
+        if cx.account.access_keys(&user).count() >= ACCESS_KEYS_MAX {
             return Err(Rejection::limit("AccessKeysPerUser", ACCESS_KEYS_MAX));
         }
-        if self.account.access_key(&c.id).is_some() {
-            return Err(Rejection::exists("AccessKey", &c.id));
+        if cx.account.access_key(&self.id).is_some() {
+            return Err(Rejection::exists("AccessKey", &self.id));
         }
         let key = AccessKey {
-            id: c.id.clone(),
+            id: self.id.clone(),
             user,
             active: true,
-            sealed_secret: c.sealed_secret.clone(),
-            created: self.time,
-            creators: self.creators.clone(),
+            sealed_secret: self.sealed_secret.clone(),
+            created: cx.time,
+            creators: cx.creators.clone(),
             ..AccessKey::default()
         };
-        self.changes.put(Key::AccessKey(self.account_id, c.id.clone()), &key);
+        cx.changes.put(Key::AccessKey(cx.account_id, self.id.clone()), &key);
         Ok(Reply::AccessKey(key))
     }
 
-    pub(crate) fn update_access_key(&mut self, c: &UpdateAccessKey) -> ApplyResult {
-        let user = self.key_owner(&c.user)?;
-        let key = self.account.access_key(&c.id).filter(|k| k.user == user);
+    fn clear_generated(&mut self) {
+        self.id.clear();
+        self.sealed_secret.clear();
+    }
+}
+
+impl Apply for UpdateAccessKey {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let action = if self.delete { "DeleteAccessKey" } else { "UpdateAccessKey" };
+        vec![iam(action, TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = cx.owner_name(&self.user)?;
+        let key = cx.account.access_key(&self.id).filter(|k| k.user == user);
         let key = key.ok_or_else(|| {
-            let message = format!("The Access Key with id {} cannot be found.", c.id);
+            let message = format!("The Access Key with id {} cannot be found.", self.id);
             Rejection::new(RejectionKind::NoSuchEntity, message)
         })?;
-        let record_key = Key::AccessKey(self.account_id, c.id.clone());
-        if c.delete {
-            self.changes.delete(record_key);
+        let record_key = Key::AccessKey(cx.account_id, self.id.clone());
+        if self.delete {
+            cx.changes.delete(record_key);
             return Ok(Reply::Done(true));
         }
         let mut key = (**key).clone();
-        if key.active != c.active {
-            (key.active, key.inactivity_warning) = (c.active, None);
-            if c.active {
-                key.reactivated = self.time;
+        if key.active != self.active {
+            (key.active, key.inactivity_warning) = (self.active, None);
+            if self.active {
+                key.reactivated = cx.time;
             }
         }
-        self.changes.put(record_key, &key);
+        cx.changes.put(record_key, &key);
         Ok(Reply::AccessKey(key))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Creates an access key.
+    CreateAccessKey {
+        /// User name, or empty for the root user.
+        user: String = (string, tag = "1");
+        /// Access key ID (`AKIA...`).
+        id: String = (string, tag = "2");
+        /// The secret, sealed with a cluster key.
+        sealed_secret: Vec<u8> = (bytes = "vec", tag = "3");
+    }
+
+    /// Activates, deactivates or deletes an access key.
+    UpdateAccessKey {
+        /// User name, or empty for the root user.
+        user: String = (string, tag = "1");
+        /// Access key ID (`AKIA...`).
+        id: String = (string, tag = "2");
+        /// New status. Ignored if `delete` is set.
+        active: bool = (bool, tag = "3");
+        /// `true` to delete the key.
+        delete: bool = (bool, tag = "4");
     }
 }

@@ -1,16 +1,19 @@
 //! Applies sign-in steps in Raft log order, which ensures that single-use secrets are consumed only
 //! once.
 
-use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use prost::Oneof;
+
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
-    Key, Rejection, RejectionKind, Reply, ResourceKind,
-    mfa::{ChangePassword, DeactivateMfaDevice},
-    node_local::ROOT_ENTITY,
-    resource::{Resource, ResourceBody, split_owned_name},
-    sign_in::{
-        CliGrant, DAY_MILLIS, FRESH_MILLIS, Factor, FederatedSignIn, Passkey, PendingSignIn,
-        RecoverRoot, RootRecovery, SignIn, SignInAttempt, SignInSession, SignInState, SignInStep,
-        UsedAssertion,
+    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    command::{ChangePassword, DeactivateMfaDevice, NewDevice, UseMfaCode},
+    record::{
+        node_local::ROOT_ENTITY,
+        resource::{Resource, ResourceBody, credentials::split_owned_name},
+        sign_in::{
+            CliGrant, DAY_MILLIS, FRESH_MILLIS, Passkey, PendingSignIn, RootRecovery,
+            SignInSession, SignInState, UsedAssertion,
+        },
     },
 };
 
@@ -36,19 +39,179 @@ fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     list.drain(..list.len().saturating_sub(PER_USER_MAX));
 }
 
+impl Apply for SignIn {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        Vec::new()
+    }
+
+    /// Applies a sign-in step. Returns `Done(false)` if a failed attempt was counted toward
+    /// lockout.
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        match self.step.as_ref().ok_or_else(kind_mismatch)? {
+            SignInStep::SignInAttempt(c) => return cx.attempt(c),
+            SignInStep::FederatedSignIn(c) => cx.federated(c)?,
+            SignInStep::AuthorizeCli(c) => {
+                require(cx.account.sign_in_session(&c.browser, cx.time).is_some())?;
+                cx.start_session(&c.session, false);
+            }
+            SignInStep::RotateGrant(c) => {
+                let old =
+                    cx.account.sign_in_session(&c.session, cx.time).ok_or_else(sign_in_failed)?;
+                require(old.grant.as_ref().is_some_and(|grant| grant.current == c.from))?;
+                let grant = Some(CliGrant { rotated: cx.time, ..c.grant.clone() });
+                cx.put_body(
+                    &c.session,
+                    ResourceBody::SignInSession(Box::new(SignInSession { grant, ..old.clone() })),
+                );
+            }
+            SignInStep::SetSessionRole(c) => {
+                let old = cx.account.sign_in_session(&c.session, cx.time);
+                let old = old.ok_or_else(sign_in_failed)?;
+                let new = SignInSession { role: c.role.clone(), ..old.clone() };
+                cx.put_body(&c.session, ResourceBody::SignInSession(Box::new(new)));
+            }
+            SignInStep::End(name) => require(cx.end_sessions(|s| s.name() == *name) > 0)?,
+            SignInStep::StartRecovery(plan) => {
+                let mut root = cx.account.sign_in_state("").cloned().unwrap_or_default();
+                require(plan.requested_at > root.recovery.requested_at)?;
+                root.recovery = RootRecovery { due: cx.time + DAY_MILLIS, ..plan.clone() };
+                cx.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
+            }
+            SignInStep::RecoverRoot(c) => cx.recover(c)?,
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// A sign-in step by an unauthenticated client. Only a voter's sign-in endpoint can propose it.
+    SignIn {
+        step: Option<SignInStep> = (oneof = "SignInStep", tags = "16, 17, 18, 19, 20, 21, 22, 23");
+    }
+
+    /// One sign-in attempt. The voter has already checked the secrets, and applying the command
+    /// decides whether the attempt is accepted.
+    SignInAttempt {
+        /// The user's unique ID, or `root`.
+        entity: String = (string, tag = "1");
+        /// The hash of the browser's device cookie.
+        device: Vec<u8> = (bytes = "vec", tag = "2");
+        /// Ticket hash of the [`PendingSignIn`] that this attempt continues.
+        ticket: Vec<u8> = (bytes = "vec", tag = "3");
+        /// `true` if the password or code was wrong.
+        is_failure: bool = (bool, tag = "4");
+        /// The stored hash that the password matched, or empty if no password was given.
+        password: String = (string, tag = "5");
+        /// Hash of the new password, if a change was required.
+        new_password: String = (string, tag = "6");
+        /// The pending sign-in to store if the attempt succeeds and another step is needed.
+        pending: Option<PendingSignIn> = (message, optional, tag = "7");
+        /// The session to create if the attempt succeeds.
+        session: Option<SignInSession> = (message, optional, tag = "8");
+        /// The second authentication factor, if any.
+        factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18, 19, 20");
+    }
+
+    /// A verified passkey assertion.
+    PasskeyAssertion {
+        /// See [`Passkey::id`].
+        id: String = (string, tag = "1");
+        /// Time the challenge was issued, in milliseconds since the Unix epoch.
+        challenged_at: u64 = (uint64, tag = "2");
+        /// The signature counter.
+        counter: u32 = (uint32, tag = "3");
+        /// `true` if the authenticator verified the user with biometrics or a PIN.
+        is_user_verified: bool = (bool, tag = "4");
+    }
+
+    /// Creates a session from an identity provider's assertion or a broker's sign-in token.
+    FederatedSignIn {
+        /// Resource name of the [`UsedAssertion`].
+        assertion: String = (string, tag = "1");
+        session: SignInSession = (message, required, tag = "2");
+    }
+
+    /// Creates a CLI session from a browser session.
+    AuthorizeCli {
+        /// Resource name of the browser session.
+        browser: String = (string, tag = "1");
+        session: SignInSession = (message, required, tag = "2");
+    }
+
+    /// Replaces an authorization code or refresh token, unless a concurrent request already has.
+    RotateGrant {
+        /// Resource name of the session.
+        session: String = (string, tag = "1");
+        /// Hash of the code or token to replace, which must still be [`CliGrant::current`].
+        from: Vec<u8> = (bytes = "vec", tag = "2");
+        /// The new grant.
+        grant: CliGrant = (message, required, tag = "3");
+    }
+
+    /// Stores or deletes the role that a browser session has switched to.
+    SetSessionRole {
+        /// Resource name of the session.
+        session: String = (string, tag = "1");
+        /// The new [`SignInSession::role`].
+        role: Vec<u8> = (bytes = "vec", tag = "2");
+    }
+
+    /// Completes the recovery of the root user.
+    RecoverRoot {
+        /// Hash of the recovery code from the signed admin command.
+        code: Vec<u8> = (bytes = "vec", tag = "1");
+        /// The hash of the new password.
+        password: String = (string, tag = "2");
+    }
+}
+
+/// The payload of a [`SignIn`] command.
+#[expect(clippy::large_enum_variant, reason = "the whole command is boxed")]
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum SignInStep {
+    #[prost(message, tag = "16")]
+    SignInAttempt(SignInAttempt),
+    #[prost(message, tag = "17")]
+    FederatedSignIn(FederatedSignIn),
+    #[prost(message, tag = "18")]
+    AuthorizeCli(AuthorizeCli),
+    #[prost(message, tag = "19")]
+    RotateGrant(RotateGrant),
+    /// Ends the session with this resource name.
+    #[prost(string, tag = "20")]
+    End(String),
+    /// Starts root user recovery. The voter has verified the admin command's signature.
+    #[prost(message, tag = "21")]
+    StartRecovery(RootRecovery),
+    #[prost(message, tag = "22")]
+    RecoverRoot(RecoverRoot),
+    #[prost(message, tag = "23")]
+    SetSessionRole(SetSessionRole),
+}
+
+/// A second authentication factor that the voter has verified.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum Factor {
+    /// A code from an MFA device.
+    #[prost(message, tag = "16")]
+    Code(UseMfaCode),
+    /// The hash of a recovery code.
+    #[prost(bytes = "vec", tag = "17")]
+    RecoveryCode(Vec<u8>),
+    /// A passkey.
+    #[prost(message, tag = "18")]
+    Passkey(PasskeyAssertion),
+    /// The first code from a new device, for a user who must use MFA but has no device yet.
+    #[prost(message, tag = "19")]
+    Enrollment(NewDevice),
+    /// Like [`Self::Enrollment`], with a passkey that the browser has just created.
+    #[prost(message, tag = "20")]
+    PasskeyEnrollment(Passkey),
+}
+
 impl ApplyContext<'_> {
-    pub(super) fn put_body(&mut self, name: &str, body: ResourceBody) {
-        let kind = body.kind();
-        self.put_resource(
-            kind,
-            Resource { name: name.to_owned(), body: Some(body), ..Resource::default() },
-        );
-    }
-
-    pub(super) fn delete_named(&mut self, kind: ResourceKind, name: &str) {
-        self.changes.delete(Key::Resource(self.account_id, kind, name.to_ascii_lowercase()));
-    }
-
     /// Ends the sessions that match the predicate and returns how many there were.
     pub(super) fn end_sessions(
         &mut self,
@@ -87,46 +250,6 @@ impl ApplyContext<'_> {
                 || !s.is_active(now) && sweeps.next().is_some()
         });
         self.put_body(&new.name(), ResourceBody::SignInSession(Box::new(new.clone())));
-    }
-
-    /// Applies a sign-in step. Returns `Done(false)` if a failed attempt was counted toward
-    /// lockout.
-    pub(super) fn sign_in(&mut self, c: &SignIn) -> ApplyResult {
-        match c.step.as_ref().ok_or_else(kind_mismatch)? {
-            SignInStep::SignInAttempt(c) => return self.attempt(c),
-            SignInStep::FederatedSignIn(c) => self.federated(c)?,
-            SignInStep::AuthorizeCli(c) => {
-                require(self.account.sign_in_session(&c.browser, self.time).is_some())?;
-                self.start_session(&c.session, false);
-            }
-            SignInStep::RotateGrant(c) => {
-                let old = self
-                    .account
-                    .sign_in_session(&c.session, self.time)
-                    .ok_or_else(sign_in_failed)?;
-                require(old.grant.as_ref().is_some_and(|grant| grant.current == c.from))?;
-                let grant = Some(CliGrant { rotated: self.time, ..c.grant.clone() });
-                self.put_body(
-                    &c.session,
-                    ResourceBody::SignInSession(Box::new(SignInSession { grant, ..old.clone() })),
-                );
-            }
-            SignInStep::SetSessionRole(c) => {
-                let old = self.account.sign_in_session(&c.session, self.time);
-                let old = old.ok_or_else(sign_in_failed)?;
-                let new = SignInSession { role: c.role.clone(), ..old.clone() };
-                self.put_body(&c.session, ResourceBody::SignInSession(Box::new(new)));
-            }
-            SignInStep::End(name) => require(self.end_sessions(|s| s.name() == *name) > 0)?,
-            SignInStep::StartRecovery(plan) => {
-                let mut root = self.account.sign_in_state("").cloned().unwrap_or_default();
-                require(plan.requested_at > root.recovery.requested_at)?;
-                root.recovery = RootRecovery { due: self.time + DAY_MILLIS, ..plan.clone() };
-                self.put_body(ROOT_ENTITY, ResourceBody::SignInState(Box::new(root)));
-            }
-            SignInStep::RecoverRoot(c) => self.recover(c)?,
-        }
-        Ok(Reply::Done(true))
     }
 
     fn attempt(&mut self, c: &SignInAttempt) -> ApplyResult {
@@ -200,7 +323,7 @@ impl ApplyContext<'_> {
             None => true,
             Some(Factor::Code(code)) => {
                 self.account.mfa_devices_of(user).any(|(device, _)| device.name == code.name)
-                    && self.use_mfa_code(code).is_ok()
+                    && code.apply(self).is_ok()
             }
             Some(Factor::RecoveryCode(hash)) => {
                 state.recovery_codes.extract_if(.., |code| code == hash).count() > 0
@@ -260,12 +383,9 @@ impl ApplyContext<'_> {
         }
         let old_hash =
             self.account.password(user).map(|login| login.hash.clone()).unwrap_or_default();
-        self.change_password(&ChangePassword {
-            user: user.to_owned(),
-            old_hash,
-            hash: c.new_password.clone(),
-        })
-        .map(drop)
+        ChangePassword { user: user.to_owned(), old_hash, hash: c.new_password.clone() }
+            .apply(self)
+            .map(drop)
     }
 
     pub(super) fn set_root_password(&self, root: &mut SignInState, hash: &str) {
@@ -340,10 +460,7 @@ impl ApplyContext<'_> {
             self.delete_named(ResourceKind::SigningCertificate, &certificate.value.name);
         }
         for (device, _) in account.mfa_devices_of("") {
-            self.deactivate_mfa_device(&DeactivateMfaDevice {
-                name: device.name.clone(),
-                user: String::new(),
-            })?;
+            DeactivateMfaDevice { name: device.name.clone(), user: String::new() }.apply(self)?;
         }
         Ok(())
     }

@@ -1,14 +1,36 @@
-//! Commands that change controls and exceptions.
+//! Commands that change an account's controls and exceptions.
 
-use prost::{Message, Oneof};
+use prost::Oneof;
 
-use super::{Control, ControlMinimum, Controls};
-use crate::{AccountState, Command, Rejection, resource::messages, sign_in::SignInChange};
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
+use crate::{
+    AccountState, Command, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    TargetResource,
+    record::sign_in::sign_in_session_name,
+    record::{
+        ControlMinimum, Controls,
+        compliance::{
+            controls::{Control, ControlSettings},
+            exceptions::{
+                EXCEPTION_DAYS_MAX, EXCEPTION_REASON_CHARS_MAX, EXCEPTIONS_MAX, Exception,
+                ExceptionRevocation,
+            },
+        },
+        node_local::ROOT_ENTITY,
+        sign_in::DAY_MILLIS,
+    },
+    state::caller::origins::is_user,
+    state::compliance::LockoutCheck,
+};
 
 /// Longest inactivity period and maximum key age.
 pub const CONTROL_DAYS_MAX: u32 = 3_650;
 /// Days of warning if the inactivity control is turned on without specifying them.
 const WARNING_DAYS_DEFAULT: u32 = 14;
+
+const EXCEPTION: ResourceKind = ResourceKind::ControlException;
+/// Time that the last administrator has to replace a key that a new minimum rejects.
+const GRACE_MILLIS: u64 = 7 * DAY_MILLIS;
 
 messages! {
     /// A change to [`Controls`]. Fields that are `None` are left unchanged.
@@ -21,10 +43,12 @@ messages! {
         /// `pci-dss` or empty. A preset is applied before the other fields, and weakens nothing.
         preset: String = (string, tag = "6");
     }
+
     /// Changes an account's controls or exceptions.
     ChangeControls {
         change: Option<ControlOperation> = (oneof = "ControlOperation", tags = "1, 2, 3, 4");
     }
+
     /// Creates an exception that the caller approves.
     NewException {
         /// Unique ID (`ex-...`).
@@ -38,12 +62,6 @@ messages! {
         duration: u64 = (uint64, tag = "5");
         /// Expiry in milliseconds since the Unix epoch, or 0 if `duration` is set.
         expires: u64 = (uint64, tag = "6");
-    }
-    /// Changes the cluster-wide minimum in the directory.
-    SetControlMinimum {
-        update: ControlUpdate = (message, required, tag = "1");
-        /// The [`ControlMinimum::version`] that the serving node checked the change against.
-        version: u64 = (uint64, tag = "2");
     }
 }
 
@@ -144,59 +162,236 @@ impl ControlUpdate {
     }
 }
 
-impl Controls {
-    /// Describes the value of `control`, such as `90 days` or `off`.
-    pub fn describe(self, control: Control) -> String {
-        let days = match control {
-            _ if !self.is_on(control) => return "off".to_owned(),
-            Control::Inactivity => self.inactive_days,
-            Control::KeyAge => self.key_age_days_max,
-            Control::Mfa | Control::RootReason | Control::ServiceSignIn => return "on".to_owned(),
+fn lockout(cause: &str) -> Rejection {
+    let message = format!(
+        "This would lock out the last administrator: {cause}. First give an administrator or the \
+         root user a new access key or a password."
+    );
+    Rejection::new(RejectionKind::UnmodifiableEntity, message)
+}
+
+/// Validates a new exception, and returns its control and expiry.
+fn check_exception(new: &NewException, now: u64) -> Result<(Control, u64), Rejection> {
+    let control = Control::from_name(&new.control).ok_or_else(|| {
+        let names = Control::ALL.map(Control::name).join(", ");
+        Rejection::invalid(format!("Unknown control. Use one of: {names}."))
+    })?;
+    match (control, new.user.is_empty()) {
+        (Control::RootReason, false) => {
+            return Err(Rejection::invalid("root-reason applies only to the root user."));
+        }
+        (Control::ServiceSignIn, true) => {
+            return Err(Rejection::invalid("service-sign-in does not apply to the root user."));
+        }
+        _ => {}
+    }
+    let length = new.reason.trim().chars().count();
+    if !(1..=EXCEPTION_REASON_CHARS_MAX).contains(&length) || new.reason.contains(char::is_control)
+    {
+        return Err(Rejection::invalid(format!(
+            "An exception requires a single-line reason of 1 to {EXCEPTION_REASON_CHARS_MAX} \
+             characters."
+        )));
+    }
+    let duration = match (new.duration, new.expires) {
+        (duration, 0) => duration,
+        (0, expires) => expires.saturating_sub(now),
+        _ => return Err(Rejection::invalid("Specify a duration or an expiry date, not both.")),
+    };
+    if !(1..=EXCEPTION_DAYS_MAX * DAY_MILLIS).contains(&duration) {
+        return Err(Rejection::invalid(format!(
+            "An exception must expire in the future, and within {EXCEPTION_DAYS_MAX} days."
+        )));
+    }
+    Ok((control, now + duration))
+}
+
+impl Apply for ChangeControls {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let Some(change) = &self.change else { return Vec::new() };
+        let (action, target) = match change {
+            ControlOperation::Update(_) => ("tidegate:SetControls", TargetResource::wildcard()),
+            // Only the cluster itself can make this change.
+            ControlOperation::CopyMinimum(_) => return Vec::new(),
+            ControlOperation::CreateException(new) => {
+                ("tidegate:CreateControlException", subject(account, &new.user))
+            }
+            ControlOperation::RevokeException(id) => {
+                let user = account.exception(id).and_then(|found| account.user_name(&found.entity));
+                let target = user.map(|user| subject(account, user));
+                ("tidegate:DeleteControlException", target.unwrap_or_else(TargetResource::wildcard))
+            }
         };
-        if days == 1 { "1 day".to_owned() } else { format!("{days} days") }
+        vec![RequiredPermission::new(action, target)]
     }
 
-    /// Describes the controls that are weaker in `new`, or returns `None` if there are none.
-    pub fn weakening(self, new: Self) -> Option<String> {
-        let describe = |control: Control| {
-            let (from, to) = (self.describe(control), new.describe(control));
-            format!("{} from {from} to {to}", control.name())
-        };
-        let changes: Vec<String> = self.stricter_than(new).map(describe).collect();
-        (!changes.is_empty()).then(|| changes.join(", "))
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        match self.change.as_ref().ok_or_else(kind_mismatch)? {
+            ControlOperation::Update(update) => cx.update_controls(update),
+            ControlOperation::CopyMinimum(minimum) => Ok(cx.copy_minimum(minimum)),
+            ControlOperation::CreateException(new) => cx.create_exception(new),
+            ControlOperation::RevokeException(id) => cx.revoke_exception(id),
+        }
+    }
+
+    fn clear_generated(&mut self) {
+        if let Some(ControlOperation::CreateException(new)) = &mut self.change {
+            new.id.clear();
+        }
     }
 }
 
-impl AccountState {
-    /// Returns the account's copy of the cluster-wide minimum.
-    pub fn control_minimum(&self) -> ControlMinimum {
-        self.control_settings().map(|settings| settings.minimum.clone()).unwrap_or_default()
+/// Unlike with credentials, callers other than the root user can name it as a subject.
+fn subject(account: &AccountState, user: &str) -> TargetResource {
+    if user.is_empty() {
+        TargetResource::from_trusted_arn(&account.root_arn())
+    } else {
+        TargetResource::user(account, user)
     }
+}
 
-    /// Returns the values that the account has chosen.
-    pub fn own_controls(&self) -> Controls {
-        self.control_settings().map(|settings| settings.own).unwrap_or_default()
+/// Returns the reason why a caller with `lineage` cannot approve anything for `subject`, a
+/// user's unique ID or [`ROOT_ENTITY`].
+fn approval_conflict(
+    account: &AccountState,
+    lineage: &[String],
+    subject: &str,
+) -> Option<&'static str> {
+    if lineage.iter().any(|entry| entry == subject) {
+        return Some("you are its subject");
     }
+    let origins = account.origins(lineage);
+    if origins.contains(subject) {
+        return Some("its subject created your user or credentials, directly or indirectly");
+    }
+    // An entry of another account has the form `ACCOUNT/ID`.
+    let has_user = lineage.iter().filter_map(|entry| entry.rsplit('/').next()).any(is_user);
+    if !has_user && sign_in_session_name(lineage).is_none() {
+        return Some("your session was not started by a user or a sign-in");
+    }
+    (!account.is_traceable(lineage, &origins))
+        .then_some("the origin of your credentials cannot be traced")
+}
 
-    /// Describes how `command` weakens the account's controls, or returns `None` if it does not.
-    pub fn weakening_by(&self, command: &Command) -> Option<String> {
-        match command {
-            Command::ChangeControls(c) => match c.change.as_ref()? {
-                ControlOperation::Update(update) => {
-                    let own = self.own_controls();
-                    own.weakening(update.apply(own, self.control_minimum().controls).ok()?)
-                }
-                ControlOperation::CreateException(new) => {
-                    let user = if new.user.is_empty() { "the root user" } else { &new.user };
-                    Some(format!("{} with an exception for {user}", new.control))
-                }
-                ControlOperation::CopyMinimum(_) | ControlOperation::RevokeException(_) => None,
-            },
-            Command::ChangeSignIn(c) if self.is_pci() => {
-                matches!(c.change, Some(SignInChange::SetPci(false)))
-                    .then(|| "the sign-in rules from pci to modern".to_owned())
-            }
-            _ => None,
+impl ApplyContext<'_> {
+    fn update_controls(&mut self, update: &ControlUpdate) -> ApplyResult {
+        let old = self.account.control_settings().cloned().unwrap_or_default();
+        let own = update.apply(old.own, old.minimum.controls)?;
+        let new = old.changed(own, old.minimum.clone(), self.time, self.caller_arn());
+        if self.account.would_lock_out(new.effective(), self.time) {
+            return Err(lockout("no administrator has a password or a recent enough access key"));
         }
+        // Idempotency records retain the reply, so it omits the history.
+        let reply = ControlSettings { history: Vec::new(), ..new.clone() };
+        self.put_resource(ResourceKind::ControlSettings, new.into());
+        Ok(Reply::Resource(reply.into()))
+    }
+
+    fn copy_minimum(&mut self, minimum: &ControlMinimum) -> Reply {
+        let (account, now) = (self.account, self.time);
+        let old = account.control_settings().cloned().unwrap_or_default();
+        if minimum.version <= old.minimum.version {
+            return Reply::Done(true);
+        }
+        let new = old.changed(old.own, minimum.clone(), now, String::new());
+        // The operator forced the change, or the account has changed since it was checked.
+        if account.would_lock_out(new.effective(), now)
+            && let Some(entity) = LockoutCheck::new(account, now).any_administrator()
+        {
+            let grace = Exception {
+                id: format!("ex-{:016x}", minimum.version),
+                control: Control::KeyAge as u32,
+                entity: entity.to_owned(),
+                subject: account.subject_arn(entity).unwrap_or_default(),
+                reason: "A new cluster-wide minimum would have locked out the last administrator."
+                    .to_owned(),
+                created: now,
+                expires: now + GRACE_MILLIS,
+                ..Exception::default()
+            };
+            self.prune_exceptions();
+            self.put_resource(EXCEPTION, grace.into());
+        }
+        self.put_resource(ResourceKind::ControlSettings, new.into());
+        Reply::Done(true)
+    }
+
+    fn create_exception(&mut self, new: &NewException) -> ApplyResult {
+        let (account, now) = (self.account, self.time);
+        let (control, expires) = check_exception(new, now)?;
+        let entity = account.user_id(&new.user);
+        let entity = entity.ok_or_else(|| Rejection::no_such("user", &new.user))?;
+        if let Some(conflict) = approval_conflict(account, &self.creators, entity) {
+            let other = if entity == ROOT_ENTITY {
+                "an administrator of another account to assume a role in this one"
+            } else {
+                "another administrator"
+            };
+            let message = format!("You cannot approve this exception: {conflict}. Ask {other}.");
+            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        }
+        if !self.prune_exceptions() {
+            return Err(Rejection::limit(EXCEPTION.quota().0, EXCEPTIONS_MAX));
+        }
+        for old in account.exceptions_of(control, entity).filter(|old| old.is_active(now)) {
+            if old.expires >= expires {
+                let message = format!(
+                    "The exception {} already covers this period. To shorten it, delete it first.",
+                    old.id
+                );
+                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            }
+            self.mark_revoked(old);
+        }
+        let exception = Exception {
+            id: new.id.clone(),
+            control: control as u32,
+            entity: entity.to_owned(),
+            subject: account.subject_arn(entity).unwrap_or_default(),
+            reason: new.reason.trim().to_owned(),
+            approver: self.caller_arn(),
+            created: now,
+            expires,
+            revoked: None,
+        };
+        Ok(self.put_resource(EXCEPTION, exception.into()))
+    }
+
+    fn revoke_exception(&mut self, id: &str) -> ApplyResult {
+        let (account, now) = (self.account, self.time);
+        let exception = account.exception(id).ok_or_else(|| Rejection::no_such("exception", id))?;
+        if !exception.is_active(now) {
+            return Err(Rejection::invalid(format!(
+                "The exception {id} has already ended. It stays listed as evidence."
+            )));
+        }
+        let check = LockoutCheck::new(account, now);
+        if check.without(id).any_administrator().is_none() && check.any_administrator().is_some() {
+            return Err(lockout("no administrator can authenticate without this exception"));
+        }
+        self.mark_revoked(exception);
+        Ok(Reply::Done(true))
+    }
+
+    fn mark_revoked(&mut self, exception: &Exception) {
+        let revoked = Some(ExceptionRevocation { time: self.time, by: self.caller_arn() });
+        self.put_resource(EXCEPTION, Exception { revoked, ..exception.clone() }.into());
+    }
+
+    /// Removes the exceptions that are past their retention, and makes room for one more. Returns
+    /// `false` if all are active. The shortest-lived are evicted first, so that a burst of new
+    /// exceptions cannot displace the evidence of an established one.
+    fn prune_exceptions(&mut self) -> bool {
+        let (account, now) = (self.account, self.time);
+        let mut ended: Vec<_> = account.exceptions().filter(|e| !e.is_active(now)).collect();
+        ended.sort_by_key(|e| (e.is_retained(now), e.end().saturating_sub(e.created)));
+        let mut count = account.exceptions().count();
+        for exception in ended {
+            if count >= EXCEPTIONS_MAX || !exception.is_retained(now) {
+                self.delete_named(EXCEPTION, &exception.resource_name());
+                count -= 1;
+            }
+        }
+        count < EXCEPTIONS_MAX
     }
 }

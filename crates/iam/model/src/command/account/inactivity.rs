@@ -1,13 +1,18 @@
 //! Applies the steps by which the cluster disables inactive users and keys.
+//!
+//! Last-used data is not part of a Raft group's state, so a controller decides who is inactive. Its
+//! commands say what it saw, and are checked against everything that the account's log knows. See
+//! `docs/adr/0034-disable-inactive-users-only-on-complete-data.md`.
 
-use super::{ApplyContext, ApplyResult};
+use prost::Enumeration;
+
+use super::{Apply, ApplyContext, ApplyResult};
 use crate::{
-    Key, Rejection, RejectionKind, Reply,
-    compliance::{
-        Control, DisableCause, ExpireIdentity, ExpiryStep, InactivityWarning, LockoutCheck,
-        UserStatus,
+    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission,
+    record::{
+        AccessKey, DisableCause, InactivityWarning, User, UserStatus, compliance::controls::Control,
     },
-    record::{AccessKey, User},
+    state::compliance::LockoutCheck,
 };
 
 /// Maximum age of the decision behind a command. A delayed command could overlook a recent use.
@@ -21,52 +26,93 @@ fn ensure(condition: bool, otherwise: &str) -> Result<(), Rejection> {
     Err(Rejection::new(RejectionKind::ConcurrentModification, message))
 }
 
-impl ApplyContext<'_> {
-    pub(super) fn expire_identity(&mut self, c: &ExpireIdentity) -> ApplyResult {
-        let (account, now) = (self.account, self.time);
-        let user = account.user_by_id(&c.user_id);
-        let user = user.ok_or_else(|| Rejection::no_such("user", &c.user_id))?;
-        let key = account.access_key(&c.access_key).map(AsRef::as_ref);
+impl Apply for ExpireIdentity {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        Vec::new()
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let (account, now) = (cx.account, cx.time);
+        let user = account.user_by_id(&self.user_id);
+        let user = user.ok_or_else(|| Rejection::no_such("user", &self.user_id))?;
+        let key = account.access_key(&self.access_key).map(AsRef::as_ref);
         let key = key.filter(|key: &&AccessKey| key.user.eq_ignore_ascii_case(&user.name));
-        ensure(key.is_some() || c.access_key.is_empty(), "the access key was deleted")?;
+        ensure(key.is_some() || self.access_key.is_empty(), "the access key was deleted")?;
         let warning = key.map_or_else(|| user.inactivity_warning(), |key| key.inactivity_warning);
-        ensure(warning == c.warning, "the warning has changed")?;
+        ensure(warning == self.warning, "the warning has changed")?;
         let controls = account.controls();
-        let idle_since = c.idle_since.max(account.inactivity_restart(user, key, now));
-        match c.step() {
+        let idle_since = self.idle_since.max(account.inactivity_restart(user, key, now));
+        match self.step() {
             ExpiryStep::CancelWarning => {
                 ensure(warning.is_some(), "there is no warning")?;
-                self.put_warning(user, key, None);
+                cx.put_warning(user, key, None);
             }
             ExpiryStep::Warn => {
-                self.check_subject_to_control(c, user, key)?;
+                cx.check_subject_to_control(self, user, key)?;
                 ensure(warning.is_none(), "there already is a warning")?;
                 ensure(controls.warning_time(idle_since) <= now, "no warning is due")?;
-                self.put_warning(user, key, Some(controls.new_warning(idle_since, now)));
+                cx.put_warning(user, key, Some(controls.new_warning(idle_since, now)));
             }
             ExpiryStep::Disable => {
-                self.check_subject_to_control(c, user, key)?;
+                cx.check_subject_to_control(self, user, key)?;
                 let upheld = warning.filter(|warning| controls.upholds(*warning, idle_since, now));
                 ensure(upheld.is_some(), "no warning is in effect")?;
                 let deadline = upheld.map_or(u64::MAX, |w| controls.deadline(idle_since, w));
-                ensure(deadline <= now.min(c.reported_through), "the deadline has not passed")?;
+                ensure(deadline <= now.min(self.reported_through), "the deadline has not passed")?;
                 if let Some(key) = key {
-                    self.deactivate_key(user, key)?;
+                    cx.deactivate_key(user, key)?;
                 } else {
                     let reason = format!("Unused for {} days", controls.inactive_days);
-                    self.disable_user(&user.id, DisableCause::Inactivity, &reason)?;
+                    cx.disable_user(&user.id, DisableCause::Inactivity, &reason)?;
                 }
             }
             ExpiryStep::RecordEndDate => {
                 let status = account.user_status(&user.id);
                 ensure(status.has_ended(now), "the end date has not passed")?;
                 ensure(status.disabled.is_none(), "the user is already disabled")?;
-                self.disable_user(&user.id, DisableCause::EndDate, "The end date has passed")?;
+                cx.disable_user(&user.id, DisableCause::EndDate, "The end date has passed")?;
             }
         }
         Ok(Reply::Done(true))
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Takes one step toward disabling a user or access key. Only the cluster can propose it.
+    ExpireIdentity {
+        /// The user's unique ID.
+        user_id: String = (string, tag = "1");
+        /// The ID of one of the user's access keys, or empty if the step applies to the user.
+        access_key: String = (string, tag = "2");
+        step: i32 = (enumeration = "ExpiryStep", tag = "3");
+        /// The warning that the proposer saw. The command is rejected if that has changed.
+        warning: Option<InactivityWarning> = (message, optional, tag = "4");
+        /// The start of the period without use, according to the proposer.
+        idle_since: u64 = (uint64, tag = "5");
+        /// The time up to which the proposer had every node's last-used data.
+        reported_through: u64 = (uint64, tag = "6");
+        /// When the proposer made its decision.
+        decided: u64 = (uint64, tag = "7");
+    }
+}
+
+/// The action of an [`ExpireIdentity`] command. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Enumeration)]
+#[repr(i32)]
+pub enum ExpiryStep {
+    /// Removes a warning that no longer applies.
+    CancelWarning = 0,
+    /// Records a warning.
+    Warn = 1,
+    /// Disables a user, or deactivates a key, whose warning has run its course.
+    Disable = 2,
+    /// Records that a user's end date has passed.
+    RecordEndDate = 3,
+}
+
+impl ApplyContext<'_> {
     fn check_subject_to_control(
         &self,
         c: &ExpireIdentity,

@@ -1,19 +1,19 @@
 //! Commands for MFA devices and self-service password changes.
 //!
-//! MFA codes are consumed through the Raft log, so each code can be used only once.
+//! The serving node decrypts the seed and finds the time step that a code belongs to. The account's
+//! Raft group then decides whether that step can be used: it must be close to the entry's timestamp
+//! and later than every step used before. A code is therefore accepted only once, even if it is
+//! sent to several nodes concurrently.
 
+use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    AccountState, Key, Reply, ResolvedCaller, ResourceKind,
-    apply::{ApplyContext, ApplyResult},
-    command::{CallerRef, caller_kind},
-    mfa::{
-        ChangePassword, DeactivateMfaDevice, EnableMfaDevice, MFA_DEVICES_PER_USER_MAX, MfaDevice,
-        ResyncMfaDevice, UseMfaCode, as_mfa_device,
+    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    TargetResource,
+    record::{
+        mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice, as_mfa_device},
+        resource::{LoginProfile, Resource, ResourceBody},
     },
-    rejection::{Rejection, RejectionKind},
-    resource::{LoginProfile, Resource, ResourceBody},
 };
-use tidegate_policy::PrincipalKind;
 
 /// Number of previous password hashes to keep. This is the largest reuse-prevention value that a
 /// password policy can set.
@@ -26,42 +26,6 @@ fn invalid_code() -> Rejection {
     )
 }
 
-/// Checks that the caller owns the MFA device and is using long-term credentials or a user session.
-pub(super) fn check_device_owner(
-    account: &AccountState,
-    command: &UseMfaCode,
-    caller: &CallerRef,
-    resolved: &ResolvedCaller,
-) -> Result<(), Rejection> {
-    let uses_own_identity =
-        matches!(caller.kind, caller_kind::ROOT | caller_kind::USER | caller_kind::USER_SESSION);
-    let caller_name = match (resolved.principal.kind, resolved.principal.username.as_deref()) {
-        (PrincipalKind::Root, _) => Some(String::new()),
-        (_, name) => name.map(str::to_ascii_lowercase),
-    };
-    let device = account.resource(ResourceKind::MfaDevice, &command.name);
-    let user = device.and_then(|d| as_mfa_device(&d.value)).and_then(|d| d.user.clone());
-    if uses_own_identity && caller_name.is_some() && caller_name == user {
-        return Ok(());
-    }
-    Err(Rejection::new(
-        RejectionKind::AccessDenied,
-        "The MFA device does not belong to the caller.",
-    ))
-}
-
-/// Rejects an attempt to change another user's password.
-pub(super) fn check_own_password(
-    command: &ChangePassword,
-    resolved: &ResolvedCaller,
-) -> Result<(), Rejection> {
-    let caller_name = resolved.principal.username.as_deref();
-    if caller_name.is_some_and(|name| name.eq_ignore_ascii_case(&command.user)) {
-        return Ok(());
-    }
-    Err(Rejection::new(RejectionKind::AccessDenied, "Users can change only their own password."))
-}
-
 impl LoginProfile {
     /// Moves the current hash into the password history.
     pub(super) fn archive_hash(&mut self) {
@@ -70,6 +34,184 @@ impl LoginProfile {
             self.previous.insert(0, current);
             self.previous.truncate(PASSWORD_HISTORY_MAX);
         }
+    }
+}
+
+impl Apply for EnableMfaDevice {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("EnableMFADevice", TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = cx.owner_name(&self.user)?;
+        let (mut resource, mut device) = cx.mfa_device(&self.name, &self.id)?;
+        if device.user.is_some() {
+            let message = "MFA Device is already in use.";
+            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+        }
+        if cx.account.factor_count(&user) >= MFA_DEVICES_PER_USER_MAX {
+            return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
+        }
+        device.drift = 0;
+        if !device.valid_steps(cx.time).contains(&self.step) {
+            return Err(invalid_code());
+        }
+        device.user = Some(user);
+        device.enabled = cx.time;
+        device.last_step = self.step;
+        resource.creators.clone_from(&cx.creators);
+        cx.put_device(resource, device);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for ResyncMfaDevice {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("ResyncMFADevice", TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = cx.owner_name(&self.user)?;
+        let (resource, mut device) = cx.assigned_device(&self.name, &self.id, &user)?;
+        if !device.resync_steps(cx.time).contains(&self.step) {
+            return Err(invalid_code());
+        }
+        device.drift = MfaDevice::drift_at(self.step, cx.time);
+        device.last_step = self.step;
+        cx.put_device(resource, device);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for DeactivateMfaDevice {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("DeactivateMFADevice", TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = cx.owner_name(&self.user)?;
+        let id = cx.account.resource(ResourceKind::MfaDevice, &self.name);
+        let id = id.map(|r| r.value.id.clone()).unwrap_or_default();
+        let (resource, mut device) = cx.assigned_device(&self.name, &id, &user)?;
+        // Keep `last_step`, so that the device's next user cannot reuse a consumed code.
+        device.user = None;
+        device.enabled = 0;
+        cx.put_device(resource, device);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for UseMfaCode {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        // `check_caller` limits this command to the device's owner instead.
+        Vec::new()
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let (resource, mut device) = cx.mfa_device(&self.name, &self.id)?;
+        if !device.valid_steps(cx.time).contains(&self.step) {
+            return Err(invalid_code());
+        }
+        device.last_step = self.step;
+        cx.put_device(resource, device);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for ChangePassword {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("ChangePassword", TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let kind = ResourceKind::LoginProfile;
+        let found = cx.account.resource(kind, &self.user).map(|r| r.value.clone());
+        let Some(Resource { body: Some(ResourceBody::LoginProfile(mut login)), name, .. }) =
+            found.clone()
+        else {
+            let message = format!("Login Profile for User {} cannot be found.", self.user);
+            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+        };
+        // The password changed after the serving node verified the old one.
+        if login.hash != self.old_hash || self.hash.is_empty() {
+            return Err(Rejection::new(
+                RejectionKind::EntityTemporarilyUnmodifiable,
+                format!("Login Profile for User {name} was modified concurrently. Try again."),
+            ));
+        }
+        login.archive_hash();
+        login.hash.clone_from(&self.hash);
+        login.changed = cx.time;
+        login.reset_required = Some(false);
+        let body = Some(ResourceBody::LoginProfile(login));
+        let creators = cx.creators.clone();
+        let changed = Resource { body, creators, ..found.unwrap_or_default() };
+        cx.changes
+            .put(Key::Resource(cx.account_id, kind, self.user.to_ascii_lowercase()), &changed);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {
+        self.hash.clear();
+        self.old_hash.clear();
+    }
+}
+
+messages! {
+    /// Assigns an MFA device to a user.
+    EnableMfaDevice {
+        name: String = (string, tag = "1");
+        /// The device's unique ID when the codes were verified.
+        id: String = (string, tag = "2");
+        /// User name, or empty for the root user.
+        user: String = (string, tag = "3");
+        /// Time step of the second of two consecutive codes.
+        step: u64 = (uint64, tag = "4");
+    }
+
+    /// Records an MFA device's clock drift.
+    ResyncMfaDevice {
+        name: String = (string, tag = "1");
+        /// The device's unique ID when the codes were verified.
+        id: String = (string, tag = "2");
+        /// Name of the assigned user, or empty for the root user.
+        user: String = (string, tag = "3");
+        /// Time step of the second of two consecutive codes.
+        step: u64 = (uint64, tag = "4");
+    }
+
+    /// Unassigns an MFA device from its user.
+    DeactivateMfaDevice {
+        name: String = (string, tag = "1");
+        /// Name of the assigned user, or empty for the root user.
+        user: String = (string, tag = "2");
+    }
+
+    /// Consumes a code from the caller's own MFA device.
+    UseMfaCode {
+        name: String = (string, tag = "1");
+        /// The device's unique ID when the code was verified.
+        id: String = (string, tag = "2");
+        /// Time step of the code.
+        step: u64 = (uint64, tag = "3");
+    }
+
+    /// Changes the caller's own password.
+    ChangePassword {
+        /// The caller's user name.
+        user: String = (string, tag = "1");
+        /// The stored hash that the old password was verified against.
+        old_hash: String = (string, tag = "2");
+        /// Hash of the new password.
+        hash: String = (string, tag = "3");
     }
 }
 
@@ -107,7 +249,7 @@ impl ApplyContext<'_> {
         Ok((resource, device))
     }
 
-    fn put_device(&mut self, mut resource: Resource, device: MfaDevice) {
+    pub(super) fn put_device(&mut self, mut resource: Resource, device: MfaDevice) {
         let key = Key::Resource(
             self.account_id,
             ResourceKind::MfaDevice,
@@ -115,115 +257,6 @@ impl ApplyContext<'_> {
         );
         resource.body = Some(ResourceBody::MfaDevice(device));
         self.changes.put(key, &resource);
-    }
-
-    /// Checks that the user exists and returns the lowercase name. The root user's name is empty.
-    fn device_owner_name(&self, user: &str) -> Result<String, Rejection> {
-        if !user.is_empty() && self.account.user(user).is_none() {
-            return Err(Rejection::no_such("user", user));
-        }
-        Ok(user.to_ascii_lowercase())
-    }
-
-    pub(super) fn enable_mfa_device(&mut self, c: &EnableMfaDevice) -> ApplyResult {
-        let user = self.device_owner_name(&c.user)?;
-        let (mut resource, mut device) = self.mfa_device(&c.name, &c.id)?;
-        if device.user.is_some() {
-            let message = "MFA Device is already in use.";
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
-        }
-        if self.account.factor_count(&user) >= MFA_DEVICES_PER_USER_MAX {
-            return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
-        }
-        device.drift = 0;
-        if !device.valid_steps(self.time).contains(&c.step) {
-            return Err(invalid_code());
-        }
-        device.user = Some(user);
-        device.enabled = self.time;
-        device.last_step = c.step;
-        resource.creators.clone_from(&self.creators);
-        self.put_device(resource, device);
-        Ok(Reply::Done(true))
-    }
-
-    pub(super) fn resync_mfa_device(&mut self, c: &ResyncMfaDevice) -> ApplyResult {
-        let user = self.device_owner_name(&c.user)?;
-        let (resource, mut device) = self.assigned_device(&c.name, &c.id, &user)?;
-        if !device.resync_steps(self.time).contains(&c.step) {
-            return Err(invalid_code());
-        }
-        device.drift = MfaDevice::drift_at(c.step, self.time);
-        device.last_step = c.step;
-        self.put_device(resource, device);
-        Ok(Reply::Done(true))
-    }
-
-    pub(super) fn deactivate_mfa_device(&mut self, c: &DeactivateMfaDevice) -> ApplyResult {
-        let user = self.device_owner_name(&c.user)?;
-        let id = self.account.resource(ResourceKind::MfaDevice, &c.name);
-        let id = id.map(|r| r.value.id.clone()).unwrap_or_default();
-        let (resource, mut device) = self.assigned_device(&c.name, &id, &user)?;
-        // Keep `last_step`, so that the device's next user cannot reuse a consumed code.
-        device.user = None;
-        device.enabled = 0;
-        self.put_device(resource, device);
-        Ok(Reply::Done(true))
-    }
-
-    pub(super) fn use_mfa_code(&mut self, c: &UseMfaCode) -> ApplyResult {
-        let (resource, mut device) = self.mfa_device(&c.name, &c.id)?;
-        if !device.valid_steps(self.time).contains(&c.step) {
-            return Err(invalid_code());
-        }
-        device.last_step = c.step;
-        self.put_device(resource, device);
-        Ok(Reply::Done(true))
-    }
-
-    pub(super) fn change_password(&mut self, c: &ChangePassword) -> ApplyResult {
-        let kind = ResourceKind::LoginProfile;
-        let found = self.account.resource(kind, &c.user).map(|r| r.value.clone());
-        let Some(Resource { body: Some(ResourceBody::LoginProfile(mut login)), name, .. }) =
-            found.clone()
-        else {
-            let message = format!("Login Profile for User {} cannot be found.", c.user);
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
-        };
-        // The password changed after the serving node verified the old one.
-        if login.hash != c.old_hash || c.hash.is_empty() {
-            return Err(Rejection::new(
-                RejectionKind::EntityTemporarilyUnmodifiable,
-                format!("Login Profile for User {name} was modified concurrently. Try again."),
-            ));
-        }
-        login.archive_hash();
-        login.hash.clone_from(&c.hash);
-        login.changed = self.time;
-        login.reset_required = Some(false);
-        let body = Some(ResourceBody::LoginProfile(login));
-        let creators = self.creators.clone();
-        let changed = Resource { body, creators, ..found.unwrap_or_default() };
-        self.changes
-            .put(Key::Resource(self.account_id, kind, c.user.to_ascii_lowercase()), &changed);
-        Ok(Reply::Done(true))
-    }
-
-    /// Rejects the deletion of a user who still has an MFA device.
-    pub(crate) fn check_no_mfa_device(&self, user: &str) -> Result<(), Rejection> {
-        match self.account.mfa_devices_of(user).next() {
-            Some(_) => Err(Rejection::conflict("must remove tokens from principal first")),
-            None => Ok(()),
-        }
-    }
-
-    /// Reassigns a renamed user's devices to the new name.
-    pub(crate) fn move_mfa_devices(&mut self, from: &str, to: &str) {
-        let account = self.account;
-        for (resource, device) in account.mfa_devices_of(from) {
-            let moved = MfaDevice { user: Some(to.to_owned()), ..device.clone() };
-            self.put_device(resource.clone(), moved);
-        }
     }
 }
 

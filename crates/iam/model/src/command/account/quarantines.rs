@@ -1,136 +1,198 @@
 //! Imports node-local quarantines and session revocations into the account's Raft log, and lifts
 //! quarantines.
 
-use super::{ApplyContext, ApplyResult};
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
+
+use super::{Apply, ApplyContext, ApplyResult};
 use crate::{
-    AccountState, CallerRef, Key, Reply, ResolvedCaller,
-    command::{ImportLocalRecords, LiftQuarantine, caller_kind},
-    node_local::{
-        LIFTS_PER_COMMAND_MAX, Lift, QUARANTINE_MILLIS_MAX, QuarantineSubject, SessionRevocation,
-        check_can_lift, check_quarantine, find_quarantine, is_quarantine_obsolete,
-        is_revocation_obsolete, is_session_revoked,
+    AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource,
+    record::node_local::{Lift, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
+    state::node_local::{
+        NodeLocalState, is_quarantine_obsolete, is_revocation_obsolete,
+        rules::{LIFTS_PER_COMMAND_MAX, NODE_MAX, check_quarantine},
+        status::{Claim, ClaimFilter},
     },
-    rejection::{Rejection, RejectionKind},
 };
 
-/// Rejects a caller that is covered by a previously imported quarantine or session revocation.
-/// `time` is the log entry's timestamp.
-pub(super) fn check_not_quarantined_or_revoked(
-    account: &AccountState,
-    caller: &CallerRef,
-    resolved: &ResolvedCaller,
-    time: u64,
-) -> Result<(), Rejection> {
-    if let Some(q) = find_quarantine(
-        None,
-        account,
-        &QuarantineSubject::from_caller(caller, resolved),
-        time,
-        &|_| true,
-    ) {
-        return Err(Rejection::new(
-            RejectionKind::Quarantined,
-            format!("The caller is quarantined by {}: {}", q.id, q.reason),
-        ));
+impl Apply for ImportLocalRecords {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        Vec::new()
     }
-    // The leader validated each revocation time before importing it, so all of them apply here.
-    if caller.kind == caller_kind::SESSION
-        && is_session_revoked(None, account, &caller.id, caller.issued, u64::MAX, &|_| true)
-    {
-        return Err(Rejection::new(
-            RejectionKind::SessionRevoked,
-            "The session has been revoked: it was issued before the role's session revocation \
-             time.",
-        ));
-    }
-    Ok(())
-}
 
-/// Checks that the caller is allowed to lift every quarantine in the command.
-pub(super) fn check_lift(
-    command: &LiftQuarantine,
-    caller: &CallerRef,
-    resolved: &ResolvedCaller,
-) -> Result<(), Rejection> {
-    let lifter = QuarantineSubject::from_caller(caller, resolved);
-    command.quarantines.iter().try_for_each(|q| check_can_lift(q, &lifter, command.by_operator))
-}
-
-impl ApplyContext<'_> {
     /// Imports the node-local records that the leader has received. Skips records that are already
     /// imported, lifted, expired or invalid.
-    pub(super) fn import_local_records(&mut self, c: &ImportLocalRecords) -> Reply {
-        let time = self.time.min(c.expiry_time.unwrap_or(u64::MAX));
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let time = cx.time.min(self.expiry_time.unwrap_or(u64::MAX));
         let (mut imported, mut withdrawn) = (Vec::new(), Vec::new());
-        for quarantine in &c.quarantines {
+        for quarantine in &self.quarantines {
             let id = quarantine.id.as_str();
             let is_valid =
-                check_quarantine(quarantine).is_ok() && quarantine.account == self.account_id;
-            let is_newer = self.account.imported.get(id).is_none_or(|q| **q < *quarantine);
+                check_quarantine(quarantine).is_ok() && quarantine.account == cx.account_id;
+            let is_newer = cx.account.imported.get(id).is_none_or(|q| **q < *quarantine);
             let is_expired = is_quarantine_obsolete(quarantine.until, time);
-            if is_valid && is_newer && !is_expired && !self.account.lifted.contains_key(id) {
-                self.changes
-                    .put(Key::ImportedQuarantine(self.account_id, id.to_owned()), quarantine);
+            if is_valid && is_newer && !is_expired && !cx.account.lifted.contains_key(id) {
+                cx.changes.put(Key::ImportedQuarantine(cx.account_id, id.to_owned()), quarantine);
                 imported.push(quarantine);
             }
         }
-        for id in &c.withdrawn {
-            if self.account.has_imported(id) && !c.quarantines.iter().any(|q| q.id == *id) {
-                self.changes.delete(Key::ImportedQuarantine(self.account_id, id.clone()));
+        for id in &self.withdrawn {
+            if cx.account.has_imported(id) && !self.quarantines.iter().any(|q| q.id == *id) {
+                cx.changes.delete(Key::ImportedQuarantine(cx.account_id, id.clone()));
                 withdrawn.push(id.as_str());
             }
         }
-        self.update_sink_suspensions(&imported, &withdrawn);
-        for revocation in &c.revocations {
-            let is_newer = self
+        cx.update_sink_suspensions(&imported, &withdrawn);
+        for revocation in &self.revocations {
+            let is_newer = cx
                 .account
                 .revocations
                 .get(revocation.role.as_str())
                 .is_none_or(|v| **v < *revocation);
-            if is_newer && !revocation.role.is_empty() && !self.can_forget(revocation) {
-                self.changes.put(
-                    Key::SessionRevocation(self.account_id, revocation.role.clone()),
+            if is_newer && !revocation.role.is_empty() && !cx.can_forget(revocation) {
+                cx.changes.put(
+                    Key::SessionRevocation(cx.account_id, revocation.role.clone()),
                     revocation,
                 );
             }
         }
-        self.delete_expired(time);
-        Reply::Done(true)
+        cx.delete_expired(time);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for LiftQuarantine {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        self.quarantines.iter().map(lift_permission).collect()
     }
 
     /// Lifts quarantines by ID, so that one created after the caller's read is not affected.
-    pub(super) fn lift_quarantine(&mut self, c: &LiftQuarantine, access_key: &str) -> ApplyResult {
-        if !(1..=LIFTS_PER_COMMAND_MAX).contains(&c.quarantines.len()) {
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        if !(1..=LIFTS_PER_COMMAND_MAX).contains(&self.quarantines.len()) {
             return Err(Rejection::invalid(format!(
                 "A request must lift between 1 and {LIFTS_PER_COMMAND_MAX} quarantines."
             )));
         }
-        for quarantine in &c.quarantines {
+        for quarantine in &self.quarantines {
             check_quarantine(quarantine)?;
-            if quarantine.account != self.account_id {
+            if quarantine.account != cx.account_id {
                 return Err(Rejection::invalid(format!(
                     "The quarantine {} belongs to another account.",
                     quarantine.id
                 )));
             }
-            if self.account.lifted.contains_key(quarantine.id.as_str()) {
+            if cx.account.lifted.contains_key(quarantine.id.as_str()) {
                 continue;
             }
             let id = quarantine.id.clone();
             // Cap the expiry at the latest that a node could have set. Otherwise the lift record
             // could be kept forever.
-            let until = quarantine.until.min(self.time.saturating_add(2 * QUARANTINE_MILLIS_MAX));
-            let lift = Lift { until, time: self.time, access_key: access_key.to_owned() };
-            self.changes.put(Key::Lift(self.account_id, id.clone()), &lift);
-            if self.account.imported.contains_key(id.as_str()) {
-                self.changes.delete(Key::ImportedQuarantine(self.account_id, id));
+            let until = quarantine.until.min(cx.time.saturating_add(2 * QUARANTINE_MILLIS_MAX));
+            let lift = Lift { until, time: cx.time, access_key: cx.access_key.to_owned() };
+            cx.changes.put(Key::Lift(cx.account_id, id.clone()), &lift);
+            if cx.account.imported.contains_key(id.as_str()) {
+                cx.changes.delete(Key::ImportedQuarantine(cx.account_id, id));
             }
         }
-        let lifted: Vec<&str> = c.quarantines.iter().map(|q| q.id.as_str()).collect();
-        self.update_sink_suspensions(&[], &lifted);
+        let lifted: Vec<&str> = self.quarantines.iter().map(|q| q.id.as_str()).collect();
+        cx.update_sink_suspensions(&[], &lifted);
         Ok(Reply::Done(true))
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Imports node-local records into an account's Raft log. Only the cluster itself can propose
+    /// this.
+    ImportLocalRecords {
+        /// Quarantines to import.
+        quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
+        /// Session revocations to import.
+        revocations: Vec<SessionRevocation> = (message, repeated, tag = "2");
+        /// IDs of imported quarantines to remove because the nodes that wrote them were revoked.
+        withdrawn: Vec<String> = (string, repeated, tag = "3");
+        /// The latest time by which quarantines and lifts expire, in milliseconds since the Unix
+        /// epoch. The Raft group's time may be ahead.
+        expiry_time: Option<u64> = (uint64, optional, tag = "4");
+    }
+
+    /// Lifts quarantines.
+    LiftQuarantine {
+        /// The quarantines to lift, as the caller read them.
+        quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
+        /// `true` if the caller is a cluster operator. The proposing leader determines this from
+        /// the directory.
+        by_operator: bool = (bool, tag = "2");
+    }
+}
+
+fn lift_permission(quarantine: &Quarantine) -> RequiredPermission {
+    let arn = quarantine.target.as_ref().map(|t| t.arn.as_str()).unwrap_or_default();
+    RequiredPermission::new("tidegate:LiftQuarantine", TargetResource::from_trusted_arn(arn))
+}
+
+/// Returns the values that fit in one list's share of an import log entry.
+fn fit_in_entry<'a, T: prost::Message + Clone + 'a>(
+    values: impl Iterator<Item = &'a Arc<T>>,
+) -> Vec<T> {
+    let mut remaining: usize = 20 << 10;
+    let fits = |value: &&Arc<T>| {
+        remaining.checked_sub(value.encoded_len()).inspect(|left| remaining = *left).is_some()
+    };
+    values.filter(fits).map(|value| T::clone(value)).collect()
+}
+
+impl ImportLocalRecords {
+    /// Returns a command that imports an account's outstanding node-local records, at most
+    /// `limit` of each kind, or `None` if there are none.
+    pub fn pending(
+        account: &AccountState,
+        local: &NodeLocalState,
+        now: u64,
+        limit: usize,
+        is_trusted: ClaimFilter<'_>,
+    ) -> Option<Self> {
+        let number = account.id().as_u64();
+        let imported_by_writer = LazyCell::new(|| {
+            let mut by_writer = BTreeMap::<u64, usize>::new();
+            for imported in account.imported.values() {
+                *by_writer.entry(imported.node).or_default() += 1;
+            }
+            by_writer
+        });
+        let should_import = |q: &&Arc<Quarantine>| {
+            // Another writer's copy can extend a quarantine but cannot change its target.
+            let extends = |existing: &Arc<Quarantine>| {
+                existing.until < q.until
+                    && (&existing.target, existing.excludes_root) == (&q.target, q.excludes_root)
+            };
+            account.imported.get(q.id.as_str()).is_none_or(extends)
+                && q.is_active(now)
+                && !account.has_lifted(&q.id)
+                && imported_by_writer.get(&q.node).is_none_or(|count| *count < NODE_MAX)
+                && is_trusted(Claim::Quarantine(q))
+        };
+        let quarantines = local.quarantines_of(number).filter(should_import);
+        let mut quarantines = fit_in_entry(quarantines.take(limit));
+        quarantines.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
+        quarantines.dedup_by(|b, a| a.id == b.id);
+        let withdrawn = account.imported.values().filter(|q| !is_trusted(Claim::Imported(q)));
+        let withdrawn: Vec<_> = withdrawn.take(limit).map(|q| q.id.clone()).collect();
+        let revocations = local.revocations_of(number, now, is_trusted).filter(|v| {
+            let newer =
+                account.revocations.get(v.role.as_str()).is_none_or(|existing| existing < *v);
+            newer && !is_revocation_obsolete(v.before, now)
+        });
+        let revocations = fit_in_entry(revocations.take(limit));
+        let has_changes =
+            !(quarantines.is_empty() && revocations.is_empty() && withdrawn.is_empty());
+        has_changes.then_some(Self { quarantines, revocations, withdrawn, expiry_time: Some(now) })
+    }
+}
+
+impl ApplyContext<'_> {
     /// A revocation is kept as long as its role, because the Raft group's time may be ahead, and
     /// the revoked sessions would be valid again after a reset.
     fn can_forget(&self, revocation: &SessionRevocation) -> bool {

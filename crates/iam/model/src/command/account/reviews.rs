@@ -4,16 +4,23 @@ mod revocations;
 
 use std::collections::BTreeSet;
 
-use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use prost::Oneof;
+
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
-    EntityKind, Key, Rejection, RejectionKind, Reply, ResourceKind, TargetResource,
-    compliance::reviews::{
-        AssignItems, BATCH_MAX, ChangeReview, CloseReview, Counts, DecideItems, Decider, Decision,
-        Entry, ITEMS_MAX, Inspector, Item, PutSchedule, REVIEWERS_MAX, REVIEWS_MAX, Review,
-        ReviewChange, ReviewState, Reviewer, Schedule, Scope, StartReview, result_digest,
+    AccountState, Command, EntityKind, Key, Rejection, RejectionKind, Reply, RequiredPermission,
+    ResourceKind, TargetResource,
+    record::{
+        compliance::reviews::{
+            BATCH_MAX, Counts, Decision, ITEMS_MAX, Item, REVIEWERS_MAX, REVIEWS_MAX, Review,
+            ReviewState, Reviewer, Schedule, Scope, Usage,
+        },
+        node_local::ROOT_ENTITY,
+        resource::{Resource, ResourceBody},
     },
-    node_local::ROOT_ENTITY,
-    resource::{Resource, ResourceBody},
+    state::compliance::reviews::{
+        Entry, access::Inspector, decider::Decider, result::result_digest,
+    },
 };
 
 const NAME_CHARS_MAX: usize = 128;
@@ -46,24 +53,152 @@ fn conflict(message: String) -> Rejection {
     Rejection::new(RejectionKind::ConcurrentModification, message)
 }
 
-impl<'a> ApplyContext<'a> {
-    pub(super) fn change_review(&mut self, c: &ChangeReview) -> ApplyResult {
-        let reply = match c.change.as_ref().ok_or_else(kind_mismatch)? {
-            ReviewChange::Start(start) => self.start_requested_review(start),
-            ReviewChange::StartScheduled(_) => self.start_scheduled_review(),
-            ReviewChange::Assign(assign) => self.assign_items(self.open_review(c)?, assign),
-            ReviewChange::Decide(decide) => self.decide_items(self.open_review(c)?, decide),
-            ReviewChange::SignOff(close) => self.sign_off_review(self.open_review(c)?, close),
-            ReviewChange::Cancel(close) => self.cancel_review(self.open_review(c)?, close),
-            ReviewChange::PutSchedule(put) => self.put_review_schedule(put),
+impl Apply for ChangeReview {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let action = match &self.change {
+            None | Some(ReviewChange::StartScheduled(_)) => return Vec::new(),
+            Some(ReviewChange::Start(_)) => "tidegate:StartAccessReview",
+            Some(ReviewChange::Assign(_)) => "tidegate:AssignAccessReviewItems",
+            Some(ReviewChange::Decide(_)) => "tidegate:DecideAccessReviewItems",
+            Some(ReviewChange::SignOff(_)) => "tidegate:SignOffAccessReview",
+            Some(ReviewChange::Cancel(_)) => "tidegate:CancelAccessReview",
+            Some(ReviewChange::PutSchedule(_)) => "tidegate:PutAccessReviewSchedule",
+        };
+        let mut permissions = vec![RequiredPermission::new(action, TargetResource::wildcard())];
+        let signed = account.review(&self.review);
+        let signed = signed.filter(|_| matches!(self.change, Some(ReviewChange::SignOff(_))));
+        // The signer must be allowed to make each revocation directly.
+        for item in signed.into_iter().flat_map(|review| account.review_items(review)) {
+            if !item.decision.as_ref().is_some_and(|decision| decision.revoke) {
+                continue;
+            }
+            if let Some(user) = account.user_by_id(&item.id) {
+                let target = TargetResource::user(account, &user.name);
+                permissions.push(RequiredPermission::new("tidegate:DisableUser", target));
+            } else if let Some(name) = account.role_ids.get(item.id.as_str()) {
+                for action in ["iam:UpdateAssumeRolePolicy", "iam:PutRolePolicy"] {
+                    let target = TargetResource::role(account, name);
+                    permissions.push(RequiredPermission::new(action, target));
+                }
+            }
+        }
+        permissions
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let reply = match self.change.as_ref().ok_or_else(kind_mismatch)? {
+            ReviewChange::Start(start) => cx.start_requested_review(start),
+            ReviewChange::StartScheduled(_) => cx.start_scheduled_review(),
+            ReviewChange::Assign(assign) => cx.assign_items(cx.open_review(self)?, assign),
+            ReviewChange::Decide(decide) => cx.decide_items(cx.open_review(self)?, decide),
+            ReviewChange::SignOff(close) => cx.sign_off_review(cx.open_review(self)?, close),
+            ReviewChange::Cancel(close) => cx.cancel_review(cx.open_review(self)?, close),
+            ReviewChange::PutSchedule(put) => cx.put_review_schedule(put),
         }?;
-        let values = self.changes.writes.iter().filter_map(|(_, value)| value.as_ref());
+        let values = cx.changes.writes.iter().filter_map(|(_, value)| value.as_ref());
         if values.map(bytes::Bytes::len).sum::<usize>() > WRITTEN_BYTES_MAX {
             return Err(Rejection::limit("AccessReviewBytesPerRequest", WRITTEN_BYTES_MAX));
         }
         Ok(reply)
     }
 
+    fn clear_generated(&mut self) {
+        if let Some(ReviewChange::Decide(decide)) = &mut self.change {
+            for item in &mut decide.items {
+                item.usage = Usage::default();
+            }
+        }
+    }
+}
+
+messages! {
+    /// Changes a review or a schedule.
+    ChangeReview {
+        /// The review's ID, if the change is to an existing one.
+        review: String = (string, tag = "1");
+        change: Option<ReviewChange> = (oneof = "ReviewChange", tags = "2, 3, 4, 5, 6, 7, 8");
+    }
+
+    /// Starts a review.
+    StartReview {
+        name: String = (string, tag = "1");
+        scope: i32 = (enumeration = "Scope", tag = "2");
+        /// The reviewers' ARNs.
+        reviewers: Vec<String> = (string, repeated, tag = "3");
+        /// Days until the review is due, or 0 for the default.
+        due_days: u32 = (uint32, tag = "4");
+    }
+
+    /// Assigns items to a reviewer.
+    AssignItems {
+        /// The identities' unique IDs.
+        ids: Vec<String> = (string, repeated, tag = "1");
+        /// The reviewer's ARN.
+        reviewer: String = (string, tag = "2");
+    }
+
+    /// Records the same decision for several items.
+    DecideItems {
+        items: Vec<DecidedItem> = (message, repeated, tag = "1");
+        revoke: bool = (bool, tag = "2");
+        reason: String = (string, tag = "3");
+    }
+
+    /// An item as the reviewer saw it.
+    DecidedItem {
+        id: String = (string, tag = "1");
+        fingerprint: String = (string, tag = "2");
+        /// Looked up by the serving node, because last-use data is not in the Raft log.
+        usage: Usage = (message, required, tag = "3");
+    }
+
+    /// Signs off or cancels a review.
+    CloseReview {
+        /// For a sign-off, the digest of the result that the signer saw.
+        digest: String = (string, tag = "1");
+        comment: String = (string, tag = "2");
+    }
+
+    /// Sets the schedule of a scope.
+    PutSchedule {
+        scope: i32 = (enumeration = "Scope", tag = "1");
+        /// Days between reviews, or 0 to remove the schedule.
+        interval_days: u32 = (uint32, tag = "2");
+        /// Days until a review is due, or 0 for the default.
+        due_days: u32 = (uint32, tag = "3");
+        /// The reviewers' ARNs.
+        reviewers: Vec<String> = (string, repeated, tag = "4");
+    }
+}
+
+/// The operation of a [`ChangeReview`].
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum ReviewChange {
+    #[prost(message, tag = "2")]
+    Start(StartReview),
+    /// Starts a review if a schedule is due. Only the cluster itself proposes it.
+    #[prost(bool, tag = "3")]
+    StartScheduled(bool),
+    #[prost(message, tag = "4")]
+    Assign(AssignItems),
+    #[prost(message, tag = "5")]
+    Decide(DecideItems),
+    #[prost(message, tag = "6")]
+    SignOff(CloseReview),
+    #[prost(message, tag = "7")]
+    Cancel(CloseReview),
+    #[prost(message, tag = "8")]
+    PutSchedule(PutSchedule),
+}
+
+impl ReviewChange {
+    /// Returns the command that makes this change. `review` is empty if it needs none.
+    pub fn command(self, review: &str) -> Command {
+        Command::ChangeReview(ChangeReview { review: review.to_owned(), change: Some(self) })
+    }
+}
+
+impl<'a> ApplyContext<'a> {
     fn open_review(&self, c: &ChangeReview) -> Result<&'a Review, Rejection> {
         let review = self.account.review(&c.review);
         let review = review.ok_or_else(|| Rejection::no_such("access review", &c.review))?;
@@ -72,12 +207,6 @@ impl<'a> ApplyContext<'a> {
             return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
         }
         Ok(review)
-    }
-
-    /// Returns the caller's ARN, or an empty string for the cluster itself.
-    fn review_actor(&self) -> String {
-        let resolved = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
-        resolved.map(|caller| caller.principal.arn.to_string()).unwrap_or_default()
     }
 
     /// Resolves an ARN, `user/NAME`, `role/NAME` or `root`.
@@ -97,7 +226,7 @@ impl<'a> ApplyContext<'a> {
                 EntityKind::Role => account.role(name)?.value.id.clone(),
                 EntityKind::Group => return None,
             };
-            Some(Reviewer { id, arn: TargetResource::entity(account, kind, name).arn().to_owned() })
+            Some(Reviewer { id, arn: account.entity_arn(kind, name) })
         });
         reviewer.ok_or_else(|| {
             let message = format!("The reviewer {text:.700} is not a user or role of the account.");
@@ -138,7 +267,7 @@ impl<'a> ApplyContext<'a> {
         self.start_review(Review {
             name: check_text("name", &c.name, NAME_CHARS_MAX)?,
             scope: c.scope().into(),
-            started_by: self.review_actor(),
+            started_by: self.caller_arn(),
             due: Review::due_time(self.time, check_due_days(c.due_days)?),
             reviewers: self.find_reviewers(&c.reviewers)?,
             ..Review::default()
@@ -286,7 +415,7 @@ impl<'a> ApplyContext<'a> {
         Ok(Review {
             state: state.into(),
             closed: self.time,
-            closed_by: self.review_actor(),
+            closed_by: self.caller_arn(),
             comment: check_text("comment", &c.comment, REASON_CHARS_MAX)?,
             ..review.clone()
         })

@@ -1,12 +1,13 @@
 //! Creates and deletes service-linked roles, and protects them from modification.
 
+use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
-    EntityKind, Key, Quota, Reply,
-    apply::{ApplyContext, ApplyResult},
-    command::{CreateServiceLinkedRole, DeleteServiceLinkedRole},
-    record::{Edge, Role},
-    rejection::{Rejection, RejectionKind},
-    resource::{Resource, ResourceBody, ResourceKind, RoleDeletion},
+    AccountState, EntityKind, Key, Quota, Rejection, RejectionKind, Reply, RequiredPermission,
+    ResourceKind, TargetResource,
+    record::{
+        Edge, Role,
+        resource::{Resource, ResourceBody, credentials::RoleDeletion},
+    },
     service_linked::{self, PATH},
     validate,
 };
@@ -37,15 +38,21 @@ pub(super) fn check_path(path: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-impl ApplyContext<'_> {
-    pub(crate) fn create_service_linked_role(
-        &mut self,
-        c: &CreateServiceLinkedRole,
-    ) -> ApplyResult {
-        let template = service_linked::role(&c.service, &c.suffix)?;
-        validate::description(&c.description)?;
+impl Apply for CreateServiceLinkedRole {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let target = match service_linked::role(&self.service, &self.suffix) {
+            Ok(role) => TargetResource::absent(account, EntityKind::Role, &role.path, &role.name),
+            Err(_) => TargetResource::wildcard(),
+        };
+        let permission = iam("CreateServiceLinkedRole", target);
+        vec![permission.with("iam:AWSServiceName", self.service.as_str())]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let template = service_linked::role(&self.service, &self.suffix)?;
+        validate::description(&self.description)?;
         let lower = validate::name("roleName", &template.name, 64)?;
-        if self.account.role(&lower).is_some() {
+        if cx.account.role(&lower).is_some() {
             let message = format!(
                 "Service role name {} has been taken in this account, please try a different \
                  suffix.",
@@ -53,47 +60,78 @@ impl ApplyContext<'_> {
             );
             return Err(Rejection::new(RejectionKind::InvalidInput, message));
         }
-        self.account.check_quota(Quota::ROLES, self.account.roles.len())?;
+        cx.account.check_quota(Quota::ROLES, cx.account.roles.len())?;
         let role = Role {
             name: template.name,
             path: template.path,
-            id: c.id.clone(),
-            created: self.time,
+            id: self.id.clone(),
+            created: cx.time,
             trust_policy: template.trust_policy,
-            description: c.description.clone(),
+            description: self.description.clone(),
             session_seconds_max: SESSION_SECONDS,
             ..Role::default()
         };
         for arn in template.policies {
-            let key = Key::Attachment(self.account_id, EntityKind::Role, lower.clone(), arn);
-            self.changes.put(key, &Edge { created: self.time });
+            let key = Key::Attachment(cx.account_id, EntityKind::Role, lower.clone(), arn);
+            cx.changes.put(key, &Edge { created: cx.time });
         }
-        self.changes.put(Key::Role(self.account_id, lower), &role);
+        cx.changes.put(Key::Role(cx.account_id, lower), &role);
         Ok(Reply::Role(role))
+    }
+
+    fn clear_generated(&mut self) {
+        self.id.clear();
+    }
+}
+
+impl Apply for DeleteServiceLinkedRole {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        vec![iam("DeleteServiceLinkedRole", TargetResource::role(account, &self.name))]
     }
 
     /// Deletes the role and its attachments, and records the deletion task. Deletion is immediate
     /// because no service has resources here that depend on the role.
-    pub(crate) fn delete_service_linked_role(
-        &mut self,
-        c: &DeleteServiceLinkedRole,
-    ) -> ApplyResult {
-        let found = self.account.role(&c.name).map(|r| &r.value);
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let found = cx.account.role(&self.name).map(|r| &r.value);
         let role = found
             .filter(|r| r.path.starts_with(PATH))
-            .ok_or_else(|| Rejection::no_such("service-linked role", &c.name))?;
-        let (n, kind, lower) = (self.account_id, EntityKind::Role, role.name.to_ascii_lowercase());
-        for arn in self.account.attached(kind, &lower) {
-            self.changes.delete(Key::Attachment(n, kind, lower.clone(), arn.to_string()));
+            .ok_or_else(|| Rejection::no_such("service-linked role", &self.name))?;
+        let (n, kind, lower) = (cx.account_id, EntityKind::Role, role.name.to_ascii_lowercase());
+        for arn in cx.account.attached(kind, &lower) {
+            cx.changes.delete(Key::Attachment(n, kind, lower.clone(), arn.to_string()));
         }
-        self.changes.delete(Key::Role(n, lower));
-        self.evict_oldest(ResourceKind::RoleDeletion);
+        cx.changes.delete(Key::Role(n, lower));
+        cx.evict_oldest(ResourceKind::RoleDeletion);
         let task = Resource {
-            name: format!("task{}{}/{}", role.path, role.name, c.task),
-            created: self.time,
+            name: format!("task{}{}/{}", role.path, role.name, self.task),
+            created: cx.time,
             body: Some(ResourceBody::RoleDeletion(RoleDeletion { role: role.name.clone() })),
             ..Resource::default()
         };
-        Ok(self.put_resource(ResourceKind::RoleDeletion, task))
+        Ok(cx.put_resource(ResourceKind::RoleDeletion, task))
+    }
+
+    fn clear_generated(&mut self) {
+        self.task.clear();
+    }
+}
+
+messages! {
+    /// Creates a service-linked role.
+    CreateServiceLinkedRole {
+        /// Service principal, such as `autoscaling.amazonaws.com`.
+        service: String = (string, tag = "1");
+        /// Custom suffix for the role name, or empty.
+        suffix: String = (string, tag = "2");
+        description: String = (string, tag = "3");
+        /// Unique ID (`AROA...`).
+        id: String = (string, tag = "4");
+    }
+
+    /// Deletes a service-linked role.
+    DeleteServiceLinkedRole {
+        name: String = (string, tag = "1");
+        /// Unique suffix of the deletion task ID.
+        task: String = (string, tag = "2");
     }
 }

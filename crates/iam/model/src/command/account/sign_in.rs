@@ -1,22 +1,26 @@
 //! Applies sign-in changes made by authenticated callers, and ends the sign-in sessions that other
 //! commands invalidate.
 
+use prost::Oneof;
+
 use super::{
-    ApplyContext, ApplyResult,
-    resources::{already_exists, kind_mismatch},
+    Apply, ApplyContext, ApplyResult, iam, kind_mismatch,
+    resources::{already_exists, check_device_name},
 };
 use crate::{
-    AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResolvedCaller,
-    ResourceKind,
-    command::caller_kind,
-    compliance::lineage_user,
-    mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
-    node_local::{Quarantine, QuarantineSubject, ROOT_ENTITY},
-    resource::{ChangeResource, Resource, ResourceBody, ResourceChange, split_owned_name},
-    sign_in::{
-        ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, RevokeSignIns, SignInChange,
-        SignInRules, SignInSession, SignInState, sign_in_session_name,
+    AccountState, Command, EntityKind, Rejection, Reply, RequiredPermission, ResourceKind,
+    TargetResource,
+    command::{ChangeResource, ResourceChange},
+    record::{
+        mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
+        node_local::{Quarantine, ROOT_ENTITY},
+        resource::{Resource, ResourceBody},
+        sign_in::{
+            Passkey, SignInProvider, SignInRules, SignInSession, SignInState, lockout::Lockout,
+            sign_in_session_name,
+        },
     },
+    state::node_local::status::QuarantineSubject,
     validate,
 };
 
@@ -24,128 +28,206 @@ use crate::{
 /// ones, only the users are kept.
 const INHERITED_MAX: usize = 32;
 
-/// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
-///
-/// This excludes `AssumeRoot` sessions, which count as the root user elsewhere.
-pub(super) fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
-    let is_root = caller.kind == caller_kind::ROOT
-        || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
-    if !is_root
-        && matches!(
-            c.change,
-            Some(SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_))
-        )
-    {
-        return Err(Rejection::new(
-            RejectionKind::AccessDenied,
-            "Only the root user can perform this operation.",
-        ));
-    }
-    Ok(())
-}
-
-/// Requires a recent sign-in to change an authentication factor (PCI DSS 8.3.3). Applies to every
-/// API.
-pub(super) fn check_recent_sign_in(
-    account: &AccountState,
-    caller: &CallerRef,
-    command: &Command,
-    now: u64,
-) -> Result<(), Rejection> {
-    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
-    let Some(session) =
-        sign_in_session_name(&caller.lineage).and_then(|name| account.sign_in_session(&name, now))
-    else {
-        return Ok(());
-    };
-    let is_own = |user| account.user_id(user) == Some(&session.entity);
-    let changes_factor = match command {
-        // Otherwise a stolen session could bypass the check by creating its own key or password.
-        Command::CreateAccessKey(c) => is_own(&c.user),
-        Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
-        Command::ChangeResource(c) => match c.kind() {
-            Some(ResourceKind::LoginProfile) => is_own(&c.name),
-            Some(kind) if kind.is_user_owned() => {
-                !matches!(c.change, Some(ResourceChange::Delete(_)))
-                    && is_own(split_owned_name(&c.name).0)
+impl Apply for ChangeSignIn {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let Some(change) = &self.change else { return Vec::new() };
+        let user = TargetResource::user(account, &self.user);
+        let (action, target) = match change {
+            SignInChange::AddDevice(new) => {
+                let device = Resource { name: new.name.clone(), ..Resource::default() };
+                let device =
+                    TargetResource::new_resource(account, ResourceKind::MfaDevice, &device);
+                return vec![iam("CreateVirtualMFADevice", device), iam("EnableMFADevice", user)];
             }
-            _ => false,
-        },
-        Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
-        Command::ChangeSignIn(c) => matches!(
-            c.change,
-            Some(
-                AddDevice(_)
-                    | AddPasskey(_)
-                    | RemovePasskey(_)
-                    | SetRecoveryCodes(_)
-                    | SetRootPassword(_)
-            )
-        ),
-        _ => false,
-    };
-    if changes_factor && !session.is_fresh(now) {
-        let message = "This change requires a sign-in within the last five minutes. Sign in again.";
-        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+            SignInChange::AddPasskey(_) | SignInChange::SetRecoveryCodes(_) => {
+                ("iam:EnableMFADevice", user)
+            }
+            SignInChange::RemovePasskey(_) => ("iam:DeactivateMFADevice", user),
+            SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_) => {
+                ("iam:UpdateLoginProfile", TargetResource::root(account))
+            }
+            SignInChange::Unlock(_) => ("tidegate:UnlockUser", user),
+            SignInChange::RevokeSignIns(request) if request.is_own => return Vec::new(),
+            SignInChange::RevokeSignIns(request) if request.role.is_empty() => {
+                ("tidegate:RevokeSessions", user)
+            }
+            SignInChange::RevokeSignIns(request) => {
+                ("tidegate:RevokeSessions", TargetResource::role(account, &request.role))
+            }
+            SignInChange::SetPci(_) => {
+                ("iam:UpdateAccountPasswordPolicy", TargetResource::wildcard())
+            }
+            SignInChange::PutProvider(_) => {
+                ("tidegate:PutSignInProvider", TargetResource::wildcard())
+            }
+            SignInChange::DeleteProvider(_) => {
+                ("tidegate:DeleteSignInProvider", TargetResource::wildcard())
+            }
+        };
+        vec![RequiredPermission::new(action, target)]
     }
-    Ok(())
-}
 
-/// Prevents users who must use MFA from removing their own last device, after which anyone with the
-/// password could enroll another. An administrator can still remove a lost device, and so can the
-/// root user's access key.
-pub(super) fn check_keeps_required_mfa(
-    account: &AccountState,
-    caller: &CallerRef,
-    resolved: &ResolvedCaller,
-    command: &Command,
-    now: u64,
-) -> Result<(), Rejection> {
-    let user = match command {
-        Command::DeactivateMfaDevice(c) => &c.user,
-        Command::ChangeSignIn(c) if matches!(c.change, Some(SignInChange::RemovePasskey(_))) => {
-            &c.user
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let account = cx.account;
+        let entity =
+            account.user_id(&self.user).ok_or_else(|| Rejection::no_such("user", &self.user))?;
+        let before = account.sign_in_state(&self.user).cloned().unwrap_or_default();
+        let mut state = before.clone();
+        match self.change.as_ref().ok_or_else(kind_mismatch)? {
+            SignInChange::AddPasskey(_) | SignInChange::AddDevice(_)
+                if account.factor_count(&self.user) >= MFA_DEVICES_PER_USER_MAX =>
+            {
+                return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
+            }
+            SignInChange::AddPasskey(new) if state.passkeys.iter().any(|old| old.id == new.id) => {
+                return Err(Rejection::exists("Passkey", &new.label));
+            }
+            SignInChange::AddPasskey(new) => {
+                state.passkeys.push(Passkey {
+                    created: cx.time,
+                    creators: cx.creators.clone(),
+                    ..new.clone()
+                });
+            }
+            SignInChange::RemovePasskey(id) => {
+                let removed = state.passkeys.extract_if(.., |key| key.id == *id).next();
+                removed.ok_or_else(|| Rejection::no_such("passkey", id))?;
+                cx.on_factor_removed(&self.user, &mut state, cx.access_key);
+            }
+            SignInChange::AddDevice(new) => cx.add_device(&self.user, new)?,
+            SignInChange::SetRecoveryCodes(_) if account.factor_count(&self.user) == 0 => {
+                return Err(Rejection::invalid(
+                    "Recovery codes require an MFA device. Add one first.",
+                ));
+            }
+            SignInChange::SetRecoveryCodes(codes) => {
+                state.recovery_codes.clone_from(&codes.hashes);
+            }
+            SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => {
+                return Err(kind_mismatch());
+            }
+            SignInChange::SetRootPassword(hash) => {
+                cx.set_root_password(&mut state, hash);
+                cx.untrust_other_devices(&mut state, cx.access_key);
+                state.lockout = Lockout::default();
+                cx.end_sessions(|session| session.entity == entity);
+            }
+            SignInChange::Unlock(_) => state.lockout = Lockout::default(),
+            SignInChange::RevokeSignIns(request) => {
+                cx.revoke(entity, request, cx.access_key)?;
+                // A pending sign-in could otherwise still complete and create a session.
+                if !request.is_own && request.id.is_empty() && request.role.is_empty() {
+                    state.pending.clear();
+                }
+            }
+            SignInChange::SetPci(is_pci) => cx.set_rules(*is_pci),
+            SignInChange::PutProvider(new) => cx.put_provider(new)?,
+            SignInChange::DeleteProvider(name) => cx.delete_provider(name)?,
+            SignInChange::CancelRecovery(_) if !state.recovery.is_open(cx.time) => {
+                return Err(Rejection::invalid(
+                    "No root user recovery is in progress for this account.",
+                ));
+            }
+            SignInChange::CancelRecovery(_) => state.recovery.code.clear(),
         }
-        _ => return Ok(()),
-    };
-    let Some(entity) = account.user_id(user) else { return Ok(()) };
-    let is_own = *resolved.principal.entity_id == *entity
-        || lineage_user(&caller.lineage) == Some(entity)
-        || sign_in_session_name(&caller.lineage)
-            .and_then(|name| account.sign_in_session(&name, now))
-            .is_some_and(|session| session.entity == entity);
-    if is_own
-        && account.requires_mfa(entity, now)
-        && account.password(user).is_some()
-        && account.factor_count(user) == 1
-    {
-        return Err(Rejection::invalid(
-            "Your sign-in requires MFA. Add another MFA device before you remove your last one.",
-        ));
-    }
-    Ok(())
-}
-
-pub(super) fn ends_own_sessions(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::ChangeSignIn(ChangeSignIn {
-            change: Some(SignInChange::RevokeSignIns(request)),
-            ..
-        })
-            if request.is_own
-    )
-}
-
-pub(super) fn clear_generated(c: &mut ChangeSignIn) {
-    match &mut c.change {
-        Some(SignInChange::SetRootPassword(hash)) => hash.clear(),
-        Some(SignInChange::PutProvider(new)) => {
-            new.id.clear();
-            new.provider.sealed_secret.clear();
+        if state != before {
+            cx.put_body(entity, ResourceBody::SignInState(Box::new(state)));
         }
-        _ => {}
+        Ok(Reply::Done(true))
     }
+
+    fn clear_generated(&mut self) {
+        match &mut self.change {
+            Some(SignInChange::SetRootPassword(hash)) => hash.clear(),
+            Some(SignInChange::PutProvider(new)) => {
+                new.id.clear();
+                new.provider.sealed_secret.clear();
+            }
+            _ => {}
+        }
+    }
+}
+
+messages! {
+    /// A change to sign-in state by an authenticated caller.
+    ChangeSignIn {
+        /// Name of the affected user. Empty for the root user and for account-wide changes.
+        user: String = (string, tag = "1");
+        change: Option<SignInChange> = (
+            oneof = "SignInChange",
+            tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        );
+    }
+
+    /// A virtual MFA device that is created and enabled in one step.
+    NewDevice {
+        name: String = (string, tag = "1");
+        /// The TOTP seed, sealed and bound to the device's ARN.
+        sealed_seed: Vec<u8> = (bytes = "vec", tag = "2");
+        /// Time step of the code that the user entered.
+        step: u64 = (uint64, tag = "3");
+    }
+
+    /// New recovery codes.
+    RecoveryCodes {
+        /// Hashes of the codes.
+        hashes: Vec<Vec<u8>> = (bytes = "vec", repeated, tag = "1");
+    }
+
+    /// Selects the sign-in sessions to end.
+    RevokeSignIns {
+        /// Name of the role whose sessions to end. If empty, ends the affected user's sessions.
+        role: String = (string, tag = "1");
+        /// `true` if a signed-in caller is ending its own sessions, which requires no permission.
+        is_own: bool = (bool, tag = "2");
+        /// ID of one session, or empty for all.
+        id: String = (string, tag = "3");
+    }
+
+    /// A sign-in provider to add or replace.
+    NewProvider {
+        /// The name that users select at sign-in.
+        name: String = (string, tag = "1");
+        /// The ID that the client secret is bound to.
+        id: String = (string, tag = "2");
+        provider: SignInProvider = (message, required, tag = "3");
+    }
+}
+
+/// The payload of a [`ChangeSignIn`] command.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum SignInChange {
+    /// Registers a passkey.
+    #[prost(message, tag = "16")]
+    AddPasskey(Passkey),
+    /// Removes the passkey with this ID.
+    #[prost(string, tag = "17")]
+    RemovePasskey(String),
+    #[prost(message, tag = "18")]
+    AddDevice(NewDevice),
+    /// Replaces all recovery codes.
+    #[prost(message, tag = "19")]
+    SetRecoveryCodes(RecoveryCodes),
+    /// Sets the hash of the root user's password.
+    #[prost(string, tag = "20")]
+    SetRootPassword(String),
+    /// Clears all failed attempts.
+    #[prost(bool, tag = "21")]
+    Unlock(bool),
+    /// Ends sessions.
+    #[prost(message, tag = "22")]
+    RevokeSignIns(RevokeSignIns),
+    /// Selects the `pci` sign-in rules if `true`, and the `modern` rules otherwise.
+    #[prost(bool, tag = "23")]
+    SetPci(bool),
+    #[prost(message, tag = "24")]
+    PutProvider(NewProvider),
+    /// Deletes the named provider and ends its sessions.
+    #[prost(string, tag = "25")]
+    DeleteProvider(String),
+    /// Cancels root user recovery.
+    #[prost(bool, tag = "26")]
+    CancelRecovery(bool),
 }
 
 impl ApplyContext<'_> {
@@ -188,7 +270,7 @@ impl ApplyContext<'_> {
     }
 
     /// Inherits creators if a signed-in user is changing their own sign-in credentials.
-    pub(super) fn prepare_sign_in(&mut self, command: &Command) {
+    pub(crate) fn prepare_sign_in(&mut self, command: &Command) {
         let user = match command {
             Command::ChangePassword(c) => &c.user,
             Command::ChangeSignIn(c) => &c.user,
@@ -203,77 +285,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn change_sign_in(&mut self, c: &ChangeSignIn, access_key: &str) -> ApplyResult {
-        let account = self.account;
-        let entity = account.user_id(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
-        let before = account.sign_in_state(&c.user).cloned().unwrap_or_default();
-        let mut state = before.clone();
-        match c.change.as_ref().ok_or_else(kind_mismatch)? {
-            SignInChange::AddPasskey(_) | SignInChange::AddDevice(_)
-                if account.factor_count(&c.user) >= MFA_DEVICES_PER_USER_MAX =>
-            {
-                return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
-            }
-            SignInChange::AddPasskey(new) if state.passkeys.iter().any(|old| old.id == new.id) => {
-                return Err(Rejection::exists("Passkey", &new.label));
-            }
-            SignInChange::AddPasskey(new) => {
-                state.passkeys.push(Passkey {
-                    created: self.time,
-                    creators: self.creators.clone(),
-                    ..new.clone()
-                });
-            }
-            SignInChange::RemovePasskey(id) => {
-                let removed = state.passkeys.extract_if(.., |key| key.id == *id).next();
-                removed.ok_or_else(|| Rejection::no_such("passkey", id))?;
-                self.on_factor_removed(&c.user, &mut state, access_key);
-            }
-            SignInChange::AddDevice(new) => self.add_device(&c.user, new)?,
-            SignInChange::SetRecoveryCodes(_) if account.factor_count(&c.user) == 0 => {
-                return Err(Rejection::invalid(
-                    "Recovery codes require an MFA device. Add one first.",
-                ));
-            }
-            SignInChange::SetRecoveryCodes(codes) => {
-                state.recovery_codes.clone_from(&codes.hashes);
-            }
-            SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => {
-                return Err(kind_mismatch());
-            }
-            SignInChange::SetRootPassword(hash) => {
-                self.set_root_password(&mut state, hash);
-                self.untrust_other_devices(&mut state, access_key);
-                state.lockout = Lockout::default();
-                self.end_sessions(|session| session.entity == entity);
-            }
-            SignInChange::Unlock(_) => state.lockout = Lockout::default(),
-            SignInChange::RevokeSignIns(request) => {
-                self.revoke(entity, request, access_key)?;
-                // A pending sign-in could otherwise still complete and create a session.
-                if !request.is_own && request.id.is_empty() && request.role.is_empty() {
-                    state.pending.clear();
-                }
-            }
-            SignInChange::SetPci(is_pci) => self.set_rules(*is_pci),
-            SignInChange::PutProvider(new) => self.put_provider(new)?,
-            SignInChange::DeleteProvider(name) => self.delete_provider(name)?,
-            SignInChange::CancelRecovery(_) if !state.recovery.is_open(self.time) => {
-                return Err(Rejection::invalid(
-                    "No root user recovery is in progress for this account.",
-                ));
-            }
-            SignInChange::CancelRecovery(_) => state.recovery.code.clear(),
-        }
-        if state != before {
-            self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
-        }
-        Ok(Reply::Done(true))
-    }
-
     pub(super) fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
         let kind = ResourceKind::MfaDevice;
-        super::resources::check_device_name(&new.name)?;
+        check_device_name(&new.name)?;
         if self.account.resource(kind, &new.name).is_some() {
             return Err(already_exists(kind, &new.name));
         }
@@ -357,7 +371,7 @@ impl ApplyContext<'_> {
         let own = account.sign_in_sessions().find(|session| session.id == access_key);
         let entity = match &*request.role {
             "" => user,
-            name => &account.role(name).ok_or_else(|| Rejection::no_such("role", name))?.value.id,
+            name => &account.require_role(name)?.value.id,
         };
         let is_owned = |s: &SignInSession| {
             if request.is_own {
@@ -376,8 +390,8 @@ impl ApplyContext<'_> {
     }
 
     /// Updates sign-in state and ends affected sessions after `command` has succeeded.
-    pub(super) fn apply_sign_in_effects(&mut self, command: &Command, access_key: &str) {
-        let account = self.account;
+    pub(crate) fn apply_sign_in_effects(&mut self, command: &Command) {
+        let (account, access_key) = (self.account, self.access_key);
         match command {
             Command::ChangePassword(c) => self.on_password_changed(&c.user, |step, state| {
                 step.untrust_other_devices(state, access_key);

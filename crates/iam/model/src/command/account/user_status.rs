@@ -1,22 +1,21 @@
 //! Commands that disable and enable users, and set their end dates and service flags.
 
-use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
+use prost::Oneof;
+
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
-    Command, Key, Rejection, RejectionKind, Reply, ResourceKind,
-    compliance::{
-        ChangeUserStatus, Control, DISABLE_REASON_CHARS_MAX, DeletedUser, DisableCause, Disabled,
-        LockoutCheck, StatusChange, StatusUpdate, UserStatus, lineage_user,
+    AccountState, Command, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    TargetResource,
+    command::ResourceChange,
+    record::{
+        DisableCause, Disabled, User, UserStatus,
+        compliance::{DISABLE_REASON_CHARS_MAX, controls::Control, lineage_user},
+        resource::ResourceBody,
+        sign_in::SignInState,
     },
-    record::User,
-    resource::{Resource, ResourceBody, ResourceChange},
-    sign_in::{DAY_MILLIS, SignInState},
+    state::compliance::LockoutCheck,
 };
 
-/// Time for which a [`DeletedUser`] is kept. Sessions last at most 36 hours; the rest allows for
-/// nodes that issue sessions while they are partitioned.
-const DELETED_USER_MILLIS: u64 = 30 * DAY_MILLIS;
-/// Maximum number of expired [`DeletedUser`] records that one deletion removes.
-const SWEEP_MAX: usize = 64;
 /// The end of the year 9999, the latest time that timestamps can represent.
 const END_DATE_MAX: u64 = 253_402_300_799_999;
 
@@ -31,36 +30,77 @@ fn check_reason(reason: &str) -> Result<(), Rejection> {
     )))
 }
 
-impl ApplyContext<'_> {
-    pub(super) fn change_user_status(&mut self, c: &ChangeUserStatus) -> ApplyResult {
-        let found = self.account.user(&c.user);
-        let user = &found.ok_or_else(|| Rejection::no_such("user", &c.user))?.value;
-        let old = self.account.user_status(&user.id);
-        let new = match c.change.as_ref().ok_or_else(kind_mismatch)? {
+impl Apply for ChangeUserStatus {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let action = match self.change {
+            Some(StatusChange::Disable(_)) => "tidegate:DisableUser",
+            Some(StatusChange::Enable(_)) => "tidegate:EnableUser",
+            Some(StatusChange::Update(_)) | None => "tidegate:UpdateUserStatus",
+        };
+        vec![RequiredPermission::new(action, TargetResource::user(account, &self.user))]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let user = &cx.account.require_user(&self.user)?.value;
+        let old = cx.account.user_status(&user.id);
+        let new = match self.change.as_ref().ok_or_else(kind_mismatch)? {
             StatusChange::Disable(reason) => {
                 check_reason(reason)?;
-                self.disabled_status(&old, DisableCause::Manual, reason.trim())
+                cx.disabled_status(&old, DisableCause::Manual, reason.trim())
             }
-            StatusChange::Enable(_) if old.has_ended(self.time) => {
+            StatusChange::Enable(_) if old.has_ended(cx.time) => {
                 return Err(Rejection::invalid(format!(
                     "The end date of the user {} has passed. Extend or remove it first.",
                     user.name
                 )));
             }
             StatusChange::Enable(_) if old.disabled.is_none() => old,
-            StatusChange::Enable(_) => UserStatus { disabled: None, enabled: self.time, ..old },
-            StatusChange::Update(update) => self.updated_status(user, &old, *update)?,
+            StatusChange::Enable(_) => UserStatus { disabled: None, enabled: cx.time, ..old },
+            StatusChange::Update(update) => cx.updated_status(user, &old, *update)?,
         };
-        self.put_status(user, new).map(Reply::User)
+        cx.put_status(user, new).map(Reply::User)
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Changes the status of a user. The reply is the user.
+    ChangeUserStatus {
+        /// The user's name.
+        user: String = (string, tag = "1");
+        change: Option<StatusChange> = (oneof = "StatusChange", tags = "2, 3, 4");
+    }
+
+    /// New status settings. Fields that are `None` are left unchanged.
+    #[derive(Copy)]
+    StatusUpdate {
+        /// See [`UserStatus::end_date`].
+        end_date: Option<u64> = (uint64, optional, tag = "1");
+        is_service: Option<bool> = (bool, optional, tag = "2");
+    }
+}
+
+/// The payload of a [`ChangeUserStatus`] command.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum StatusChange {
+    /// Disables the user for the given reason.
+    #[prost(string, tag = "2")]
+    Disable(String),
+    #[prost(bool, tag = "3")]
+    Enable(bool),
+    #[prost(message, tag = "4")]
+    Update(StatusUpdate),
+}
+
+impl ApplyContext<'_> {
     /// Disables a user and ends their sessions. Returns `false` if they were already disabled. An
     /// error changes nothing, so a command can skip the user and continue.
     ///
     /// # Errors
     ///
     /// `NoSuchEntity`, or `UnmodifiableEntity` if the user is the account's last administrator.
-    pub(crate) fn disable_user(
+    pub(super) fn disable_user(
         &mut self,
         user_id: &str,
         cause: DisableCause,
@@ -81,12 +121,11 @@ impl ApplyContext<'_> {
         }) {
             return old.clone();
         }
-        let caller = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
         let disabled = Disabled {
             time: self.time,
             reason: reason.chars().take(DISABLE_REASON_CHARS_MAX).collect(),
             cause: cause.into(),
-            by: caller.map(|caller| caller.principal.arn.to_string()).unwrap_or_default(),
+            by: self.caller_arn(),
         };
         let epoch = self.next_epoch(old);
         UserStatus { disabled: Some(disabled), epoch, inactivity_warning: None, ..old.clone() }
@@ -192,7 +231,7 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a command that gives a password to a service user without an exception.
-    pub(super) fn check_service_password(&self, command: &Command) -> Result<(), Rejection> {
+    pub(crate) fn check_service_password(&self, command: &Command) -> Result<(), Rejection> {
         let name = match command {
             Command::ChangePassword(c) => &c.user,
             Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
@@ -216,28 +255,5 @@ impl ApplyContext<'_> {
              control.",
             Control::ServiceSignIn.name()
         )))
-    }
-
-    /// Records the deletion of a user whose status has ended sessions or would end them later.
-    pub(super) fn record_deleted_user(&mut self, user: &User) -> Result<(), Rejection> {
-        if user.status.as_ref().is_none_or(|status| status.epoch == 0 && status.end_date == 0) {
-            return Ok(());
-        }
-        let (account, kind, now) = (self.account, ResourceKind::DeletedUser, self.time);
-        let (expired, current): (Vec<_>, Vec<_>) = account
-            .resources(kind)
-            .partition(|old| now >= old.value.created.saturating_add(DELETED_USER_MILLIS));
-        let (quota, max) = kind.quota();
-        if current.len() >= max {
-            return Err(Rejection::limit(quota, max));
-        }
-        for old in expired.into_iter().take(SWEEP_MAX) {
-            self.delete_named(kind, &old.value.name);
-        }
-        let body = Some(ResourceBody::DeletedUser(DeletedUser {}));
-        let tombstone =
-            Resource { name: user.id.clone(), created: now, body, ..Resource::default() };
-        self.put_resource(kind, tombstone);
-        Ok(())
     }
 }

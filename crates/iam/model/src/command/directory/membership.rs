@@ -2,64 +2,47 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_base::AccountId;
+use prost::Message;
 
-use super::{DirectoryState, VALID_VOTER_COUNTS};
+use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
 use crate::{
-    Key, Reply,
-    apply::Changes,
-    command::{AnnounceNode, RegisterNode},
-    membership::{
-        AccountMoved, AccountReleased, AddGroup, ChangeMembership, DrainNode, MembershipChange,
-        MigrateAccount, ReadmitNode, RetireNode,
-    },
+    Command, Key, Rejection, RejectionKind, Reply,
+    command::account::ApplyResult,
     record::{AccountPlacement, DepartedNode, Node, Placement, node_state},
-    rejection::{Rejection, RejectionKind},
-    secrets::SEALING_KEYS_MAX,
+    state::{directory::no_such_node, resources::SEALING_KEYS_MAX},
 };
 
 /// Maximum number of account Raft groups. Each one uses memory on every node and CPU time on its
 /// voters.
 const GROUPS_MAX: usize = 4_096;
 
-type CommandResult = Result<Reply, Rejection>;
-
-fn no_such_node(node: u64) -> Rejection {
-    Rejection::no_such("node", &format!("n{node}"))
-}
-
 fn conflict(message: impl Into<String>) -> Rejection {
     Rejection::new(RejectionKind::DeleteConflict, message)
 }
 
-impl DirectoryState {
-    pub(super) fn change_membership(
-        &self,
-        time: u64,
-        c: &ChangeMembership,
-        changes: &mut Changes,
-    ) -> CommandResult {
-        match &c.change {
-            Some(MembershipChange::Drain(c)) => self.drain_node(c, changes),
-            Some(MembershipChange::Retire(c)) => self.retire_node(c, changes),
-            Some(MembershipChange::Evict(c)) => self.remove_node(time, c.node, true, changes),
-            Some(MembershipChange::Readmit(c)) => self.readmit_node(c, changes),
-            Some(MembershipChange::AddGroup(c)) => self.add_group(c, changes),
-            Some(MembershipChange::Move(c)) => self.migrate_account(c, changes),
-            Some(MembershipChange::Moved(c)) => self.account_moved(c, changes),
-            Some(MembershipChange::Released(c)) => self.account_released(time, c, changes),
+impl ApplyToDirectory for ChangeMembership {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        match &self.change {
+            Some(MembershipChange::Drain(c)) => cx.drain_node(c),
+            Some(MembershipChange::Retire(c)) => cx.retire_node(c),
+            Some(MembershipChange::Evict(c)) => cx.remove_node(c.node, true),
+            Some(MembershipChange::Readmit(c)) => cx.readmit_node(c),
+            Some(MembershipChange::AddGroup(c)) => cx.add_group(c),
+            Some(MembershipChange::Move(c)) => cx.migrate_account(c),
+            Some(MembershipChange::Moved(c)) => cx.account_moved(c),
+            Some(MembershipChange::Released(c)) => cx.account_released(c),
             None => Err(Rejection::invalid("Unknown membership change.")),
         }
     }
 
-    fn require_node(&self, node: u64) -> Result<&Node, Rejection> {
-        self.node(node).ok_or_else(|| no_such_node(node))
-    }
+    fn clear_generated(&mut self) {}
+}
 
-    pub(super) fn register_node(&self, c: &RegisterNode, changes: &mut Changes) -> CommandResult {
-        let node = c.node.as_ref();
+impl ApplyToDirectory for RegisterNode {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let node = self.node.as_ref();
         let node = node.ok_or_else(|| Rejection::invalid("The node definition is missing."))?;
-        let known = self.nodes.get(&node.id);
+        let known = cx.directory.nodes.get(&node.id);
         let region_changed = known.is_some_and(|n| n.region != node.region);
         if node.id == 0 || node.region.is_empty() || node.peer_address.is_empty() || region_changed
         {
@@ -67,11 +50,11 @@ impl DirectoryState {
                 "A node requires an ID, a peer address and a region. Its region cannot be changed.";
             return Err(Rejection::invalid(message));
         }
-        if self.departed.contains_key(&node.id) {
+        if cx.directory.departed.contains_key(&node.id) {
             let message = format!("n{} was removed, and its ID cannot be reused.", node.id);
             return Err(Rejection::invalid(message));
         }
-        if known.is_some() && c.must_be_new {
+        if known.is_some() && self.must_be_new {
             return Err(Rejection::exists("Node", &format!("n{}", node.id)));
         }
         let state = known.map_or(node_state::ACTIVE, |n| n.state);
@@ -79,77 +62,204 @@ impl DirectoryState {
         let sealing_keys = known.map(|n| n.sealing_keys.clone()).unwrap_or_default();
         let standby = known.is_some_and(|n| n.standby);
         let node = Node { state, apply_version_max, sealing_keys, standby, ..node.clone() };
-        changes.put(Key::Node(node.id), &node);
+        cx.changes.put(Key::Node(node.id), &node);
         Ok(Reply::Node(node))
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+impl ApplyToDirectory for AnnounceNode {
     /// Records the apply version, sealing keys and standby role that a node reports.
-    pub(super) fn announce_node(&self, c: &AnnounceNode, changes: &mut Changes) -> CommandResult {
-        let node = self.require_node(c.node)?;
-        if c.sealing_keys.len() > SEALING_KEYS_MAX {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let node = cx.directory.require_node(self.node)?;
+        if self.sealing_keys.len() > SEALING_KEYS_MAX {
             return Err(Rejection::limit("SealingKeysPerNode", SEALING_KEYS_MAX));
         }
-        let (apply_version_max, sealing_keys) = (c.apply_version_max, c.sealing_keys.clone());
-        let standby = !c.standby_proof.is_empty();
+        let (apply_version_max, sealing_keys) = (self.apply_version_max, self.sealing_keys.clone());
+        let standby = !self.standby_proof.is_empty();
         let announced = Node { apply_version_max, sealing_keys, standby, ..node.clone() };
         if announced != *node {
-            changes.put(Key::Node(c.node), &announced);
+            cx.changes.put(Key::Node(self.node), &announced);
         }
         Ok(Reply::Done(true))
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Starts or stops draining a node. A draining node gives up leadership and redirects clients.
+    DrainNode {
+        node: u64 = (uint64, tag = "1");
+        /// `true` to stop draining.
+        undrain: bool = (bool, tag = "2");
+    }
+
+    /// Adds a node or updates its addresses.
+    RegisterNode {
+        node: Option<Node> = (message, optional, tag = "1");
+        /// `true` to fail if the node is already registered.
+        must_be_new: bool = (bool, tag = "2");
+    }
+
+    /// Decommissions a node. A replacement takes over as voter, and the node is removed once its
+    /// local records have been replicated.
+    RetireNode {
+        node: u64 = (uint64, tag = "1");
+        /// ID of the replacement voter, or 0 if the node is not a voter.
+        replacement: u64 = (uint64, tag = "2");
+    }
+
+    /// Evicts a node that has been offline for too long. When it rejoins, it uploads the records
+    /// that only it has and then resyncs.
+    EvictNode {
+        node: u64 = (uint64, tag = "1");
+    }
+
+    /// Readmits an evicted node so that it can resync.
+    ReadmitNode {
+        node: u64 = (uint64, tag = "1");
+    }
+
+    /// Adds a Raft group for accounts.
+    AddGroup {
+        /// IDs of the voters. They must all be in one region, which becomes the home region.
+        voters: Vec<u64> = (uint64, repeated, tag = "1");
+    }
+
+    /// Starts migrating an account to another Raft group.
+    MigrateAccount {
+        account: u64 = (uint64, tag = "1");
+        /// The destination Raft group.
+        group: u32 = (uint32, tag = "2");
+    }
+
+    /// Reports that the destination Raft group has the whole account.
+    AccountMoved {
+        account: u64 = (uint64, tag = "1");
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "2");
+    }
+
+    /// Reports that the source Raft group has deleted its copy of the account.
+    AccountReleased {
+        account: u64 = (uint64, tag = "1");
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "2");
+    }
+
+    /// A node's report of its own capabilities.
+    AnnounceNode {
+        node: u64 = (uint64, tag = "1");
+        /// The highest apply version that the node supports.
+        apply_version_max: u32 = (uint32, tag = "2");
+        /// IDs of the node's sealing keys, newest first.
+        sealing_keys: Vec<u32> = (fixed32, repeated, tag = "3");
+        /// Set by a standby: its proof that it has the sealing key in use. The leader verifies it
+        /// before proposing the command.
+        standby_proof: Vec<u8> = (bytes = "vec", tag = "4");
+    }
+
+    /// Removes a node from the cluster.
+    RemoveNode {
+        /// Node ID.
+        node: u64 = (uint64, tag = "1");
+    }
+}
+
+/// A directory command that changes cluster membership or account placement.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ChangeMembership {
+    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub change: Option<MembershipChange>,
+}
+
+/// A change to cluster membership or account placement.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum MembershipChange {
+    #[prost(message, tag = "1")]
+    Drain(DrainNode),
+    #[prost(message, tag = "2")]
+    Retire(RetireNode),
+    #[prost(message, tag = "3")]
+    Evict(EvictNode),
+    #[prost(message, tag = "4")]
+    Readmit(ReadmitNode),
+    #[prost(message, tag = "5")]
+    AddGroup(AddGroup),
+    #[prost(message, tag = "6")]
+    Move(MigrateAccount),
+    #[prost(message, tag = "7")]
+    Moved(AccountMoved),
+    #[prost(message, tag = "8")]
+    Released(AccountReleased),
+}
+
+impl From<MembershipChange> for Command {
+    fn from(change: MembershipChange) -> Self {
+        Self::ChangeMembership(ChangeMembership { change: Some(change) })
+    }
+}
+
+impl ApplyToDirectory for RemoveNode {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        cx.remove_node(self.node, false)
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl DirectoryContext<'_> {
     fn is_group_member(&self, node: u64) -> bool {
-        self.placements.values().any(|p| p.members().any(|n| n == node))
+        self.directory.placements.values().any(|p| p.members().any(|n| n == node))
     }
 
     /// Removes a node that is not a member of any Raft group. The removal is permanent unless
     /// `can_rejoin` is set.
-    pub(super) fn remove_node(
-        &self,
-        time: u64,
-        node: u64,
-        can_rejoin: bool,
-        changes: &mut Changes,
-    ) -> CommandResult {
+    fn remove_node(&mut self, node: u64, can_rejoin: bool) -> ApplyResult {
         if self.is_group_member(node) {
             return Err(Rejection::conflict("must remove the node from its Raft groups first"));
         }
-        let departure = match (self.nodes.get(&node), self.departed.get(&node)) {
+        let departure = match (self.directory.nodes.get(&node), self.directory.departed.get(&node))
+        {
             (Some(known), _) => {
                 let node = Node { state: node_state::ACTIVE, ..(**known).clone() };
-                DepartedNode { node: Some(node), removed_at: time, can_rejoin }
+                DepartedNode { node: Some(node), removed_at: self.time, can_rejoin }
             }
             (None, Some(departed)) if departed.can_rejoin => {
                 DepartedNode { can_rejoin, ..(**departed).clone() }
             }
             (None, _) => return Err(no_such_node(node)),
         };
-        changes.delete(Key::Node(node));
-        changes.put(Key::Departed(node), &departure);
+        self.changes.delete(Key::Node(node));
+        self.changes.put(Key::Departed(node), &departure);
         Ok(Reply::Done(true))
     }
 
-    fn readmit_node(&self, c: &ReadmitNode, changes: &mut Changes) -> CommandResult {
-        let departure = self.departed.get(&c.node).filter(|departure| departure.can_rejoin);
+    fn readmit_node(&mut self, c: &ReadmitNode) -> ApplyResult {
+        let departure =
+            self.directory.departed.get(&c.node).filter(|departure| departure.can_rejoin);
         let Some(node) = departure.and_then(|departure| departure.node.as_ref()) else {
-            self.require_node(c.node)?;
+            self.directory.require_node(c.node)?;
             // A retry: the node has already been readmitted.
             return Ok(Reply::Done(false));
         };
         // The sealing key may have changed since, so a standby has to prove again that it has it.
-        changes.put(Key::Node(c.node), &Node { standby: false, ..node.clone() });
-        changes.delete(Key::Departed(c.node));
+        self.changes.put(Key::Node(c.node), &Node { standby: false, ..node.clone() });
+        self.changes.delete(Key::Departed(c.node));
         Ok(Reply::Done(true))
     }
 
-    fn drain_node(&self, c: &DrainNode, changes: &mut Changes) -> CommandResult {
-        let node = self.require_node(c.node)?;
+    fn drain_node(&mut self, c: &DrainNode) -> ApplyResult {
+        let node = self.directory.require_node(c.node)?;
         if node.state == node_state::LEAVING {
             return Err(conflict("The node is being decommissioned."));
         }
-        let is_other_active =
-            |n: &u64| *n != c.node && self.node(*n).is_some_and(|n| n.state == node_state::ACTIVE);
-        let leaderless = self.placements.values().find(|p| {
+        let is_other_active = |n: &u64| {
+            *n != c.node && self.directory.node(*n).is_some_and(|n| n.state == node_state::ACTIVE)
+        };
+        let leaderless = self.directory.placements.values().find(|p| {
             p.voters.contains(&c.node)
                 && p.voters.len() > 1
                 && !p.voters.iter().any(is_other_active)
@@ -162,13 +272,14 @@ impl DirectoryState {
         }
         let state = if c.undrain { node_state::ACTIVE } else { node_state::DRAINING };
         let node = Node { state, ..node.clone() };
-        changes.put(Key::Node(c.node), &node);
+        self.changes.put(Key::Node(c.node), &node);
         Ok(Reply::Node(node))
     }
 
-    fn retire_node(&self, c: &RetireNode, changes: &mut Changes) -> CommandResult {
-        let node = self.require_node(c.node)?;
+    fn retire_node(&mut self, c: &RetireNode) -> ApplyResult {
+        let node = self.directory.require_node(c.node)?;
         let voting_in: Vec<&Placement> = self
+            .directory
             .placements
             .values()
             .filter(|p| p.voters.contains(&c.node))
@@ -191,7 +302,7 @@ impl DirectoryState {
             _ => {}
         }
         for placement in voting_in {
-            let voter = self.require_node(c.replacement)?;
+            let voter = self.directory.require_node(c.replacement)?;
             let is_eligible = voter.state == node_state::ACTIVE
                 && voter.region == placement.region
                 && !placement.members().any(|n| n == c.replacement);
@@ -208,49 +319,40 @@ impl DirectoryState {
             changed.voters.sort_unstable();
             changed.leaving.push(c.node);
             changed.changes += 1;
-            changes.put(Key::Placement(placement.group), &changed);
+            self.changes.put(Key::Placement(placement.group), &changed);
         }
         let node = Node { state: node_state::LEAVING, ..node.clone() };
-        changes.put(Key::Node(c.node), &node);
+        self.changes.put(Key::Node(c.node), &node);
         Ok(Reply::Node(node))
     }
 
-    fn add_group(&self, c: &AddGroup, changes: &mut Changes) -> CommandResult {
-        let voters: BTreeSet<u64> = c.voters.iter().copied().collect();
-        if voters.len() != c.voters.len() || !VALID_VOTER_COUNTS.contains(&voters.len()) {
-            let message = "A Raft group must have 1, 3, 5 or 7 distinct voters.";
-            return Err(Rejection::invalid(message));
-        }
-        if self.placements.len() > GROUPS_MAX {
+    fn add_group(&mut self, c: &AddGroup) -> ApplyResult {
+        let voters = check_voters(&c.voters)?;
+        if self.directory.placements.len() > GROUPS_MAX {
             return Err(Rejection::limit("Groups", GROUPS_MAX));
         }
         let nodes: Vec<&Node> =
-            voters.iter().map(|n| self.require_node(*n)).collect::<Result<_, _>>()?;
+            voters.iter().map(|n| self.directory.require_node(*n)).collect::<Result<_, _>>()?;
         let regions: BTreeSet<&str> = nodes.iter().map(|n| n.region.as_str()).collect();
         let [region] = regions.into_iter().collect::<Vec<_>>()[..] else {
             return Err(Rejection::invalid(
                 "All voters of a Raft group must be in the same region.",
             ));
         };
-        let last = self.placements.keys().max().copied().unwrap_or(0);
+        let last = self.directory.placements.keys().max().copied().unwrap_or(0);
         let placement = Placement {
             group: last + 1,
             region: region.to_owned(),
             voters: voters.into_iter().collect(),
             ..Placement::default()
         };
-        changes.put(Key::Placement(placement.group), &placement);
+        self.changes.put(Key::Placement(placement.group), &placement);
         Ok(Reply::Placement(placement))
     }
 
-    fn require_placement(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
-        let known = AccountId::from_u64(account).ok().and_then(|id| self.account(id));
-        known.ok_or_else(|| Rejection::no_such("account", &format!("{account:012}")))
-    }
-
-    fn migrate_account(&self, c: &MigrateAccount, changes: &mut Changes) -> CommandResult {
-        let placement = self.require_placement(c.account)?;
-        if c.group == 0 || !self.placements.contains_key(&c.group) {
+    fn migrate_account(&mut self, c: &MigrateAccount) -> ApplyResult {
+        let placement = self.directory.require_account(c.account)?;
+        if c.group == 0 || !self.directory.placements.contains_key(&c.group) {
             return Err(Rejection::no_such("group", &format!("g{}", c.group)));
         }
         if placement.previous != 0 || !placement.active || placement.closing {
@@ -267,34 +369,28 @@ impl DirectoryState {
             moved: false,
             ..placement.clone()
         };
-        changes.put(Key::AccountPlacement(c.account), &migrating);
+        self.changes.put(Key::AccountPlacement(c.account), &migrating);
         Ok(Reply::AccountPlacement(migrating))
     }
 
-    fn account_moved(&self, c: &AccountMoved, changes: &mut Changes) -> CommandResult {
-        let placement = self.require_placement(c.account)?;
+    fn account_moved(&mut self, c: &AccountMoved) -> ApplyResult {
+        let placement = self.directory.require_account(c.account)?;
         // Ignore a report for an earlier migration. The later one is reported separately.
         if placement.epoch == c.epoch && placement.previous != 0 && !placement.moved {
             let moved = AccountPlacement { moved: true, ..placement.clone() };
-            changes.put(Key::AccountPlacement(c.account), &moved);
+            self.changes.put(Key::AccountPlacement(c.account), &moved);
         }
         Ok(Reply::Done(true))
     }
 
-    fn account_released(
-        &self,
-        time: u64,
-        c: &AccountReleased,
-        changes: &mut Changes,
-    ) -> CommandResult {
-        let placement = self.require_placement(c.account)?;
+    fn account_released(&mut self, c: &AccountReleased) -> ApplyResult {
+        let placement = self.directory.require_account(c.account)?;
         if placement.epoch == c.epoch && placement.moved {
-            let source =
-                self.placements.get(&placement.previous).map(|p| (**p).clone()).unwrap_or_default();
-            let former = Self::updated_former_voters(
+            let source = self.directory.require_group(placement.previous)?;
+            let former = updated_former_voters(
                 &[&placement.former_voters[..], &source.former_voters].concat(),
                 source.members(),
-                time,
+                self.time,
             );
             let finished = AccountPlacement {
                 previous: 0,
@@ -302,7 +398,7 @@ impl DirectoryState {
                 former_voters: former,
                 ..placement.clone()
             };
-            changes.put(Key::AccountPlacement(c.account), &finished);
+            self.changes.put(Key::AccountPlacement(c.account), &finished);
         }
         Ok(Reply::Done(true))
     }

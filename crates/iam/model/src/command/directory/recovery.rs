@@ -1,35 +1,33 @@
-//! Disaster recovery in the directory: restarts Raft groups in a new generation.
+//! The command that recovers Raft groups after their voters are lost. Each one continues in a new
+//! generation that records where the old one ended.
+//!
+//! Before the command is proposed, every reachable node has the old generation's records up to that
+//! index and has durably promised to reject later ones. The same command evicts the unreachable
+//! nodes, so any later records that they have are discarded.
 
 use std::collections::BTreeSet;
 
-use super::{DirectoryState, VALID_VOTER_COUNTS};
+use prost::Message;
+
+use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
 use crate::{
-    Key, Reply,
-    apply::Changes,
+    Key, Rejection, Reply,
+    command::account::ApplyResult,
     record::{DepartedNode, Node, Placement, node_state},
-    recovery::{RecoverGroups, RecoveredGroup},
-    rejection::Rejection,
 };
 
-impl DirectoryState {
+impl ApplyToDirectory for RecoverGroups {
     /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
-    pub(super) fn recover_groups(
-        &self,
-        time: u64,
-        c: &RecoverGroups,
-        changes: &mut Changes,
-    ) -> Result<Reply, Rejection> {
-        let region = self.voter_region(&c.voters, &c.lost)?;
-        for recovered_placement in &c.groups {
-            if let Some(placement) =
-                self.recovered_placement(time, recovered_placement, c, &region)?
-            {
-                changes.put(Key::Placement(recovered_placement.group), &placement);
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let region = cx.voter_region(&self.voters, &self.lost)?;
+        for recovered_placement in &self.groups {
+            if let Some(placement) = cx.recovered_placement(recovered_placement, self, &region)? {
+                cx.changes.put(Key::Placement(recovered_placement.group), &placement);
             }
         }
-        let recovering: BTreeSet<u32> = c.groups.iter().map(|g| g.group).collect();
-        for lost in &c.lost {
-            let other_group = self.placements.values().find(|p| {
+        let recovering: BTreeSet<u32> = self.groups.iter().map(|g| g.group).collect();
+        for lost in &self.lost {
+            let other_group = cx.directory.placements.values().find(|p| {
                 !recovering.contains(&p.group) && p.members().any(|member| member == *lost)
             });
             if let Some(placement) = other_group {
@@ -40,25 +38,53 @@ impl DirectoryState {
                 )));
             }
             // On a retry, the node has already been evicted.
-            let Some(node) = self.node(*lost) else { continue };
+            let Some(node) = cx.directory.node(*lost) else { continue };
             let node = Node { state: node_state::ACTIVE, ..node.clone() };
-            let departure = DepartedNode { node: Some(node), removed_at: time, can_rejoin: true };
-            changes.delete(Key::Node(*lost));
-            changes.put(Key::Departed(*lost), &departure);
+            let departure =
+                DepartedNode { node: Some(node), removed_at: cx.time, can_rejoin: true };
+            cx.changes.delete(Key::Node(*lost));
+            cx.changes.put(Key::Departed(*lost), &departure);
         }
         Ok(Reply::Done(true))
     }
 
+    fn clear_generated(&mut self) {}
+}
+
+/// A Raft group that continues in a new generation.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct RecoveredGroup {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    /// The generation that ended.
+    #[prost(uint32, tag = "2")]
+    pub generation: u32,
+    /// Index of that generation's last log entry. The new generation's indexes continue after it.
+    #[prost(uint64, tag = "3")]
+    pub base: u64,
+    /// The node that bootstrapped the new generation as its only voter.
+    #[prost(uint64, tag = "4")]
+    pub seed: u64,
+}
+
+messages! {
+    /// Recovers Raft groups whose voters are lost.
+    RecoverGroups {
+        groups: Vec<RecoveredGroup> = (message, repeated, tag = "1");
+        /// The new voters. They must all be in one region, which becomes the home region.
+        voters: Vec<u64> = (uint64, repeated, tag = "2");
+        /// Unreachable nodes. They are evicted and must resync when they rejoin.
+        lost: Vec<u64> = (uint64, repeated, tag = "3");
+    }
+}
+
+impl DirectoryContext<'_> {
     /// Validates the new voters and returns their region.
     fn voter_region(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
-        let distinct: BTreeSet<u64> = voters.iter().copied().collect();
-        if distinct.len() != voters.len() || !VALID_VOTER_COUNTS.contains(&distinct.len()) {
-            let message = "A Raft group must have 1, 3, 5 or 7 distinct voters.";
-            return Err(Rejection::invalid(message));
-        }
+        let distinct = check_voters(voters)?;
         let mut regions = BTreeSet::new();
         for voter in &distinct {
-            let node = self.node(*voter).filter(|n| n.state == node_state::ACTIVE);
+            let node = self.directory.node(*voter).filter(|n| n.state == node_state::ACTIVE);
             let node = node.filter(|_| !lost.contains(voter));
             let node =
                 node.ok_or_else(|| Rejection::invalid(format!("n{voter} is not an active node.")))?;
@@ -74,15 +100,12 @@ impl DirectoryState {
     /// already been applied.
     fn recovered_placement(
         &self,
-        time: u64,
         recovered_placement: &RecoveredGroup,
         c: &RecoverGroups,
         region: &str,
     ) -> Result<Option<Placement>, Rejection> {
         let RecoveredGroup { group, generation, base, seed } = *recovered_placement;
-        let placement = self.placements.get(&group);
-        let placement =
-            placement.ok_or_else(|| Rejection::no_such("group", &format!("g{group}")))?;
+        let placement = self.directory.require_group(group)?;
         if placement.generation() == generation.saturating_add(1)
             && placement.generation_ends.last() == Some(&base)
         {
@@ -99,7 +122,7 @@ impl DirectoryState {
                 "The recovery point of g{group} is before the start of its current generation."
             )));
         }
-        if self.node(seed).is_none() || c.lost.contains(&seed) {
+        if self.directory.node(seed).is_none() || c.lost.contains(&seed) {
             return Err(Rejection::no_such("node", &format!("n{seed}")));
         }
         let mut ended = placement.generation_ends.clone();
@@ -109,13 +132,13 @@ impl DirectoryState {
             voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
             leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
             changes: placement.changes + 1,
-            former_voters: Self::updated_former_voters(
+            former_voters: updated_former_voters(
                 &placement.former_voters,
                 placement.members(),
-                time,
+                self.time,
             ),
             generation_ends: ended,
-            ..(**placement).clone()
+            ..placement.clone()
         }))
     }
 }

@@ -1,118 +1,36 @@
 //! The registry of resources behind a gateway. ADR 30 describes the protocol for claims.
 
-mod policy;
+use prost::{Message, Oneof};
+use tidegate_policy::{ActionBlock, PolicyKind, ResourceBlock};
 
-use std::sync::Arc;
-
-use imbl::OrdMap;
-use tidegate_base::AccountId;
-
-use super::DirectoryState;
+use super::{ApplyToDirectory, DirectoryContext};
 use crate::{
-    BadRecord, Key, Rejection, RejectionKind, Reply,
-    apply::Changes,
-    registered_resource::{
-        ChangeRegistration, ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX,
-        Registration, RegistrationChange, ResourceArn, ResourcePolicy,
+    Key, Rejection, RejectionKind, Reply,
+    command::account::ApplyResult,
+    record::registered_resource::{
+        ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX, Registration,
+        ResourcePolicy, arn::ResourceArn,
     },
+    validate,
 };
 
-pub use policy::{RegisteredResource, check_resource_policy};
-
-/// Resources by [`ResourceArn::key`].
-type Resources = OrdMap<Arc<str>, Arc<RegisteredResource>>;
-
-/// All registered resources, with an index by owner.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Registry {
-    all: Resources,
-    by_owner: OrdMap<u64, Resources>,
-}
-
-impl Registry {
-    /// Replaces or removes the record with the given key.
-    pub(super) fn set(&mut self, key: &str, record: Option<Registration>) -> Result<(), BadRecord> {
-        let resource = record.map(RegisteredResource::new).transpose()?.map(Arc::new);
-        if let Some(old) = self.all.remove(key) {
-            let owner = old.record().owner;
-            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
-            owned.remove(key);
-            if !owned.is_empty() {
-                self.by_owner.insert(owner, owned);
-            }
-        }
-        if let Some(resource) = resource {
-            let (key, owner) = (Arc::<str>::from(key), resource.record().owner);
-            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
-            owned.insert(Arc::clone(&key), Arc::clone(&resource));
-            self.by_owner.insert(owner, owned);
-            self.all.insert(key, resource);
-        }
-        Ok(())
-    }
-}
-
-impl DirectoryState {
-    /// Returns the registered resource that `arn` is or is part of, in any state. For example, the
-    /// ARN of an object finds its bucket.
-    pub fn registered_resource(&self, arn: &str) -> Option<&RegisteredResource> {
-        let arn = ResourceArn::containing(arn)?;
-        let found = self.registry.all.get(arn.key())?;
-        // The policy's statements would not match an ARN in another partition.
-        (found.record().arn == arn.as_str()).then_some(&**found)
-    }
-
-    /// Returns the resources of `owner`, or of all accounts, with the keys that they are sorted by.
-    /// A key begins with the service and a colon.
-    pub fn registered_resources(
-        &self,
-        owner: Option<AccountId>,
-    ) -> impl Iterator<Item = (&str, &RegisteredResource)> {
-        self.registered_resources_from(owner, "")
-    }
-
-    /// Like [`Self::registered_resources`], from the key `start` on.
-    pub fn registered_resources_from<'a>(
-        &'a self,
-        owner: Option<AccountId>,
-        start: &str,
-    ) -> impl Iterator<Item = (&'a str, &'a RegisteredResource)> + use<'a> {
-        let resources = match owner {
-            Some(owner) => self.registry.by_owner.get(&owner.as_u64()),
-            None => Some(&self.registry.all),
-        };
-        let resources = resources.map(|all| all.range(Arc::<str>::from(start)..));
-        resources.into_iter().flatten().map(|(key, resource)| (&**key, &**resource))
-    }
-
-    /// Removes all registrations of an account.
-    pub(super) fn release_resources(&self, owner: u64, changes: &mut Changes) {
-        for (key, _) in self.registry.by_owner.get(&owner).into_iter().flatten() {
-            changes.delete(Key::Registration(key.to_string()));
-        }
-    }
-
-    pub(super) fn change_registration(
-        &self,
-        time: u64,
-        c: &ChangeRegistration,
-        changes: &mut Changes,
-    ) -> Result<Reply, Rejection> {
-        let arn = ResourceArn::parse(&c.arn)?;
+impl ApplyToDirectory for ChangeRegistration {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let arn = ResourceArn::parse(&self.arn)?;
         let key = Key::Registration(arn.key().to_owned());
-        let current = self.registry.all.get(arn.key()).map(|resource| resource.record());
-        let claimed = |at_least| require_claim(current, c, at_least);
-        let mut record = match &c.change {
+        let current = cx.directory.registry.all.get(arn.key()).map(|resource| resource.record());
+        let claimed = |at_least| require_claim(current, self, at_least);
+        let mut record = match &self.change {
             Some(RegistrationChange::Claim(false)) => {
-                let record = self.claim(time, &arn, current, c)?;
+                let record = cx.claim(&arn, current, self)?;
                 if record.state() == ClaimState::Active {
-                    let message = format!("The account already owns the resource {}.", c.arn);
+                    let message = format!("The account already owns the resource {}.", self.arn);
                     return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
                 }
                 record
             }
             Some(RegistrationChange::Claim(true)) => {
-                advance(self.claim(time, &arn, current, c)?, ClaimState::Active)
+                advance(cx.claim(&arn, current, self)?, ClaimState::Active)
             }
             Some(RegistrationChange::Confirm(_)) => {
                 advance(claimed(ClaimState::Pending)?, ClaimState::Creating)
@@ -123,18 +41,18 @@ impl DirectoryState {
             Some(RegistrationChange::Release(only_if_pending)) => {
                 let state = claimed(ClaimState::Pending)?.state();
                 if *only_if_pending && state != ClaimState::Pending {
-                    return Err(wrong_state(&c.arn, "is no longer pending"));
+                    return Err(wrong_state(&self.arn, "is no longer pending"));
                 }
-                changes.delete(key);
+                cx.changes.delete(key);
                 return Ok(Reply::Done(true));
             }
             Some(RegistrationChange::MarkDeleted(claim_id)) => {
                 claimed(ClaimState::Pending)?;
                 let claim_id = claim_id.clone();
-                Registration { claim_id, is_deleted: true, ..new_claim(time, &arn, c) }
+                Registration { claim_id, is_deleted: true, ..new_claim(cx.time, &arn, self) }
             }
             Some(RegistrationChange::Policy(policy)) => {
-                self.with_policy(claimed(ClaimState::Active)?, &arn, policy)?
+                cx.with_policy(claimed(ClaimState::Active)?, &arn, policy)?
             }
             Some(RegistrationChange::PublicAccessBlock(block)) => {
                 if !arn.is_bucket() {
@@ -147,7 +65,7 @@ impl DirectoryState {
             }
             None => return Err(Rejection::invalid("The change is missing.")),
         };
-        changes.put(key, &record);
+        cx.changes.put(key, &record);
         // The reply is kept in an idempotency record, which must stay small.
         if let Some(policy) = &mut record.policy {
             policy.document = String::new();
@@ -155,54 +73,12 @@ impl DirectoryState {
         Ok(Reply::Registration(record))
     }
 
-    /// Returns the owner's existing registration, or a new pending one.
-    fn claim(
-        &self,
-        time: u64,
-        arn: &ResourceArn<'_>,
-        current: Option<&Registration>,
-        c: &ChangeRegistration,
-    ) -> Result<Registration, Rejection> {
-        let account = self.accounts.get(&c.owner).filter(|a| a.active && !a.closing);
-        let account =
-            account.ok_or_else(|| Rejection::no_such("account", &format!("{:012}", c.owner)))?;
-        let partition = if account.partition.is_empty() { "aws" } else { &account.partition };
-        if !arn.can_belong_to(partition, c.owner) {
-            return Err(Rejection::invalid("The ARN's partition and account must be the owner's."));
+    fn clear_generated(&mut self) {
+        match &mut self.change {
+            Some(RegistrationChange::Claim(_)) => self.claim_id.clear(),
+            Some(RegistrationChange::MarkDeleted(claim_id)) => claim_id.clear(),
+            _ => {}
         }
-        if let Some(current) = current {
-            if current.owner != c.owner {
-                let message = format!("The resource {} belongs to another account.", c.arn);
-                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
-            }
-            return Ok(current.clone());
-        }
-        if self.registry.by_owner.get(&c.owner).is_some_and(|owned| owned.len() >= RESOURCES_MAX) {
-            return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
-        }
-        Ok(new_claim(time, arn, c))
-    }
-
-    fn with_policy(
-        &self,
-        record: Registration,
-        arn: &ResourceArn<'_>,
-        policy: &ResourcePolicy,
-    ) -> Result<Registration, Rejection> {
-        if policy.document.is_empty() {
-            return Ok(Registration { policy: None, ..record });
-        }
-        check_resource_policy(arn, &policy.document)?;
-        if policy.is_public && record.public_access_block.is_some_and(|b| b.block_public_policy) {
-            let message = "Public policies are blocked by the BlockPublicPolicy setting.";
-            return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
-        }
-        let owned = self.registry.by_owner.get(&record.owner).into_iter().flatten();
-        let used: usize = owned.map(|(_, resource)| resource.record().document().len()).sum();
-        if used + policy.document.len() > POLICY_BYTES_MAX + record.document().len() {
-            return Err(Rejection::limit("ResourcePolicyBytesPerAccount", POLICY_BYTES_MAX));
-        }
-        Ok(Registration { policy: Some(policy.clone()), ..record })
     }
 }
 
@@ -247,6 +123,145 @@ fn advance(record: Registration, state: ClaimState) -> Registration {
 
 fn wrong_state(arn: &str, problem: &str) -> Rejection {
     Rejection::new(RejectionKind::ConcurrentModification, format!("The resource {arn} {problem}."))
+}
+
+/// Creates, changes or removes a [`Registration`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ChangeRegistration {
+    #[prost(string, tag = "1")]
+    pub arn: String,
+    /// The owner's account ID.
+    #[prost(uint64, tag = "2")]
+    pub owner: u64,
+    /// The ID of the claim to change or, for [`RegistrationChange::Claim`], of the new claim.
+    #[prost(string, tag = "3")]
+    pub claim_id: String,
+    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    pub change: Option<RegistrationChange>,
+}
+
+/// The change that a [`ChangeRegistration`] makes.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum RegistrationChange {
+    /// Registers the resource: as active if `true` (adoption), and otherwise as pending.
+    #[prost(bool, tag = "4")]
+    Claim(bool),
+    /// Moves a pending claim to [`ClaimState::Creating`]. The value is ignored.
+    #[prost(bool, tag = "5")]
+    Confirm(bool),
+    /// Moves a confirmed claim to [`ClaimState::Active`]. The value is ignored.
+    #[prost(bool, tag = "6")]
+    Activate(bool),
+    /// Removes the registration. If `true`, it must be pending.
+    #[prost(bool, tag = "7")]
+    Release(bool),
+    /// Sets the policy, or removes it if the document is empty.
+    #[prost(message, tag = "8")]
+    Policy(ResourcePolicy),
+    /// Replaces a bucket's Block Public Access settings.
+    #[prost(message, tag = "9")]
+    PublicAccessBlock(PublicAccessBlock),
+    /// Removes a bucket's Block Public Access settings. The value is ignored.
+    #[prost(bool, tag = "10")]
+    RemovePublicAccessBlock(bool),
+    /// Replaces the registration with a pending claim that has this ID and is marked as deleted.
+    #[prost(string, tag = "11")]
+    MarkDeleted(String),
+}
+
+/// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.
+///
+/// # Errors
+///
+/// `MalformedPolicyDocument`, with S3's messages.
+pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Rejection> {
+    let malformed = |message: &str| Rejection::new(RejectionKind::MalformedPolicyDocument, message);
+    let max = arn.policy_size_max();
+    let document = validate::document(text, PolicyKind::Resource, max, || {
+        malformed(&format!(
+            "Normalized policy document exceeds the maximum allowed size of {max} bytes"
+        ))
+    })?;
+    let is_in_scope = |pattern: &str| arn.contains(pattern) || (pattern == "*" && !arn.is_bucket());
+    let is_of_service = |action: &str| {
+        let prefix = action.split_once(':').map(|(prefix, _)| prefix);
+        prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
+    };
+    for statement in document.statements() {
+        let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
+        if !actions.iter().map(|action| &**action).all(is_of_service) {
+            return Err(malformed("Policy has invalid action"));
+        }
+        match &statement.resources {
+            ResourceBlock::Resource(patterns) | ResourceBlock::NotResource(patterns) => {
+                if !patterns.iter().map(|pattern| &**pattern).all(is_in_scope) {
+                    return Err(malformed("Policy has invalid resource"));
+                }
+            }
+            ResourceBlock::None if arn.is_bucket() => {
+                return Err(malformed("Missing required field Resource"));
+            }
+            ResourceBlock::None => {}
+        }
+    }
+    Ok(())
+}
+
+impl DirectoryContext<'_> {
+    /// Returns the owner's existing registration, or a new pending one.
+    fn claim(
+        &self,
+        arn: &ResourceArn<'_>,
+        current: Option<&Registration>,
+        c: &ChangeRegistration,
+    ) -> Result<Registration, Rejection> {
+        let account = self.directory.accounts.get(&c.owner).filter(|a| a.active && !a.closing);
+        let account =
+            account.ok_or_else(|| Rejection::no_such("account", &format!("{:012}", c.owner)))?;
+        let partition = if account.partition.is_empty() { "aws" } else { &account.partition };
+        if !arn.can_belong_to(partition, c.owner) {
+            return Err(Rejection::invalid("The ARN's partition and account must be the owner's."));
+        }
+        if let Some(current) = current {
+            if current.owner != c.owner {
+                let message = format!("The resource {} belongs to another account.", c.arn);
+                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            }
+            return Ok(current.clone());
+        }
+        if self
+            .directory
+            .registry
+            .by_owner
+            .get(&c.owner)
+            .is_some_and(|owned| owned.len() >= RESOURCES_MAX)
+        {
+            return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
+        }
+        Ok(new_claim(self.time, arn, c))
+    }
+
+    fn with_policy(
+        &self,
+        record: Registration,
+        arn: &ResourceArn<'_>,
+        policy: &ResourcePolicy,
+    ) -> Result<Registration, Rejection> {
+        if policy.document.is_empty() {
+            return Ok(Registration { policy: None, ..record });
+        }
+        check_resource_policy(arn, &policy.document)?;
+        if policy.is_public && record.public_access_block.is_some_and(|b| b.block_public_policy) {
+            let message = "Public policies are blocked by the BlockPublicPolicy setting.";
+            return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
+        }
+        let owned = self.directory.registry.by_owner.get(&record.owner).into_iter().flatten();
+        let used: usize = owned.map(|(_, resource)| resource.record().document().len()).sum();
+        if used + policy.document.len() > POLICY_BYTES_MAX + record.document().len() {
+            return Err(Rejection::limit("ResourcePolicyBytesPerAccount", POLICY_BYTES_MAX));
+        }
+        Ok(Registration { policy: Some(policy.clone()), ..record })
+    }
 }
 
 #[cfg(test)]

@@ -3,19 +3,21 @@
 mod announcements;
 mod trust;
 
+use prost::Message;
+use tidegate_base::AccountId;
+
 use super::*;
 use crate::{
+    CallerRef, Command, Key, RejectionKind,
     command::{
-        ActivateAccount, AnnounceNode, Batch, CallerRef, ChangeVoters, CloseAccount, CreateCluster,
-        ForgetAccount, OutcomeResult, RaiseVersion, RegisterNode, RemoveNode, ReserveAccessKey,
-        ReserveAccount, SetClock, VotersChanged, caller_kind, clock_run,
+        AccountMoved, AccountReleased, ActivateAccount, AddGroup, AddSigningKey, Batch,
+        ChangeFeatures, ChangeVoters, CloseAccount, CreateCluster, DrainNode, EvictNode,
+        ForgetAccount, MembershipChange, MigrateAccount, OutcomeResult, RaiseVersion, ReadmitNode,
+        RecoverGroups, RecoveredGroup, RegisterNode, ReleaseAlias, RemoveNode, ReserveAccessKey,
+        ReserveAccount, ReserveAlias, RetireNode, SetClock, SetIssuing, VotersChanged, clock_run,
     },
-    membership::{
-        AccountMoved, AccountReleased, AddGroup, AddSigningKey, DrainNode, EvictNode,
-        MembershipChange, MigrateAccount, ReadmitNode, RetireNode, SetIssuing,
-    },
-    record::node_state,
-    recovery::{RecoverGroups, RecoveredGroup},
+    ids,
+    record::{AccountPlacement, Cluster, Node, Placement, caller::caller_kind, node_state},
 };
 
 fn node(id: u64, region: &str) -> Node {
@@ -314,12 +316,12 @@ fn alias_is_exclusive_until_released() {
         run_at(&mut directory, 8, Command::ReserveAccount(command)).unwrap();
     }
     let reserve = |alias: &str, account| {
-        Command::ReserveAlias(crate::command::ReserveAlias { alias: alias.to_owned(), account })
+        Command::ReserveAlias(ReserveAlias { alias: alias.to_owned(), account })
     };
     let release = |alias: &str, account, upto| {
         let alias = alias.to_owned();
         let keep = String::new();
-        Command::ReleaseAlias(crate::command::ReleaseAlias { alias, account, up_to: upto, keep })
+        Command::ReleaseAlias(ReleaseAlias { alias, account, up_to: upto, keep })
     };
     for bad in ["ab", "Abc", "a--b", "-ab", "123456789012", ""] {
         let error = run_at(&mut directory, 9, reserve(bad, 1_001));
@@ -342,8 +344,7 @@ fn alias_is_exclusive_until_released() {
         run_at(&mut directory, index, reserve(alias, 1_001)).unwrap();
     }
     let keep = "two".to_owned();
-    let others =
-        crate::command::ReleaseAlias { keep, account: 1_001, up_to: 22, ..Default::default() };
+    let others = ReleaseAlias { keep, account: 1_001, up_to: 22, ..Default::default() };
     run_at(&mut directory, 25, Command::ReleaseAlias(others)).unwrap();
     let remaining = ["acme", "one", "two", "three", "four"].map(|alias| directory.alias(alias));
     assert_eq!(remaining, [Some(1_002), None, Some(1_001), None, Some(1_001)]);
@@ -353,7 +354,7 @@ fn alias_is_exclusive_until_released() {
 fn features_change_independently() {
     let mut directory = bootstrapped();
     let change = |root_credentials, root_sessions| {
-        let change = crate::command::ChangeFeatures { root_credentials, root_sessions };
+        let change = ChangeFeatures { root_credentials, root_sessions };
         Command::ChangeFeatures(change)
     };
     run_at(&mut directory, 9, change(Some(true), None)).unwrap();
@@ -401,13 +402,13 @@ fn access_key_ids_are_unique_across_accounts() {
     assert_eq!(directory.account_of_key(CUSTOM_KEY_ID).unwrap().as_u64(), 7);
     assert_rejected(&mut directory, reserve_key(8, CUSTOM_KEY_ID), "another account");
     // An ID that encodes its account needs no reservation, and another account cannot reserve it.
-    let generated = crate::ids::access_key_id(8, &[3; 16]);
+    let generated = ids::access_key_id(8, &[3; 16]);
     assert_eq!(directory.account_of_key(&generated).unwrap().as_u64(), 8);
     assert_rejected(&mut directory, reserve_key(7, &generated), "another account");
     run(&mut directory, reserve_key(8, &generated)).unwrap();
     // An account cannot be created if its generated IDs could collide with another account's custom
     // ID.
-    let encoded_account = crate::ids::account_of_key(CUSTOM_KEY_ID).unwrap().as_u64();
+    let encoded_account = ids::account_of_key(CUSTOM_KEY_ID).unwrap().as_u64();
     assert_rejected(
         &mut directory,
         reserve(encoded_account),

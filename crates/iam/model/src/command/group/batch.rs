@@ -2,16 +2,14 @@
 
 use tidegate_replica::Record;
 
+use super::{ApplyToGroup, GroupResult, LogEntry};
 use crate::{
-    Command, Envelope, GroupState, Reply,
-    command::{Batch, caller_kind},
-    rejection::{Rejection, RejectionKind},
+    BadRecord, Command, DirectoryState, Envelope, GroupState, Rejection, RejectionKind, Reply,
 };
 
 /// Rejects nested batches and batches that were not proposed by the cluster itself.
-pub(crate) fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Rejection> {
-    let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-    if !is_system {
+fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Rejection> {
+    if !envelope.is_from_cluster() {
         let message = "Only the cluster itself can perform this operation.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
@@ -22,7 +20,7 @@ pub(crate) fn check_batch(envelope: &Envelope, batch: &Batch) -> Result<(), Reje
 }
 
 /// Appends `new` to the batch's records. A later record replaces an earlier one with the same key.
-pub(crate) fn merge(merged: &mut Vec<Record>, new: Vec<Record>) {
+fn merge(merged: &mut Vec<Record>, new: Vec<Record>) {
     for record in new {
         match merged.iter_mut().find(|r| r.key == record.key) {
             Some(old) => *old = record,
@@ -31,26 +29,44 @@ pub(crate) fn merge(merged: &mut Vec<Record>, new: Vec<Record>) {
     }
 }
 
-impl GroupState {
-    pub(crate) fn run_batch(
+impl ApplyToGroup for Batch {
+    fn apply(&self, group: &GroupState, entry: LogEntry<'_>) -> GroupResult {
+        self.run(group.clone(), entry, GroupState::execute, GroupState::apply_record)
+    }
+
+    fn apply_to_directory(&self, directory: &DirectoryState, entry: LogEntry<'_>) -> GroupResult {
+        self.run(directory.clone(), entry, DirectoryState::execute, DirectoryState::apply_record)
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Batch {
+    /// Runs the commands on a copy of the state, so that each sees the effects of the earlier ones.
+    fn run<S>(
         &self,
-        index: u64,
-        time: u64,
-        envelope: &Envelope,
-        batch: &Batch,
-    ) -> Result<(Vec<Record>, Reply), Rejection> {
-        check_batch(envelope, batch)?;
-        let mut state = self.clone();
+        mut state: S,
+        entry: LogEntry<'_>,
+        execute: fn(&S, LogEntry<'_>) -> GroupResult,
+        apply_record: fn(&mut S, &Record) -> Result<(), BadRecord>,
+    ) -> GroupResult {
+        check_batch(entry.envelope, self)?;
         let mut merged = Vec::new();
-        for inner in &batch.commands {
-            let (records, _reply) = state.execute(index, time, inner)?;
+        for envelope in &self.commands {
+            let (records, _reply) = execute(&state, LogEntry { envelope, ..entry })?;
             for record in &records {
-                state
-                    .apply_record(record)
-                    .map_err(|error| Rejection::invalid(error.to_string()))?;
+                apply_record(&mut state, record).map_err(|e| Rejection::invalid(e.to_string()))?;
             }
             merge(&mut merged, records);
         }
         Ok((merged, Reply::Done(true)))
+    }
+}
+
+messages! {
+    /// Commands that are applied atomically. Only the cluster itself can propose a batch.
+    Batch {
+        /// The commands, in order. Batches cannot be nested.
+        commands: Vec<Envelope> = (message, repeated, tag = "1");
     }
 }

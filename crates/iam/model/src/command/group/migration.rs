@@ -3,20 +3,29 @@
 //! The source accepts no writes after the fence, so every voter, and every replica that has applied
 //! the fence, exports the same rows. The destination accepts chunks strictly in order. A duplicate
 //! chunk, such as one resent by a new source leader, has no effect.
+//!
+//! A migration has five idempotent steps, driven by the leader of the source Raft group:
+//!
+//! 1. `MigrateAccount`: the directory records the destination under a new placement epoch and
+//!    keeps the source as the previous group.
+//! 2. [`FenceAccount`]: the source stops accepting writes for the account.
+//! 3. [`AdoptAccount`]: the destination receives all rows and idempotency records in chunks. The
+//!    account becomes active there with the last chunk.
+//! 4. `AccountMoved`: the directory records that the destination has the whole account.
+//! 5. [`ReleaseAccount`]: once every node serves the account from the destination's state, the
+//!    source deletes its rows in chunks. `AccountReleased` then completes the migration.
 
 use bytes::Bytes;
 use prost::Message;
 use tidegate_base::AccountId;
 use tidegate_replica::{Dot, Record, Stamp};
 
-use super::{check_sizes, origin, records};
+use super::{ApplyToGroup, GroupResult, LogEntry, account_not_found, check_sizes, origin, records};
 use crate::{
-    Envelope, GroupState, Key, LocalPlacement, LocalRow, Outcome, Reply,
-    command::{VersionedReply, caller_kind},
-    membership::{AdoptAccount, FenceAccount, Migrate, MigrationStep, ReleaseAccount},
+    ApplyOutput, Command, DirectoryState, Envelope, GroupState, Key, LocalPlacement, LocalRow,
+    Outcome, Rejection, RejectionKind, Reply,
+    command::{VersionedReply, directory::not_for_directory},
     record::{Fence, MigrationSource},
-    rejection::{Rejection, RejectionKind},
-    state::ApplyOutput,
 };
 
 type StepResult = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
@@ -32,6 +41,19 @@ fn decode_account_key(bytes: &[u8], account: u64) -> Result<Key, Rejection> {
         !is_migration_key && Key::account(bytes) == Some(account)
     });
     key.ok_or_else(|| Rejection::invalid("A migrated row does not belong to the account."))
+}
+
+impl ApplyToGroup for Migrate {
+    /// [`GroupState::apply`] runs a step itself, because it bypasses the idempotency records.
+    fn apply(&self, _: &GroupState, _: LogEntry<'_>) -> GroupResult {
+        Err(Rejection::invalid("A migration step cannot be part of a batch."))
+    }
+
+    fn apply_to_directory(&self, _: &DirectoryState, _: LogEntry<'_>) -> GroupResult {
+        Err(not_for_directory())
+    }
+
+    fn clear_generated(&mut self) {}
 }
 
 impl GroupState {
@@ -78,7 +100,7 @@ impl GroupState {
     }
 
     fn run_migration_step(&mut self, index: u64, envelope: &Envelope, c: &Migrate) -> StepResult {
-        if envelope.caller.as_ref().is_none_or(|c| c.kind != caller_kind::SYSTEM) {
+        if !envelope.is_from_cluster() {
             let message = "Only the cluster itself can perform this operation.";
             return Err(Rejection::new(RejectionKind::AccessDenied, message));
         }
@@ -94,7 +116,7 @@ impl GroupState {
 
     fn fence(&self, index: u64, id: AccountId, c: &FenceAccount) -> StepResult {
         let placement = self.account(id).map(|account| account.placement().clone());
-        let placement = placement.ok_or_else(|| super::account_not_found(id.as_u64()))?;
+        let placement = placement.ok_or_else(|| account_not_found(id.as_u64()))?;
         if placement.epoch.checked_add(1) != Some(c.epoch) {
             return Err(Rejection::invalid(
                 "The account has a different placement epoch in this Raft group.",
@@ -180,6 +202,77 @@ impl GroupState {
         // Write tombstones in the ended epoch, even if the account has since migrated back.
         let old_placement = LocalPlacement { epoch: c.epoch, ..placement };
         Ok((records(origin(self.group), index, &old_placement, writes), Vec::new()))
+    }
+}
+
+messages! {
+    /// Stops all writes to an account in the source Raft group.
+    FenceAccount {
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "1");
+        /// The destination Raft group.
+        to: u32 = (uint32, tag = "2");
+    }
+
+    /// One row of a migrating account.
+    MigratedRow {
+        /// The key, encoded without an epoch.
+        key: Vec<u8> = (bytes = "vec", tag = "1");
+        /// The stored bytes, including any fields that this build does not know.
+        value: Vec<u8> = (bytes = "vec", tag = "2");
+        revision: u64 = (uint64, tag = "3");
+    }
+
+    /// Writes one chunk of a migrating account to the destination Raft group.
+    AdoptAccount {
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "1");
+        /// The source Raft group.
+        from: u32 = (uint32, tag = "2");
+        /// Log index of the fence in the source.
+        fence: u64 = (uint64, tag = "3");
+        /// Upper bound on the account's existing revisions.
+        base: u64 = (uint64, tag = "4");
+        /// Last key of the previous chunk, or empty for the first chunk.
+        after: Vec<u8> = (bytes = "vec", tag = "5");
+        /// Last key of this chunk.
+        up_to: Vec<u8> = (bytes = "vec", tag = "6");
+        /// `true` for the final chunk.
+        is_last: bool = (bool, tag = "7");
+        /// Rows, ordered by key.
+        rows: Vec<MigratedRow> = (message, repeated, tag = "8");
+        /// Idempotency records in the source's encoding. They are sent after all rows.
+        requests: Vec<Vec<u8>> = (bytes = "vec", repeated, tag = "9");
+    }
+
+    /// Deletes rows of a migrated account from the source Raft group.
+    ReleaseAccount {
+        /// The placement epoch that ended.
+        epoch: u64 = (uint64, tag = "1");
+        /// Keys of the rows, encoded without an epoch.
+        keys: Vec<Vec<u8>> = (bytes = "vec", repeated, tag = "2");
+    }
+
+    /// A migration command for the source or destination Raft group.
+    Migrate {
+        step: Option<MigrationStep> = (oneof = "MigrationStep", tags = "1, 2, 3");
+    }
+}
+
+/// One step of an account migration.
+#[derive(Clone, PartialEq, Eq, prost::Oneof)]
+pub enum MigrationStep {
+    #[prost(message, tag = "1")]
+    Fence(FenceAccount),
+    #[prost(message, tag = "2")]
+    Adopt(AdoptAccount),
+    #[prost(message, tag = "3")]
+    Release(ReleaseAccount),
+}
+
+impl From<MigrationStep> for Command {
+    fn from(step: MigrationStep) -> Self {
+        Self::Migrate(Migrate { step: Some(step) })
     }
 }
 

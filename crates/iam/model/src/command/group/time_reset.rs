@@ -5,37 +5,38 @@
 //! clocks may be behind instead, so everything that had expired by the group's time is ended. See
 //! `docs/adr/0026-confirm-clocks-with-a-majority-of-voters.md`.
 
-use prost::Message;
-use tidegate_replica::Record;
-
+use super::{ApplyToGroup, Changes, GroupResult, LogEntry, origin, records};
 use crate::{
-    AccountState, CallerRef, GroupState, Key, Reply,
-    apply::{Changes, origin, records},
-    mfa::MFA_STEP_MILLIS,
-    node_local::{CLOCK_SKEW_MAX_MILLIS, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
-    record::{AccessKey, Account, TimeReset},
-    resource::{Resource, ResourceBody},
-    sign_in::{DAY_MILLIS, FRESH_MILLIS, LOCK_MILLIS, SignInState},
+    AccountState, DirectoryState, GroupState, Key, Reply,
+    command::directory::DirectoryContext,
+    record::{
+        AccessKey, Account, AccountPlacement, DepartedNode, FormerVoter, Placement, TimeReset,
+        mfa::MFA_STEP_MILLIS,
+        node_local::{CLOCK_SKEW_MAX_MILLIS, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
+        resource::{Resource, ResourceBody},
+        sign_in::{DAY_MILLIS, FRESH_MILLIS, SignInState, lockout::LOCK_MILLIS},
+    },
 };
 
 /// Maximum number of records that one command repairs.
 pub(crate) const RECORDS_MAX: usize = 256;
 
-/// Repairs some of a Raft group's records for a reset of its time. The reply is `Done(true)` once
-/// none are left; until then, propose the same command again.
-///
-/// A reset makes two passes. The first leaves the time unchanged, so an interrupted reset revives
-/// nothing. The second moves the time back, and repairs what was written during the first.
-///
-/// The caller may belong to another Raft group, so the proposing leader authorizes it.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct ResetTime {
-    /// When the operator requested the reset, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub started: u64,
-    /// `true` in the second pass: the log entry's timestamp replaces the group's time.
-    #[prost(bool, tag = "2")]
-    pub moves_time: bool,
+messages! {
+    /// Repairs some of a Raft group's records for a reset of its time. The reply is `Done(true)`
+    /// once none are left; until then, propose the same command again.
+    ///
+    /// A reset makes two passes. The first leaves the time unchanged, so an interrupted reset
+    /// revives nothing. The second moves the time back, and repairs what was written during the
+    /// first.
+    ///
+    /// The caller may belong to another Raft group, so the proposing leader authorizes it.
+    #[derive(Copy)]
+    ResetTime {
+        /// When the operator requested the reset, in milliseconds since the Unix epoch.
+        started: u64 = (uint64, tag = "1");
+        /// `true` in the second pass: the log entry's timestamp replaces the group's time.
+        moves_time: bool = (bool, tag = "2");
+    }
 }
 
 impl ResetTime {
@@ -48,103 +49,86 @@ impl ResetTime {
     }
 }
 
-impl GroupState {
-    pub(crate) fn reset_time(
-        &self,
-        index: u64,
-        time: u64,
-        reset: ResetTime,
-    ) -> (Vec<Record>, Reply) {
+impl ApplyToGroup for ResetTime {
+    fn apply(&self, group: &GroupState, entry: LogEntry<'_>) -> GroupResult {
         let mut repaired = Vec::new();
-        for account in self.accounts() {
+        for account in group.accounts() {
             let placement = account.placement();
             // A migrating account must not change. It needs a reset in its new Raft group.
             if placement.fence.is_some() || !placement.is_installed() {
                 continue;
             }
-            let writes = account.repairs(reset, time).writes;
-            repaired.extend(records(origin(self.group), index, placement, writes));
+            let writes = repairs(account, *self, entry.time).writes;
+            repaired.extend(records(origin(group.group), entry.index, placement, writes));
             if repaired.len() > RECORDS_MAX {
                 repaired.truncate(RECORDS_MAX);
-                return (repaired, Reply::Done(false));
+                return Ok((repaired, Reply::Done(false)));
             }
         }
-        (repaired, Reply::Done(true))
+        Ok((repaired, Reply::Done(true)))
     }
+
+    fn apply_to_directory(&self, directory: &DirectoryState, entry: LogEntry<'_>) -> GroupResult {
+        directory.run(entry, &|cx| Ok(cx.reset_time(*self)))
+    }
+
+    fn clear_generated(&mut self) {}
 }
 
-impl AccountState {
-    /// Returns the resets of the account's time, oldest first.
-    pub fn time_resets(&self) -> &[TimeReset] {
-        self.account.as_ref().map_or(&[], |account| &account.time_resets)
+/// Returns the writes that are still needed at the Raft group's `time`. The last one lists the
+/// reset in the account, which completes the first pass.
+fn repairs(state: &AccountState, reset: ResetTime, time: u64) -> Changes {
+    let (id, limit, mut changes) = (state.id().as_u64(), reset.limit(), Changes::default());
+    let is_listed = state.time_resets().iter().any(|listed| listed.started == reset.started);
+    let pending = state.account.as_ref().filter(|_| reset.moves_time || !is_listed);
+    let Some(account) = pending else { return changes };
+    for old in state.all_access_keys() {
+        let key = AccessKey {
+            created: old.created.min(limit),
+            reactivated: old.reactivated.min(limit),
+            ..(**old).clone()
+        };
+        if key != **old {
+            changes.put(Key::AccessKey(id, key.id.clone()), &key);
+        }
     }
-
-    /// Returns `true` if a session was issued before a reset, and had expired by the Raft group's
-    /// time or is dated after the reset. It would otherwise be valid for a second time.
-    pub(crate) fn is_ended_by_reset(&self, session: &CallerRef) -> bool {
-        let known = usize::try_from(session.time_resets).unwrap_or(usize::MAX);
-        let mut later_resets = self.time_resets().iter().skip(known);
-        later_resets.any(|reset| {
-            session.expires <= reset.previous
-                || session.issued > reset.started.saturating_add(CLOCK_SKEW_MAX_MILLIS)
-        })
+    for (name, user) in &state.users {
+        let mut repaired = user.value.clone();
+        if let Some(status) = &mut repaired.status {
+            clamp(&mut status.enabled, limit);
+            if let Some(disabled) = &mut status.disabled {
+                clamp(&mut disabled.time, limit);
+            }
+        }
+        if repaired != user.value {
+            changes.put(Key::User(id, name.to_string()), &repaired);
+        }
     }
-
-    /// Returns the writes that are still needed at the Raft group's `time`. The last one lists the
-    /// reset in the account, which completes the first pass.
-    fn repairs(&self, reset: ResetTime, time: u64) -> Changes {
-        let (id, limit, mut changes) = (self.id().as_u64(), reset.limit(), Changes::default());
-        let is_listed = self.time_resets().iter().any(|listed| listed.started == reset.started);
-        let pending = self.account.as_ref().filter(|_| reset.moves_time || !is_listed);
-        let Some(account) = pending else { return changes };
-        for old in self.all_access_keys() {
-            let key = AccessKey {
-                created: old.created.min(limit),
-                reactivated: old.reactivated.min(limit),
-                ..(**old).clone()
-            };
-            if key != **old {
-                changes.put(Key::AccessKey(id, key.id.clone()), &key);
-            }
+    for ((kind, name), resource) in &state.resources {
+        let key = || Key::Resource(id, *kind, name.to_string());
+        match repair_resource(resource.value.clone(), limit, time) {
+            Some(repaired) if repaired == resource.value => {}
+            Some(repaired) => changes.put(key(), &repaired),
+            None => changes.delete(key()),
         }
-        for (name, user) in &self.users {
-            let mut repaired = user.value.clone();
-            if let Some(status) = &mut repaired.status {
-                clamp(&mut status.enabled, limit);
-                if let Some(disabled) = &mut status.disabled {
-                    clamp(&mut disabled.time, limit);
-                }
-            }
-            if repaired != user.value {
-                changes.put(Key::User(id, name.to_string()), &repaired);
-            }
-        }
-        for ((kind, name), resource) in &self.resources {
-            let key = || Key::Resource(id, *kind, name.to_string());
-            match repair_resource(resource.value.clone(), limit, time) {
-                Some(repaired) if repaired == resource.value => {}
-                Some(repaired) => changes.put(key(), &repaired),
-                None => changes.delete(key()),
-            }
-        }
-        for revocation in self.revocations.values().filter(|r| r.before > limit) {
-            let revocation = SessionRevocation { before: limit, ..(**revocation).clone() };
-            changes.put(Key::SessionRevocation(id, revocation.role.clone()), &revocation);
-        }
-        // Nodes ignore a quarantine that is dated this far ahead, so restart it.
-        let horizon = reset.started.saturating_add(QUARANTINE_MILLIS_MAX);
-        for old in self.imported.values().filter(|quarantine| quarantine.issued > horizon) {
-            let until = reset.started.saturating_add(old.until.saturating_sub(old.issued));
-            let quarantine = Quarantine { issued: reset.started, until, ..(**old).clone() };
-            changes.put(Key::ImportedQuarantine(id, quarantine.id.clone()), &quarantine);
-        }
-        if !is_listed {
-            let mut account = Account { created: account.created.min(limit), ..account.clone() };
-            account.time_resets.push(TimeReset { started: reset.started, previous: time });
-            changes.put(Key::Account(id), &account);
-        }
-        changes
     }
+    for revocation in state.revocations.values().filter(|r| r.before > limit) {
+        let revocation = SessionRevocation { before: limit, ..(**revocation).clone() };
+        changes.put(Key::SessionRevocation(id, revocation.role.clone()), &revocation);
+    }
+    // Nodes ignore a quarantine that is dated this far ahead, so restart it.
+    let horizon = reset.started.saturating_add(QUARANTINE_MILLIS_MAX);
+    for old in state.imported.values().filter(|quarantine| quarantine.issued > horizon) {
+        let until = reset.started.saturating_add(old.until.saturating_sub(old.issued));
+        let quarantine = Quarantine { issued: reset.started, until, ..(**old).clone() };
+        changes.put(Key::ImportedQuarantine(id, quarantine.id.clone()), &quarantine);
+    }
+    if !is_listed {
+        let mut account = Account { created: account.created.min(limit), ..account.clone() };
+        account.time_resets.push(TimeReset { started: reset.started, previous: time });
+        changes.put(Key::Account(id), &account);
+    }
+    changes
 }
 
 fn clamp(time: &mut u64, limit: u64) {
@@ -212,4 +196,33 @@ fn repair_sign_in_state(state: &mut SignInState, limit: u64, time: u64) {
     }
     clamp(&mut state.recovery.requested_at, limit);
     clamp(&mut state.recovery.due, limit.saturating_add(DAY_MILLIS));
+}
+
+impl DirectoryContext<'_> {
+    /// Moves back the times until which removed nodes and former voters can issue sessions.
+    fn reset_time(&mut self, reset: ResetTime) -> Reply {
+        let limit = reset.limit();
+        let is_ahead = |voters: &[FormerVoter]| voters.iter().any(|voter| voter.until > limit);
+        let clamp = |voters: &[FormerVoter]| {
+            voters.iter().map(|v| FormerVoter { node: v.node, until: v.until.min(limit) }).collect()
+        };
+        for (id, node) in self.directory.departed.iter().filter(|(_, node)| node.removed_at > limit)
+        {
+            let node = DepartedNode { removed_at: limit, ..(**node).clone() };
+            self.changes.put(Key::Departed(*id), &node);
+        }
+        for group in self.directory.placements().filter(|group| is_ahead(&group.former_voters)) {
+            let group = Placement { former_voters: clamp(&group.former_voters), ..group.clone() };
+            self.changes.put(Key::Placement(group.group), &group);
+        }
+        for account in self.directory.accounts().filter(|account| is_ahead(&account.former_voters))
+        {
+            let former_voters = clamp(&account.former_voters);
+            let account = AccountPlacement { former_voters, ..account.clone() };
+            self.changes.put(Key::AccountPlacement(account.account), &account);
+        }
+        let is_complete = self.changes.writes.len() <= RECORDS_MAX;
+        self.changes.writes.truncate(RECORDS_MAX);
+        Reply::Done(is_complete)
+    }
 }

@@ -2,12 +2,15 @@
 
 use super::*;
 use crate::{
-    command::UpdateAccessKey,
-    compliance::{
-        CONTROL_HISTORY_MAX, Control, ControlMinimum, ControlOperation, ControlUpdate, Controls,
-        EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX, NewException,
+    command::{ControlOperation, ControlUpdate, NewException},
+    record::{
+        ControlMinimum, Controls,
+        compliance::{
+            controls::{CONTROL_HISTORY_MAX, Control},
+            exceptions::{EXCEPTION_RETENTION_DAYS, EXCEPTIONS_MAX},
+        },
+        sign_in::DAY_MILLIS,
     },
-    sign_in::DAY_MILLIS,
 };
 
 fn account(world: &World) -> &AccountState {

@@ -1,13 +1,18 @@
 //! Tests that inactivity commands are checked against the state at their own log index.
 
-use super::{ACCOUNT, World, create_user};
+use super::*;
 use crate::{
-    AccountState, CallerRef, Command, Key, LocalPlacement, ResourceKind,
-    apply::{Changes, origin, records},
-    command::{CreateAccessKey, UpdateAccessKey, caller_kind},
-    compliance::{ControlSettings, Controls, ExpireIdentity, ExpiryStep},
-    resource::{Resource, ResourceBody},
-    sign_in::DAY_MILLIS,
+    Key, LocalPlacement, ResourceKind,
+    command::{
+        ExpiryStep,
+        group::{Changes, origin, records},
+    },
+    record::{
+        Controls,
+        compliance::controls::ControlSettings,
+        resource::{Resource, ResourceBody},
+        sign_in::DAY_MILLIS,
+    },
 };
 
 const KEY: &str = "AKIAADA";

@@ -1,12 +1,15 @@
 //! Tests for the memory, the indexes and the lazily compiled policies of large accounts.
 
-use tidegate_policy::{Action, Effect, Request};
+use std::sync::Arc;
+
+use prost::Message;
+use tidegate_policy::{Action, Context, Effect, Request};
 
 use super::*;
 use crate::{
-    Quota, SetQuota,
-    command::{PutBoundary, UpdateAccessKey},
-    resource::UpdateGroup,
+    Key, LocalPlacement, Quota, RENAMED_GROUP_USERS_MAX,
+    command::group::{origin, records},
+    record::{Edge, InlinePolicy, Role, TrustedPrincipal},
 };
 
 const DOCUMENT: &str = concat!(
@@ -139,11 +142,11 @@ fn a_stored_policy_that_does_not_compile_fails_closed() {
     }
     world.root(create_policy(POLICY)).unwrap();
     world.root(attach("bob", MANAGED, true)).unwrap();
-    let inline = record::InlinePolicy { name: owned("new"), document: owned("{") };
+    let inline = InlinePolicy { name: owned("new"), document: owned("{") };
     store(&mut world, Key::Inline(ACCOUNT, EntityKind::User, owned("ada"), owned("new")), &inline);
     let version = record::PolicyVersion { number: 1, document: owned("{"), created: 0 };
     store(&mut world, Key::PolicyVersion(ACCOUNT, owned("p"), 1), &version);
-    let role = record::Role { name: owned("app"), trust_policy: owned("{"), ..<_>::default() };
+    let role = Role { name: owned("app"), trust_policy: owned("{"), ..<_>::default() };
     store(&mut world, Key::Role(ACCOUNT, owned("app")), &role);
     for user in ["ada", "bob"] {
         assert_eq!(can_get(account(&world), user), Effect::ExplicitDeny);
@@ -186,7 +189,7 @@ fn administrator_candidates_include_every_administrator() {
         world.root(command).unwrap();
     }
     let mut role = account(&world).role("admin").unwrap().value.clone();
-    role.trusted.push(record::TrustedPrincipal { name: String::new(), id: owned("AIDAtrusted") });
+    role.trusted.push(TrustedPrincipal { name: String::new(), id: owned("AIDAtrusted") });
     store(&mut world, Key::Role(ACCOUNT, owned("admin")), &role);
 
     let account = account(&world);
@@ -206,7 +209,8 @@ fn indexes_follow_renames_and_deletions() {
         let account = account(world);
         let keys = ["ada", "eve"].map(|user| account.access_keys(user).count());
         let attached = account.entities_for(MANAGED).map(|(_, name)| name);
-        let bounded = account.entities_bounded_by(MANAGED).map(|(_, name)| name);
+        let bounded = account.policy_entities_from(MANAGED, (false, true), (EntityKind::User, ""));
+        let bounded = bounded.map(|(_, name)| name);
         let names: Vec<_> = account.members_of("Staff").chain(attached).chain(bounded).collect();
         let sealed: usize = account.sealed_headers().map(|(_, count)| count).sum();
         format!("{keys:?} {names:?} {:?} {sealed}", account.policy_usage(MANAGED))
@@ -251,9 +255,9 @@ fn quotas_admit_a_million_users_but_bound_a_group_rename() {
         world.apply_as(CallerRef { account: 1, ..root() }, "", quota).unwrap();
     }
     world.root(create_group("all")).unwrap();
-    for n in 0..=crate::RENAMED_GROUP_USERS_MAX {
+    for n in 0..=RENAMED_GROUP_USERS_MAX {
         let key = Key::Member(ACCOUNT, owned("all"), n.to_string());
-        store(&mut world, key, &record::Edge::default());
+        store(&mut world, key, &Edge::default());
     }
     let rename = UpdateGroup { name: owned("all"), new_name: owned("new"), ..<_>::default() };
     assert_eq!(kind(world.root(Command::UpdateGroup(rename))), RejectionKind::LimitExceeded);

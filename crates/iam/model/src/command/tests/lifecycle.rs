@@ -1,7 +1,6 @@
 //! Tests for batches and the account lifecycle.
 
 use super::*;
-use crate::command::{Batch, EraseAccount};
 
 fn system() -> CallerRef {
     CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }

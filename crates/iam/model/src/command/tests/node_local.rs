@@ -2,11 +2,10 @@
 
 use super::*;
 use crate::{
-    command::{ImportLocalRecords, LiftQuarantine},
-    node_local::{
-        ABSENCE_MILLIS_MAX, CLOCK_SKEW_MAX_MILLIS, Quarantine, SessionRevocation, Target,
-        target_kind,
+    record::node_local::{
+        CLOCK_SKEW_MAX_MILLIS, Quarantine, SessionRevocation, Target, target_kind,
     },
+    state::node_local::ABSENCE_MILLIS_MAX,
 };
 
 /// An expiry far later than the entry timestamps.

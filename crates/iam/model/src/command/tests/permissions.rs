@@ -1,25 +1,20 @@
 //! Tests for the permissions that commands require: canonical ARNs regardless of input case, and
 //! every condition key that AWS documents.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_policy::catalog;
 
 use super::*;
 use crate::{
     ResourceKind,
-    command::{
-        CreateServiceLinkedRole, DeleteServiceLinkedRole, PolicyVersion, PutBoundary,
-        UpdateAccessKey, UpdateRole,
-    },
-    compliance::{ChangeUserStatus, StatusChange, StatusUpdate},
-    mfa::{ChangePassword, DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice},
-    permissions::{RequiredPermission, required_permissions},
-    record::Tag,
-    resource::{
-        ChangeResource, ChangeTags, InstanceProfile, LoginProfile, OidcProvider, Resource,
-        ResourceBody, ResourceChange, SamlProvider, ServerCertificate, ServiceCredential,
-        UpdateGroup,
+    record::node_local::Quarantine,
+    record::{
+        mfa::MfaDevice,
+        resource::{
+            InstanceProfile, LoginProfile, OidcProvider, Resource, ResourceBody, SamlProvider,
+            credentials::{ServerCertificate, ServiceCredential},
+        },
     },
 };
 
@@ -101,7 +96,8 @@ fn account(world: &World) -> Arc<AccountState> {
     Arc::clone(world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap())
 }
 
-/// Returns one command of each kind, with names in a different case than the stored entities.
+/// Returns one command of each kind that acts on IAM's entities, with names in a different case
+/// than the stored entities.
 #[expect(clippy::too_many_lines, reason = "lists every command")]
 fn commands() -> Vec<Command> {
     let text = ToOwned::to_owned;
@@ -262,11 +258,7 @@ fn golden_table_of_required_permissions_is_current() {
     let table: Vec<String> = commands()
         .iter()
         .map(|command| {
-            required_permissions(command, &account)
-                .iter()
-                .map(line)
-                .collect::<Vec<_>>()
-                .join("\n  and ")
+            command.permissions(&account).iter().map(line).collect::<Vec<_>>().join("\n  and ")
         })
         .collect();
     let table = table.join("\n") + "\n";
@@ -275,6 +267,64 @@ fn golden_table_of_required_permissions_is_current() {
         std::fs::write(path, &table).unwrap();
     }
     assert_eq!(table, std::fs::read_to_string(path).unwrap());
+}
+
+/// Returns the commands that are not in [`commands`], each with the actions that it requires.
+fn other_commands() -> Vec<(Command, &'static str)> {
+    let lift = LiftQuarantine { quarantines: vec![Quarantine::default()], by_operator: false };
+    let unlock = ChangeSignIn { user: "boss".into(), change: Some(SignInChange::Unlock(true)) };
+    vec![
+        (ControlOperation::Update(ControlUpdate::default()).into(), "tidegate:SetControls"),
+        (
+            Command::ChangeOutbound(ChangeOutbound::default()),
+            "iam:DisableOutboundWebIdentityFederation",
+        ),
+        (ReviewChange::Start(StartReview::default()).command(""), "tidegate:StartAccessReview"),
+        (Command::ChangeSignIn(unlock), "tidegate:UnlockUser"),
+        (Command::LiftQuarantine(lift), "tidegate:LiftQuarantine"),
+        (Command::SetQuota(SetQuota::default()), "tidegate:SetQuota"),
+        (Command::EraseAccount(EraseAccount::default()), ""),
+        (Command::ExpireIdentity(ExpireIdentity::default()), ""),
+        (Command::ImportLocalRecords(ImportLocalRecords::default()), ""),
+        (Command::Reseal(Reseal::default()), ""),
+        (Command::SignIn(Box::default()), ""),
+        (Command::UseMfaCode(UseMfaCode::default()), ""),
+    ]
+}
+
+#[test]
+fn the_permissions_of_every_command_are_tested() {
+    let (account, mut all) = (account(&world()), commands());
+    for (command, expected) in other_commands() {
+        let required = command.permissions(&account);
+        let actions: Vec<_> = required.iter().map(RequiredPermission::action).collect();
+        assert_eq!(actions.join(" "), expected, "{command:?}");
+        all.push(command);
+    }
+    for name in Command::ACCOUNT_COMMANDS {
+        let is_listed = all.iter().any(|c| format!("{c:?}").starts_with(&format!("{name}(")));
+        assert!(is_listed, "add {name} to `commands()` or `other_commands()`");
+    }
+}
+
+/// Otherwise the command's tags would escape the checks for reserved keys and control characters.
+#[test]
+fn a_command_with_tags_lists_them_in_its_content() {
+    let account = account(&world());
+    for command in commands() {
+        let has_tags = |p: &RequiredPermission| p.keys().any(|(key, _)| key == "aws:TagKeys");
+        if command.permissions(&account).iter().any(has_tags) {
+            let content = command.content();
+            assert!(content.tags.len() + content.removed_tags.len() > 0, "{command:?}");
+        }
+    }
+}
+
+#[test]
+fn rejects_control_characters_in_the_tags_of_a_new_resource() {
+    let tags = vec![Tag { key: "Team".into(), value: "\u{1b}[2J".into() }];
+    let new = ResourceChange::Create(Resource { tags, ..Resource::default() });
+    check_control_characters(&change("Web", ResourceKind::InstanceProfile, new)).unwrap_err();
 }
 
 /// Documented keys that commands do not provide, each with the reason.
@@ -301,7 +351,7 @@ fn generic_key(key: &str) -> String {
 fn provides_every_documented_condition_key() {
     let account = account(&world());
     let all: Vec<RequiredPermission> =
-        commands().iter().flat_map(|c| required_permissions(c, &account)).collect();
+        commands().iter().flat_map(|c| c.permissions(&account)).collect();
     for permission in &all {
         let known = catalog::action(permission.action()).unwrap();
         let listed: BTreeSet<String> = known

@@ -1,7 +1,7 @@
 //! Tests for policy validation. Requests are held to AWS's rules, while `apply` accepts anything
 //! that parses.
 
-use super::*;
+use super::{node_local::with_ada, *};
 use crate::check_documents;
 
 /// A policy that AWS accepts.
@@ -26,7 +26,7 @@ fn apply_accepts_what_the_parser_accepts() {
 
 #[test]
 fn apply_compares_conditions_as_aws_does() {
-    let (mut world, ada) = node_local::with_ada();
+    let (mut world, ada) = with_ada();
     let short = POLICY.replace(
         r#""Resource":"*""#,
         r#""Resource":"*","Condition":{"ArnLike":{"aws:PrincipalArn":"arn:aws:iam"}}"#,

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use super::*;
 use crate::{
     ResolvedCaller, ResourceKind,
-    caller::Stamps,
-    command::{ChangeTags, PutBoundary},
-    compliance::{ChangeUserStatus, StatusChange},
-    resource::{ChangeResource, PasswordPolicy, Resource, ResourceBody, ResourceChange},
+    command::{ResourceChange, StatusChange},
+    record::resource::{PasswordPolicy, Resource, ResourceBody},
+    state::caller::stamps::Stamps,
 };
 
 fn document(sid: u32) -> String {
@@ -49,7 +48,7 @@ fn command(choice: u8, kind: EntityKind, names: [&str; 2], flag: bool, unique: u
             Command::PutBoundary(PutBoundary::new(kind, name, if flag { arn } else { owned("") }))
         }
         14 => {
-            let tag = record::Tag { key: other, value: unique.to_string() };
+            let tag = Tag { key: other, value: unique.to_string() };
             Command::ChangeTags(ChangeTags::new(kind, name, vec![tag], Vec::new()))
         }
         15 => {

@@ -1,7 +1,7 @@
 //! Tests for adjustable quotas.
 
 use super::*;
-use crate::{Quota, SetQuota};
+use crate::Quota;
 
 fn set(world: &mut World, name: &str, value: u32) -> Result<VersionedReply, Rejection> {
     let operator = CallerRef { account: 1, ..root() };

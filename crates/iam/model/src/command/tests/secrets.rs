@@ -2,10 +2,14 @@
 
 use super::*;
 use crate::{
-    federation::{ChangeOutbound, OutboundKey},
-    mfa::MfaDevice,
-    resource::{ChangeResource, Resource, ResourceBody, ResourceChange, ResourceKind},
-    secrets::{Reseal, ResealedSecret, secret_kind},
+    ResourceKind,
+    command::{ResealedSecret, ResourceChange},
+    record::{
+        federation::OutboundKey,
+        mfa::MfaDevice,
+        resource::{Resource, ResourceBody},
+    },
+    state::resources::secret_kind,
 };
 
 fn system() -> CallerRef {

@@ -4,10 +4,16 @@ use super::{
     node_local::{import, lift, quarantine, system, with_ada},
     *,
 };
-use crate::node_local::target_kind;
-use crate::resource::{
-    AuditSink, ChangeResource, DELETED_SINKS_MAX, Resource, ResourceBody, ResourceChange,
-    ResourceKind, SINK_GRACE_MILLIS,
+use crate::{
+    ResourceKind,
+    command::ResourceChange,
+    record::{
+        node_local::target_kind,
+        resource::{
+            Resource, ResourceBody,
+            sink::{AuditSink, DELETED_SINKS_MAX, SINK_GRACE_MILLIS},
+        },
+    },
 };
 
 fn change(name: &str, change: ResourceChange) -> Command {

@@ -1,19 +1,25 @@
 //! Tests that moving a Raft group's time back repairs future timestamps and revives nothing.
 
+use prost::Message;
+
 use super::*;
 use crate::{
-    ResourceKind,
-    apply::time_reset::RECORDS_MAX,
-    command::{ImportLocalRecords, LiftQuarantine, ResetTime},
-    mfa::{MFA_STEP_MILLIS, MfaDevice},
-    node_local::{
-        Quarantine, SessionRevocation, Target, active_quarantines, is_session_revoked, target_kind,
+    Key, LocalPlacement, ResourceKind,
+    command::{
+        FederatedSignIn, SignInStep,
+        group::{origin, records, time_reset::RECORDS_MAX},
     },
-    resource::{Resource, ResourceBody},
-    sign_in::{
-        AttemptPool, DAY_MILLIS, FederatedSignIn, LOCK_MILLIS, Passkey, PendingSignIn,
-        RootRecovery, SignIn, SignInSession, SignInState, SignInStep, UsedAssertion,
+    record::{
+        mfa::{MFA_STEP_MILLIS, MfaDevice},
+        node_local::{Quarantine, SessionRevocation, Target, target_kind},
+        resource::{Resource, ResourceBody},
+        sign_in::{
+            DAY_MILLIS, Passkey, PendingSignIn, RootRecovery, SignInSession, SignInState,
+            UsedAssertion,
+            lockout::{AttemptPool, LOCK_MILLIS},
+        },
     },
+    state::node_local::status::{active_quarantines, is_session_revoked},
 };
 
 const MINUTE: u64 = 60_000;

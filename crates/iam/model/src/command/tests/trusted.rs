@@ -4,7 +4,7 @@
 use tidegate_policy::{Action, Context, PolicySet, Principal, Request};
 
 use super::*;
-use crate::{command::UpdateRole, record::TrustedPrincipal};
+use crate::{AccountState as Account, record::TrustedPrincipal};
 
 const ADA: &str = "arn:aws:iam::123456789012:user/ada";
 const FOREIGN: &str = "arn:aws:iam::210987654321:role/ci";

@@ -1,7 +1,7 @@
 //! Tests for user status that depend on the order of commands.
 
 use super::*;
-use crate::compliance::{ChangeUserStatus, StatusChange, StatusDenial, StatusUpdate};
+use crate::record::compliance::StatusDenial;
 
 const ADA: &str = "AIDAada";
 
@@ -36,6 +36,14 @@ fn extending_a_past_end_date_ends_sessions_without_a_controller() {
     assert_eq!(account(&world).check_lineage_user(&old, 7_000), Err(StatusDenial::StaleEpoch));
     assert_eq!(account(&world).check_lineage_user(&new_session(&world), 7_000), Ok(()));
     world.assert_replay_matches();
+}
+
+#[test]
+fn a_malformed_epoch_matches_no_user() {
+    let mut world = World::new();
+    world.root(create_user("ada")).unwrap();
+    let lineage = [owned("epoch:x"), owned(ADA)];
+    assert_eq!(account(&world).check_lineage_user(&lineage, 0), Err(StatusDenial::StaleEpoch));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests for raising the apply version of an account Raft group.
 
 use super::*;
-use crate::version::{APPLY_VERSION, RaiseVersion};
+use crate::record::version::{APPLY_VERSION, TEST_VERSION, TEST_VERSION_PREFIX};
 
 #[test]
 fn raising_version_affects_only_later_entries() {

@@ -2,18 +2,22 @@
 //!
 //! The minimum is copied into each account, so enforcement reads only the account's state.
 
-use prost::Message;
-
-use super::{ControlMinimum, Controls};
-use crate::{
-    AccountState, ResourceKind,
-    resource::{Resource, ResourceBody, messages},
+use crate::record::{
+    AccessKey, ControlMinimum, Controls, InactivityWarning,
+    resource::{Resource, ResourceBody},
+    sign_in::DAY_MILLIS,
 };
 
 /// Maximum number of changes in an account's history. The audit log has the older ones.
 pub const CONTROL_HISTORY_MAX: usize = 50;
 /// Resource name of an account's [`ControlSettings`].
 const SETTINGS_NAME: &str = "controls";
+
+/// The key of the user tag that requires MFA for one user, whatever the account's controls are.
+pub const REQUIRE_MFA_TAG: &str = "tidegate:require-mfa";
+
+/// How far a warning's time can be ahead of a correct clock.
+const WARNING_AHEAD_MILLIS_MAX: u64 = 120_000;
 
 /// A rule that Tidegate enforces on an account's identities. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,7 +97,7 @@ impl Controls {
     }
 
     /// Ranks the value of `control`: 0 is off, and higher is stricter.
-    pub(crate) fn strictness(self, control: Control) -> u32 {
+    fn strictness(self, control: Control) -> u32 {
         match control {
             // Negation keeps 0 and reverses the order of all other values.
             Control::Inactivity => self.inactive_days.wrapping_neg(),
@@ -103,10 +107,65 @@ impl Controls {
             Control::ServiceSignIn => 1,
         }
     }
+
+    /// Describes the value of `control`, such as `90 days` or `off`.
+    pub fn describe(self, control: Control) -> String {
+        let days = match control {
+            _ if !self.is_on(control) => return "off".to_owned(),
+            Control::Inactivity => self.inactive_days,
+            Control::KeyAge => self.key_age_days_max,
+            Control::Mfa | Control::RootReason | Control::ServiceSignIn => return "on".to_owned(),
+        };
+        if days == 1 { "1 day".to_owned() } else { format!("{days} days") }
+    }
+
+    /// Describes the controls that are weaker in `new`, or returns `None` if there are none.
+    pub fn weakening(self, new: Self) -> Option<String> {
+        let describe = |control: Control| {
+            let (from, to) = (self.describe(control), new.describe(control));
+            format!("{} from {from} to {to}", control.name())
+        };
+        let changes: Vec<String> = self.stricter_than(new).map(describe).collect();
+        (!changes.is_empty()).then(|| changes.join(", "))
+    }
+
+    /// Returns the time at which `key` reaches the maximum age, in milliseconds since the Unix
+    /// epoch, or `None` if there is no limit. Does not consider exceptions.
+    pub fn key_expiration(self, key: &AccessKey) -> Option<u64> {
+        let days = u64::from(self.key_age_days_max);
+        (days > 0).then(|| key.created.saturating_add(days * DAY_MILLIS))
+    }
+
+    /// Returns when a warning is due for something that has been unused since `idle_since`.
+    pub fn warning_time(self, idle_since: u64) -> u64 {
+        after_days(idle_since, self.inactive_days.saturating_sub(self.inactive_warning_days))
+    }
+
+    /// Returns the warning to record at `now`.
+    pub fn new_warning(self, idle_since: u64, now: u64) -> InactivityWarning {
+        let deadline = self.deadline(idle_since, InactivityWarning { time: now, deadline: 0 });
+        InactivityWarning { time: now, deadline }
+    }
+
+    /// Returns `true` if nothing has been used since `warning`, and a warning is still due. A
+    /// warning from a clock that was ahead is not upheld, so that a correct one replaces it.
+    pub fn upholds(self, warning: InactivityWarning, idle_since: u64, now: u64) -> bool {
+        self.inactive_days != 0
+            && idle_since < warning.time
+            && warning.time <= now.saturating_add(WARNING_AHEAD_MILLIS_MAX)
+            && self.warning_time(idle_since) <= now
+    }
+
+    /// Returns the earliest time at which the subject of `warning` can be disabled.
+    pub fn deadline(self, idle_since: u64, warning: InactivityWarning) -> u64 {
+        after_days(idle_since, self.inactive_days)
+            .max(after_days(warning.time, self.inactive_warning_days))
+            .max(warning.deadline)
+    }
 }
 
 messages! {
-    /// The body of a [`ResourceKind::ControlSettings`].
+    /// The body of a `ResourceKind::ControlSettings`.
     ControlSettings {
         /// The values that the account has chosen.
         own: Controls = (message, required, tag = "1");
@@ -118,6 +177,7 @@ messages! {
         /// The latest changes to the effective values, oldest first.
         history: Vec<ControlChange> = (message, repeated, tag = "4");
     }
+
     /// A change to an account's effective controls.
     ControlChange {
         /// Time of the change, in milliseconds since the Unix epoch.
@@ -166,28 +226,11 @@ impl From<ControlSettings> for Resource {
     }
 }
 
-impl AccountState {
-    /// Returns the stored settings, or `None` if no control has ever been set.
-    pub fn control_settings(&self) -> Option<&ControlSettings> {
-        // This runs for every request. Unlike a lookup by name, it does not build a key.
-        match &self.resources(ResourceKind::ControlSettings).next()?.value.body {
-            Some(ResourceBody::ControlSettings(settings)) => Some(settings),
-            _ => None,
-        }
-    }
+/// Returns `true` if a user tag requires MFA. Any value but `false` does, so a typo fails closed.
+pub fn tag_requires_mfa(key: &str, value: &str) -> bool {
+    key.eq_ignore_ascii_case(REQUIRE_MFA_TAG) && !value.eq_ignore_ascii_case("false")
+}
 
-    /// Returns the effective controls: the stricter of the account's own and the minimum.
-    pub fn controls(&self) -> Controls {
-        self.control_settings().map(ControlSettings::effective).unwrap_or_default()
-    }
-
-    /// Returns the time since which the effective value of `control` has applied, in milliseconds
-    /// since the Unix epoch, or `None` if the control is off.
-    pub fn control_since(&self, control: Control) -> Option<u64> {
-        if control == Control::ServiceSignIn {
-            return self.account().map(|account| account.created);
-        }
-        let settings = self.control_settings().filter(|s| s.effective().is_on(control))?;
-        settings.since.get(control as usize - 1).copied()
-    }
+fn after_days(time: u64, days: u32) -> u64 {
+    time.saturating_add(u64::from(days) * DAY_MILLIS)
 }

@@ -1,14 +1,8 @@
 //! Exceptions, which exempt one user from one control for a limited time.
 
-use std::sync::Arc;
-
-use prost::Message;
-
 use super::controls::Control;
-use crate::{
-    AccountState, EntityKind, ResourceKind,
-    node_local::ROOT_ENTITY,
-    resource::{Resource, ResourceBody, messages},
+use crate::record::{
+    resource::{Resource, ResourceBody},
     sign_in::DAY_MILLIS,
 };
 
@@ -21,17 +15,15 @@ pub const EXCEPTION_REASON_CHARS_MAX: usize = 500;
 /// Time for which an ended exception stays visible: an annual assessment's period, with a margin.
 pub const EXCEPTION_RETENTION_DAYS: u64 = 400;
 
-const KIND: ResourceKind = ResourceKind::ControlException;
-
 messages! {
-    /// The body of a [`ResourceKind::ControlException`]. Times are in milliseconds since the Unix
+    /// The body of a `ResourceKind::ControlException`. Times are in milliseconds since the Unix
     /// epoch.
     Exception {
         /// Unique ID (`ex-...`).
         id: String = (string, tag = "1");
         /// The number of a [`Control`].
         control: u32 = (uint32, tag = "2");
-        /// Unique ID of the exempt user, or [`ROOT_ENTITY`].
+        /// Unique ID of the exempt user, or `ROOT_ENTITY`.
         entity: String = (string, tag = "3");
         /// ARN of the exempt user at the time of approval.
         subject: String = (string, tag = "4");
@@ -43,6 +35,7 @@ messages! {
         /// Set if the exception was deleted before it expired.
         revoked: Option<ExceptionRevocation> = (message, optional, tag = "9");
     }
+
     /// The early end of an [`Exception`].
     ExceptionRevocation {
         /// Time of the revocation, in milliseconds since the Unix epoch.
@@ -77,7 +70,7 @@ impl Exception {
         name_prefix(self.control, &self.entity) + &self.id
     }
 
-    fn of(resource: &Resource) -> Option<&Self> {
+    pub(crate) fn of(resource: &Resource) -> Option<&Self> {
         match &resource.body {
             Some(ResourceBody::ControlException(exception)) => Some(exception),
             _ => None,
@@ -94,45 +87,6 @@ impl From<Exception> for Resource {
 }
 
 /// Returns the prefix of the resource names of an entity's exceptions to a control.
-fn name_prefix(control: u32, entity_id: &str) -> String {
+pub(crate) fn name_prefix(control: u32, entity_id: &str) -> String {
     format!("{control}/{}/", entity_id.to_ascii_lowercase())
-}
-
-impl AccountState {
-    /// Returns all exceptions, including ended ones, ordered by control and entity.
-    pub fn exceptions(&self) -> impl Iterator<Item = &Exception> {
-        self.resources(KIND).filter_map(|stored| Exception::of(&stored.value))
-    }
-
-    /// Returns the exception with this ID.
-    pub fn exception(&self, id: &str) -> Option<&Exception> {
-        self.exceptions().find(|exception| exception.id == id)
-    }
-
-    /// Returns the ARN of the user with this unique ID, or of the root user for [`ROOT_ENTITY`].
-    pub fn subject_arn(&self, entity_id: &str) -> Option<String> {
-        if entity_id == ROOT_ENTITY {
-            return Some(self.root_arn());
-        }
-        self.user_by_id(entity_id).map(|user| self.arn(EntityKind::User, &user.path, &user.name))
-    }
-
-    /// Returns the exceptions of one entity to `control`, including ended ones.
-    pub fn exceptions_of(
-        &self,
-        control: Control,
-        entity_id: &str,
-    ) -> impl Iterator<Item = &Exception> + use<'_> {
-        let prefix = name_prefix(control as u32, entity_id);
-        self.resources
-            .range((KIND, Arc::from(prefix.as_str()))..)
-            .take_while(move |((kind, name), _)| *kind == KIND && name.starts_with(&prefix))
-            .filter_map(|(_, stored)| Exception::of(&stored.value))
-    }
-
-    /// Returns `true` if an active exception exempts an entity from `control`. `entity_id` is a
-    /// user's unique ID or [`ROOT_ENTITY`].
-    pub fn has_exception(&self, control: Control, entity_id: &str, now_ms: u64) -> bool {
-        self.exceptions_of(control, entity_id).any(|exception| exception.is_active(now_ms))
-    }
 }

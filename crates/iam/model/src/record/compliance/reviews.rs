@@ -1,16 +1,25 @@
-//! The stored form of reviews, their items and schedules. Times are in milliseconds since the Unix
-//! epoch.
+//! The stored form of access reviews, their items and schedules. Times are in milliseconds since
+//! the Unix epoch.
+//!
+//! A review stores one [`Item`] per identity, with a fingerprint of its access at the start. An
+//! open review is always read together with the account's current state (see `Entry`), so a
+//! decision counts only while the access still has the fingerprint that the reviewer saw.
+//!
+//! Decisions change nobody's access. Sign-off applies the revocations with the signer's own
+//! permissions, and fixes the digest of the result.
 
-use std::sync::Arc;
+use prost::Enumeration;
 
-use prost::{Enumeration, Message};
+use crate::record::sign_in::DAY_MILLIS;
 
-use crate::{
-    AccountState, ResourceKind,
-    record::Role,
-    resource::{ResourceBody, messages},
-    sign_in::DAY_MILLIS,
-};
+/// Maximum number of identities in a review when it starts.
+pub const ITEMS_MAX: usize = 10_000;
+/// Maximum number of items in one command, which keeps it and its audit record within a log entry.
+pub const BATCH_MAX: usize = 200;
+/// Maximum number of reviews retained per account.
+pub const REVIEWS_MAX: usize = 12;
+/// Maximum number of reviewers of a review or schedule.
+pub const REVIEWERS_MAX: usize = 20;
 
 /// The identities that a review covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
@@ -39,7 +48,7 @@ impl Scope {
         self == Self::All || self == other
     }
 
-    pub(super) fn includes(self, kind: IdentityKind) -> bool {
+    pub(crate) fn includes(self, kind: IdentityKind) -> bool {
         self.covers(if kind == IdentityKind::User { Self::Users } else { Self::Services })
     }
 }
@@ -73,40 +82,27 @@ pub enum Change {
     Deleted = 3,
 }
 
-/// Numbers of items.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Counts {
-    #[prost(uint32, tag = "1")]
-    pub pending: u32,
-    #[prost(uint32, tag = "2")]
-    pub keep: u32,
-    #[prost(uint32, tag = "3")]
-    pub revoke: u32,
-    /// Items that changed during the review. They are also counted in one of the other fields.
-    #[prost(uint32, tag = "4")]
-    pub changed: u32,
-}
-
-impl Counts {
-    /// Returns the number of items.
-    pub fn total(self) -> u32 {
-        self.pending + self.keep + self.revoke
-    }
-}
-
-/// An identity's activity, as known to one node.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Usage {
-    /// The latest known activity, or 0 if none is known.
-    #[prost(uint64, tag = "1")]
-    pub last_used: u64,
-    /// `false` if later activity may be missing.
-    #[prost(bool, tag = "2")]
-    pub is_complete: bool,
-}
-
 messages! {
-    /// The body of a [`ResourceKind::AccessReview`]. The resource name is the ID.
+    /// Numbers of items.
+    #[derive(Copy)]
+    Counts {
+        pending: u32 = (uint32, tag = "1");
+        keep: u32 = (uint32, tag = "2");
+        revoke: u32 = (uint32, tag = "3");
+        /// Items that changed during the review. They are also counted in one of the other fields.
+        changed: u32 = (uint32, tag = "4");
+    }
+
+    /// An identity's activity, as known to one node.
+    #[derive(Copy)]
+    Usage {
+        /// The latest known activity, or 0 if none is known.
+        last_used: u64 = (uint64, tag = "1");
+        /// `false` if later activity may be missing.
+        is_complete: bool = (bool, tag = "2");
+    }
+
+    /// The body of a `ResourceKind::AccessReview`. The resource name is the ID.
     Review {
         /// Counts up from 1 in each account.
         id: u64 = (uint64, tag = "1");
@@ -123,11 +119,12 @@ messages! {
         closed: u64 = (uint64, tag = "9");
         closed_by: String = (string, tag = "10");
         comment: String = (string, tag = "11");
-        /// See [`super::result_digest`]. Set at sign-off.
+        /// See `result_digest`. Set at sign-off.
         digest: String = (string, tag = "12");
         /// Set at sign-off.
         counts: Counts = (message, required, tag = "13");
     }
+
     /// A user, a role or the root user that items are assigned to.
     Reviewer {
         /// The unique ID, or `ROOT_ENTITY`.
@@ -135,7 +132,8 @@ messages! {
         /// The ARN at the time of the assignment.
         arn: String = (string, tag = "2");
     }
-    /// The body of a [`ResourceKind::ReviewItem`]. The resource name is `REVIEW/IDENTITY`.
+
+    /// The body of a `ResourceKind::ReviewItem`. The resource name is `REVIEW/IDENTITY`.
     Item {
         /// The identity's unique ID.
         id: String = (string, tag = "1");
@@ -149,6 +147,7 @@ messages! {
         /// The latest decision.
         decision: Option<Decision> = (message, optional, tag = "6");
     }
+
     /// A decision, with the facts that it was based on.
     Decision {
         revoke: bool = (bool, tag = "1");
@@ -161,6 +160,7 @@ messages! {
         usage: Usage = (message, required, tag = "7");
         change: i32 = (enumeration = "Change", tag = "8");
     }
+
     /// A bounded summary of an identity's permissions and credentials.
     Access {
         /// The first policies: an ARN or `inline:NAME`, and the group if it is inherited.
@@ -173,17 +173,25 @@ messages! {
         access_keys: Vec<String> = (string, repeated, tag = "6");
         has_password: bool = (bool, tag = "7");
         has_mfa: bool = (bool, tag = "8");
-        /// See [`AccountState::is_administrator`].
+        /// See `AccountState::is_administrator`.
         is_administrator: bool = (bool, tag = "9");
         /// `true` for a disabled user, and for a role that a review has cut off.
         is_disabled: bool = (bool, tag = "10");
     }
-    /// The body of a [`ResourceKind::ReviewSchedule`]. The resource name is the scope.
+
+    /// The body of a `ResourceKind::ReviewSchedule`. The resource name is the scope.
     Schedule {
         scope: i32 = (enumeration = "Scope", tag = "1");
         interval_days: u32 = (uint32, tag = "2");
         due_days: u32 = (uint32, tag = "3");
         reviewers: Vec<Reviewer> = (message, repeated, tag = "4");
+    }
+}
+
+impl Counts {
+    /// Returns the number of items.
+    pub fn total(self) -> u32 {
+        self.pending + self.keep + self.revoke
     }
 }
 
@@ -200,95 +208,5 @@ impl Review {
 
     pub(crate) fn due_time(started: u64, due_days: u32) -> u64 {
         started.saturating_add(u64::from(due_days) * DAY_MILLIS)
-    }
-}
-
-fn as_review(body: Option<&ResourceBody>) -> Option<&Review> {
-    match body? {
-        ResourceBody::AccessReview(review) => Some(review),
-        _ => None,
-    }
-}
-
-fn as_item(body: Option<&ResourceBody>) -> Option<&Item> {
-    match body? {
-        ResourceBody::ReviewItem(item) => Some(item),
-        _ => None,
-    }
-}
-
-impl AccountState {
-    /// Returns the retained reviews, oldest first.
-    pub fn reviews(&self) -> impl DoubleEndedIterator<Item = &Review> {
-        let stored = self.resources(ResourceKind::AccessReview);
-        let mut reviews: Vec<_> = stored.filter_map(|r| as_review(r.value.body.as_ref())).collect();
-        reviews.sort_by_key(|review| review.id);
-        reviews.into_iter()
-    }
-
-    /// Looks up a review by its decimal ID.
-    pub fn review(&self, id: &str) -> Option<&Review> {
-        as_review(self.resource(ResourceKind::AccessReview, id)?.value.body.as_ref())
-    }
-
-    /// Looks up a role by its unique ID.
-    pub fn reviewed_role(&self, id: &str) -> Option<&Role> {
-        Some(&self.role(self.role_ids.get(id)?)?.value)
-    }
-
-    /// Returns the latest sign-off of a retained review that has an item for the identity `id`.
-    pub fn last_reviewed(&self, id: &str) -> Option<u64> {
-        let reviews = self.reviews().filter(|review| self.review_item(review, id).is_some());
-        reviews.filter_map(Review::signed_off).max()
-    }
-
-    pub(crate) fn review_item(&self, review: &Review, id: &str) -> Option<&Item> {
-        let stored = self.resource(ResourceKind::ReviewItem, &review.item_name(id))?;
-        as_item(stored.value.body.as_ref()).filter(|item| item.id == id)
-    }
-
-    pub(crate) fn review_items<'a>(
-        &'a self,
-        review: &Review,
-    ) -> impl Iterator<Item = &'a Item> + use<'a> {
-        let (kind, prefix) = (ResourceKind::ReviewItem, review.item_name(""));
-        self.resources
-            .range((kind, Arc::<str>::from(prefix.as_str()))..)
-            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
-            .filter_map(|(_, stored)| as_item(stored.value.body.as_ref()))
-    }
-
-    /// Returns an open review that shares identities with `scope`.
-    pub(crate) fn overlapping_review(&self, scope: Scope) -> Option<&Review> {
-        self.reviews().find(|review| {
-            review.state() == ReviewState::Open
-                && (scope.covers(review.scope()) || review.scope().covers(scope))
-        })
-    }
-
-    /// Returns the review schedules, beginning with that of [`Scope::All`].
-    pub fn review_schedules(&self) -> impl Iterator<Item = &Schedule> {
-        self.resources(ResourceKind::ReviewSchedule).filter_map(|r| match &r.value.body {
-            Some(ResourceBody::ReviewSchedule(schedule)) => Some(schedule),
-            _ => None,
-        })
-    }
-
-    /// Returns the time of a schedule's next review: one interval after the start of the latest
-    /// review that covers its scope, or `now` if there is none.
-    pub fn next_review_time(&self, schedule: &Schedule, now: u64) -> u64 {
-        // A start time in the future is left over from a wrong clock, and must not delay reviews.
-        let latest = self.reviews().rev().find(|review| {
-            review.scope().covers(schedule.scope()) && review.started <= now + DAY_MILLIS
-        });
-        latest.map_or(now, |review| Review::due_time(review.started, schedule.interval_days))
-    }
-
-    /// Returns a schedule whose next review should start at `now`.
-    pub fn due_review_schedule(&self, now: u64) -> Option<&Schedule> {
-        self.review_schedules().find(|schedule| {
-            self.next_review_time(schedule, now) <= now
-                && self.overlapping_review(schedule.scope()).is_none()
-        })
     }
 }

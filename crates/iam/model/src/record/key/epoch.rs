@@ -6,7 +6,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::Key;
+use crate::Key;
 
 /// Kind byte of a key with an epoch. It is followed by the account ID, the epoch, and the plain key
 /// without its account ID.

@@ -2,6 +2,8 @@
 
 use prost::Message;
 
+use crate::record::Cluster;
+
 /// The interval between a node's checkpoints while any account disables inactive users.
 pub const CHECKPOINT_MILLIS_MIN: u64 = 60_000;
 /// The interval between a node's checkpoints otherwise.
@@ -30,7 +32,7 @@ pub struct UsageCheckpoint {
 impl UsageCheckpoint {
     /// Returns the checkpoint that is implied for a node that has written none: it served nothing
     /// before its cluster was created or restored.
-    pub fn initial(cluster: &crate::record::Cluster) -> Self {
+    pub fn initial(cluster: &Cluster) -> Self {
         let start = cluster.created.max(cluster.restored_at);
         Self { through: start, interval: CHECKPOINT_MILLIS_MAX, first: start }
     }

@@ -21,7 +21,7 @@ pub enum NodeLocalKey {
     SessionRevocation(u64, String),
     /// A last-used time, by account and the ID of an access key, user or role.
     LastUsed(u64, String),
-    /// The writer's [`super::UsageCheckpoint`].
+    /// The writer's `UsageCheckpoint`.
     UsageCheckpoint,
 }
 

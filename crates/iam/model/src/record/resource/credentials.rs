@@ -7,18 +7,7 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use super::{ResourceBody, ResourceChange, ResourceKind};
-use crate::{AccountState, EntityKind};
-
-macro_rules! messages {
-    ($(
-        $(#[$doc:meta])*
-        $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? }
-    )*) => {
-        $($(#[$doc])* #[derive(Clone, PartialEq, Eq, Message)]
-        pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
-    };
-}
+use crate::ResourceKind;
 
 messages! {
     /// The body of a [`ResourceKind::ServerCertificate`]. The private key is checked against the
@@ -31,6 +20,7 @@ messages! {
         /// Expiry, in milliseconds since the Unix epoch.
         expires: u64 = (uint64, tag = "3");
     }
+
     /// The body of a [`ResourceKind::SigningCertificate`].
     SigningCertificate {
         /// The certificate in PEM.
@@ -39,6 +29,7 @@ messages! {
         fingerprint: String = (string, tag = "2");
         active: bool = (bool, tag = "3");
     }
+
     /// The body of a [`ResourceKind::SshPublicKey`].
     SshPublicKey {
         /// The key in OpenSSH format.
@@ -47,6 +38,7 @@ messages! {
         fingerprint: String = (string, tag = "2");
         active: bool = (bool, tag = "3");
     }
+
     /// The body of a [`ResourceKind::ServiceCredential`].
     ServiceCredential {
         /// Service name, such as `codecommit.amazonaws.com`.
@@ -60,20 +52,24 @@ messages! {
         /// Expiry in milliseconds since the Unix epoch, or 0 for never.
         expires: u64 = (uint64, tag = "5");
     }
+
     /// The body of a [`ResourceKind::RoleDeletion`]. The resource name is the task ID.
     RoleDeletion {
         role: String = (string, tag = "1");
     }
+
     /// The body of a [`ResourceKind::AccountProperties`]. The resource name is the account ID.
     AccountProperties {
         /// Values keyed by `Namespace/PropertyName`. An update contains only the changed ones.
         properties: BTreeMap<String, String> = (btree_map = "string, string", tag = "1");
     }
+
     /// The body of a [`ResourceKind::CredentialReport`]. The resource name is the account ID.
     CredentialReport {
         /// Time of the latest request, in milliseconds since the Unix epoch.
         generated: u64 = (uint64, tag = "1");
     }
+
     /// The body of a [`ResourceKind::TokenPreferences`]. The resource name is the account ID.
     TokenPreferences {
         /// Token version: 1 or 2.
@@ -151,72 +147,5 @@ impl ResourceKind {
     /// Returns `true` if resources of this kind belong to a user.
     pub fn is_user_owned(self) -> bool {
         Self::USER_OWNED.contains(&self)
-    }
-}
-
-impl AccountState {
-    /// Returns a user's resources of `kind`, ordered by ID. An empty `user` means the root user.
-    pub fn owned_by<'a>(
-        &'a self,
-        kind: ResourceKind,
-        user: &str,
-    ) -> impl Iterator<Item = &'a std::sync::Arc<crate::Entity<super::Resource>>> {
-        let prefix = owned_name(&user.to_ascii_lowercase(), "");
-        let from = (kind, std::sync::Arc::from(prefix.as_str()));
-        self.resources
-            .range(from..)
-            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
-            .map(|(_, r)| r)
-    }
-}
-
-/// Returns the ARN of the user who owns the named resource.
-pub(super) fn owner_arn(account: &AccountState, name: &str) -> String {
-    match split_owned_name(name).0 {
-        "" => account.root_arn(),
-        user => {
-            let path = account.user(user).map_or("/", |u| u.value.path.as_str());
-            account.arn(EntityKind::User, path, user)
-        }
-    }
-}
-
-/// Returns the action that a change requires, or an empty string if only the cluster itself can
-/// make it.
-pub(super) fn required_action(kind: ResourceKind, change: &ResourceChange) -> &'static str {
-    match (kind, change) {
-        (ResourceKind::ServerCertificate, ResourceChange::Create(_)) => "UploadServerCertificate",
-        (ResourceKind::ServerCertificate, ResourceChange::Update(_)) => "UpdateServerCertificate",
-        (ResourceKind::ServerCertificate, ResourceChange::Delete(_)) => "DeleteServerCertificate",
-        (ResourceKind::SigningCertificate, ResourceChange::Create(_)) => "UploadSigningCertificate",
-        (ResourceKind::SigningCertificate, ResourceChange::Update(_)) => "UpdateSigningCertificate",
-        (ResourceKind::SigningCertificate, ResourceChange::Delete(_)) => "DeleteSigningCertificate",
-        (ResourceKind::SshPublicKey, ResourceChange::Create(_)) => "UploadSSHPublicKey",
-        (ResourceKind::SshPublicKey, ResourceChange::Update(_)) => "UpdateSSHPublicKey",
-        (ResourceKind::SshPublicKey, ResourceChange::Delete(_)) => "DeleteSSHPublicKey",
-        (ResourceKind::ServiceCredential, ResourceChange::Create(_)) => {
-            "CreateServiceSpecificCredential"
-        }
-        (ResourceKind::ServiceCredential, ResourceChange::Update(new)) => match &new.body {
-            Some(ResourceBody::ServiceCredential(c)) if !c.hash.is_empty() => {
-                "ResetServiceSpecificCredential"
-            }
-            _ => "UpdateServiceSpecificCredential",
-        },
-        (ResourceKind::ServiceCredential, ResourceChange::Delete(_)) => {
-            "DeleteServiceSpecificCredential"
-        }
-        (ResourceKind::AccessReport, ResourceChange::Create(new)) => match &new.body {
-            Some(ResourceBody::AccessReport(r)) if r.kind() == Some(ReportKind::Organization) => {
-                "GenerateOrganizationsAccessReport"
-            }
-            _ => "GenerateServiceLastAccessedDetails",
-        },
-        (ResourceKind::AccountProperties, ResourceChange::Update(_)) => "PutAccountProperties",
-        (ResourceKind::CredentialReport, ResourceChange::Update(_)) => "GenerateCredentialReport",
-        (ResourceKind::TokenPreferences, ResourceChange::Update(_)) => {
-            "SetSecurityTokenServicePreferences"
-        }
-        _ => "",
     }
 }

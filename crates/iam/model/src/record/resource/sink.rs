@@ -3,19 +3,14 @@
 //! A deleted sink stays in the account's state under a reserved name, so that whichever node
 //! delivers to it can still tell it about the deletion.
 
-use prost::Message;
-
-use super::{Resource, ResourceBody, ResourceKind};
-use crate::AccountState;
-
 /// How long delivery to a deleted sink is attempted, in milliseconds (one day). Quarantines are
 /// retained for longer, so one that was active at the deletion is known for this whole period.
 pub const SINK_GRACE_MILLIS: u64 = 24 * 3_600_000;
 /// Maximum number of deleted sinks that an account retains.
 pub const DELETED_SINKS_MAX: usize = 20;
 
-super::messages! {
-    /// The body of a [`ResourceKind::AuditSink`].
+messages! {
+    /// The body of a `ResourceKind::AuditSink`.
     AuditSink {
         /// `s3` or `webhook`.
         kind: String = (string, tag = "1");
@@ -30,6 +25,7 @@ super::messages! {
         /// quarantine is lifted, but not when it expires.
         suspended_by: String = (string, tag = "5");
     }
+
     /// The deletion of an [`AuditSink`].
     SinkDeletion {
         /// Time of the deletion, in milliseconds since the Unix epoch.
@@ -49,19 +45,4 @@ impl SinkDeletion {
 /// Returns the resource name of the deleted sink with this unique ID. Sink names have no slash.
 pub fn deleted_sink_name(id: &str) -> String {
     format!("deleted/{id}")
-}
-
-impl AccountState {
-    /// Returns the account's sinks, including the deleted ones that it retains.
-    pub fn all_sinks(&self) -> impl Iterator<Item = (&Resource, &AuditSink)> {
-        self.resources(ResourceKind::AuditSink).filter_map(|stored| match &stored.value.body {
-            Some(ResourceBody::AuditSink(sink)) => Some((&stored.value, sink)),
-            _ => None,
-        })
-    }
-
-    /// Returns the sinks that have not been deleted.
-    pub fn sinks(&self) -> impl Iterator<Item = (&Resource, &AuditSink)> {
-        self.all_sinks().filter(|(_, sink)| sink.deletion.is_none())
-    }
 }

@@ -3,14 +3,12 @@
 //! Any client can use five of the attempts. The other five are reserved for devices that the user
 //! has signed in from before, so an attacker cannot lock the user out.
 
-use prost::Message;
-
 /// Maximum number of failed attempts per pool.
 const POOL_ATTEMPTS_MAX: u32 = 5;
 /// Milliseconds after its last failed attempt at which a pool resets.
 pub const LOCK_MILLIS: u64 = 30 * 60_000;
 
-crate::resource::messages! {
+messages! {
     /// A user's failed sign-in attempts.
     Lockout {
         /// Attempts available to any device.
@@ -18,6 +16,7 @@ crate::resource::messages! {
         /// Attempts reserved for known devices.
         reserved: AttemptPool = (message, required, tag = "2");
     }
+
     /// A counter of failed attempts that expires.
     AttemptPool {
         count: u32 = (uint32, tag = "1");

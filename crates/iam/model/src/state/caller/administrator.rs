@@ -5,10 +5,15 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use tidegate_policy::{Action, CompiledPolicy, Context, Effect, Principal, Request};
+use tidegate_policy::{
+    Action, CompiledPolicy, Context, Effect, Principal, Request, StatementEffect,
+};
 
-use super::role_search::may_assume;
-use crate::{AccountState, EntityKind, record::User};
+use crate::{
+    AccountState, EntityKind,
+    record::{Role, User, node_local::ROOT_ENTITY},
+    state::compliance::reviews::access::CUT_OFF_TRUST_POLICY,
+};
 
 /// Actions that allow a principal to grant arbitrary permissions.
 const GRANTING_ACTIONS: [&str; 7] = [
@@ -22,6 +27,9 @@ const GRANTING_ACTIONS: [&str; 7] = [
 ];
 /// Maximum number of attached entities to examine for a managed policy.
 const ATTACHED_ENTITIES_MAX: usize = 64;
+
+/// Maximum number of roles that one search examines. If there are more, it returns one anyway.
+const ROLES_MAX: usize = 256;
 
 /// Returns `false` if no statement of a valid policy document can match an IAM or STS action. This
 /// is much cheaper than parsing the document, and errs toward `true`.
@@ -64,6 +72,86 @@ fn allows_granting(policy: &Arc<CompiledPolicy>) -> bool {
         && actions
             .iter()
             .any(|action| policy.may_allow(&Request::new(anonymous, action, "*", context)))
+}
+
+/// Returns `true` if a policy may allow assuming the role with this ARN, or any role if it is
+/// `None`.
+fn may_assume(principal: &Principal, policies: &[Arc<CompiledPolicy>], arn: Option<&str>) -> bool {
+    static PROBE: LazyLock<(Option<Action>, Context)> =
+        LazyLock::new(|| (Action::parse("sts:AssumeRole").ok(), Context::default()));
+    let (Some(action), context) = &*PROBE else { return true };
+    let request = Request::new(principal, action, arn.unwrap_or("*"), context);
+    policies.iter().flat_map(|policy| policy.statements()).any(|statement| {
+        statement.effect == StatementEffect::Allow
+            && statement.covers_action(&request)
+            && (arn.is_none() || statement.covers_resource(&request))
+    })
+}
+
+/// A search for a role that can grant permissions and that a principal may reach by assuming roles.
+///
+/// Conditions, denies and boundaries are ignored: a false alarm is better than a missed one.
+struct RoleSearch<'a> {
+    account: &'a AccountState,
+    /// The roles that were reached but not yet examined.
+    pending: Vec<&'a Role>,
+    /// The IDs of all roles that were reached.
+    reached: BTreeSet<&'a str>,
+    examined: usize,
+}
+
+impl<'a> RoleSearch<'a> {
+    pub(super) fn new(account: &'a AccountState) -> Self {
+        Self { account, pending: Vec::new(), reached: BTreeSet::new(), examined: 0 }
+    }
+
+    /// Adds a role, unless an access review has revoked it.
+    fn add(&mut self, role: &'a Role) {
+        if role.trust_policy != CUT_OFF_TRUST_POLICY && self.reached.insert(&role.id) {
+            self.pending.push(role);
+        }
+    }
+
+    /// Adds the roles that a principal with these identity policies may assume.
+    fn add_assumable(&mut self, principal: &Principal, policies: &[Arc<CompiledPolicy>]) {
+        let (account, id) = (self.account, &*principal.entity_id);
+        let may_assume_any = may_assume(principal, policies, None);
+        if id.is_empty() && !may_assume_any {
+            return;
+        }
+        let account_id = account.id();
+        for role in account.roles().map(|role| &role.value) {
+            let trusts_account = || {
+                role.trust_policy.contains(account_id.as_str())
+                    || role.trust_policy.contains("\"*\"")
+            };
+            // The ID of a session starts with that of its role.
+            if role.trusted.iter().any(|t| !id.is_empty() && t.id.split(':').next() == Some(id)) {
+                self.add(role);
+            } else if may_assume_any && trusts_account() {
+                self.examined += 1;
+                let arn = account.arn(EntityKind::Role, &role.path, &role.name);
+                if self.examined > ROLES_MAX || may_assume(principal, policies, Some(&arn)) {
+                    self.add(role);
+                }
+            }
+        }
+    }
+
+    /// Returns a role that can grant permissions, among those that were added and those that they
+    /// may assume.
+    fn find_granting(mut self) -> Option<&'a Role> {
+        while let Some(role) = self.pending.pop() {
+            self.examined += 1;
+            if self.examined > ROLES_MAX || self.account.can_grant(EntityKind::Role, &role.name) {
+                return Some(role);
+            }
+            if let Some(session) = self.account.resolve_role_session(&role.id, "alarm") {
+                self.add_assumable(&session.principal, &session.policies.identity);
+            }
+        }
+        None
+    }
 }
 
 impl AccountState {
@@ -166,5 +254,53 @@ impl AccountState {
                     .any(|arn| self.managed(arn).iter().any(allows_granting))
             || has_groups
                 && self.groups_of(name).any(|group| self.can_grant(EntityKind::Group, group))
+    }
+
+    /// Returns `true` if the user or role may be able to assume, directly or through other roles, a
+    /// role that can grant permissions. For a group or a managed policy, returns `true` if it may
+    /// allow that.
+    pub fn can_assume_administrator(&self, arn: &str) -> bool {
+        let mut search = RoleSearch::new(self);
+        match self.find_entity_by_arn(arn) {
+            Some((EntityKind::User, name)) => {
+                if let Some(user) = self.resolve_user(&name.to_ascii_lowercase()) {
+                    search.add_assumable(&user.principal, &user.policies.identity);
+                }
+            }
+            Some((EntityKind::Role, name)) => {
+                if let Some(role) = self.role(name) {
+                    search.add(&role.value);
+                }
+            }
+            Some((EntityKind::Group, name)) => {
+                let policies = self.group_policies(name).unwrap_or_default();
+                search.add_assumable(&Principal::anonymous(), &policies);
+            }
+            None => search.add_assumable(&Principal::anonymous(), self.managed(arn).as_slice()),
+        }
+        search.find_granting().is_some()
+    }
+
+    /// Returns an ARN if a credential owner has administrative access.
+    /// It is the owner's own, or for an identity provider that of a role that it leads to.
+    pub fn administrator_behind(&self, owner: &str) -> Option<String> {
+        match owner.split_once('/') {
+            None => (owner == ROOT_ENTITY).then(|| self.root_arn()),
+            Some((kind @ ("user" | "role"), name)) => {
+                let kind = if kind == "user" { EntityKind::User } else { EntityKind::Role };
+                let arn = self.entity_arn(kind, name);
+                (self.can_grant(kind, name) || self.can_assume_administrator(&arn)).then_some(arn)
+            }
+            Some(_) => {
+                let (provider, mut search) = (owner.to_ascii_lowercase(), RoleSearch::new(self));
+                for role in self.roles().map(|role| &role.value) {
+                    let trust_policy = role.trust_policy.replace("\\/", "/").to_ascii_lowercase();
+                    if trust_policy.contains(&provider) {
+                        search.add(role);
+                    }
+                }
+                search.find_granting().map(|role| self.entity_arn(EntityKind::Role, &role.name))
+            }
+        }
     }
 }

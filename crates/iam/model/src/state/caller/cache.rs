@@ -17,10 +17,8 @@ use std::{
 use parking_lot::RwLock;
 use tidegate_policy::CompiledPolicy;
 
-use super::{
-    resolved::ResolvedCaller,
-    stamps::{Dependencies, Slot, Stamps},
-};
+use super::stamps::{Dependencies, Slot, Stamps};
+use crate::ResolvedCaller;
 
 /// Estimated size of the cached principals and of the policies that they keep alive.
 const BYTES_MAX: usize = 128 << 20;

@@ -5,7 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::{AccountState, ResourceKind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name};
+use crate::{
+    AccountState, ResourceKind,
+    record::{node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
+};
 
 /// Prefix of a creator that is inherited from the credentials that created this one.
 const INHERITED_PREFIX: &str = "origin:";
@@ -17,7 +20,7 @@ const ORIGINS_MAX: usize = 1_024;
 const UNKNOWN: &str = "unknown";
 
 /// Returns `true` for the root user or an IAM user of this account.
-fn is_user(entry: &str) -> bool {
+pub(crate) fn is_user(entry: &str) -> bool {
     entry == ROOT_ENTITY || entry.starts_with("AIDA")
 }
 
@@ -50,29 +53,6 @@ impl AccountState {
     /// A session outlives its access key, which is the only record of who created that key.
     fn has_deleted_key(&self, lineage: &[String]) -> bool {
         lineage.iter().any(|entry| entry.starts_with("AKIA") && self.access_key(entry).is_none())
-    }
-
-    /// Returns the reason why a caller with `lineage` cannot approve anything for `subject`, a
-    /// user's unique ID or [`ROOT_ENTITY`].
-    pub(crate) fn approval_conflict(
-        &self,
-        lineage: &[String],
-        subject: &str,
-    ) -> Option<&'static str> {
-        if lineage.iter().any(|entry| entry == subject) {
-            return Some("you are its subject");
-        }
-        let origins = self.origins(lineage);
-        if origins.contains(subject) {
-            return Some("its subject created your user or credentials, directly or indirectly");
-        }
-        // An entry of another account has the form `ACCOUNT/ID`.
-        let has_user = lineage.iter().filter_map(|entry| entry.rsplit('/').next()).any(is_user);
-        if !has_user && sign_in_session_name(lineage).is_none() {
-            return Some("your session was not started by a user or a sign-in");
-        }
-        (!self.is_traceable(lineage, &origins))
-            .then_some("the origin of your credentials cannot be traced")
     }
 
     /// Returns `true` if `origins`, the [origins](Self::origins) of `lineage`, are complete.

@@ -8,7 +8,7 @@ use tidegate_policy::{
     Principal, Request, authorize,
 };
 
-use crate::compliance::{StatusDenial, UserStatus};
+use crate::record::{UserStatus, compliance::StatusDenial};
 
 /// Number of decisions after which a caller's policies are combined into one index. Building the
 /// index costs as much as dozens or hundreds of decisions.

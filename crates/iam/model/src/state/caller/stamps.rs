@@ -24,7 +24,7 @@ impl Slot {
 
     /// Returns the slot of a user, group or role, with its inline policies, its attachments and a
     /// user's memberships.
-    pub(super) fn entity(kind: EntityKind, name: &str) -> Self {
+    pub(crate) fn entity(kind: EntityKind, name: &str) -> Self {
         Self::hash(kind.as_str(), name)
     }
 

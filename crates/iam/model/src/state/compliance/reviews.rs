@@ -1,12 +1,23 @@
-//! Combines a review's stored items with the current state of their identities.
+//! Reads access reviews, and combines their stored items with the current state of the identities.
 
-use std::collections::BTreeMap;
+pub(crate) mod access;
+pub(crate) mod decider;
+pub(crate) mod result;
 
-use super::{
-    access::{Identity, Inspector},
-    records::{Access, Change, Counts, Decision, Item, Review, ReviewState, Reviewer},
+use std::{collections::BTreeMap, sync::Arc};
+
+use self::access::{CUT_OFF_TRUST_POLICY, Identity, Inspector};
+use crate::{
+    AccountState, ResourceKind,
+    record::{
+        Role,
+        compliance::reviews::{
+            Access, Change, Counts, Decision, Item, Review, ReviewState, Reviewer, Schedule, Scope,
+        },
+        resource::ResourceBody,
+        sign_in::DAY_MILLIS,
+    },
 };
-use crate::AccountState;
 
 /// The fingerprint of an identity that no longer exists.
 const DELETED: &str = "deleted";
@@ -118,6 +129,20 @@ impl Inspector<'_> {
     }
 }
 
+fn as_review(body: Option<&ResourceBody>) -> Option<&Review> {
+    match body? {
+        ResourceBody::AccessReview(review) => Some(review),
+        _ => None,
+    }
+}
+
+fn as_item(body: Option<&ResourceBody>) -> Option<&Item> {
+    match body? {
+        ResourceBody::ReviewItem(item) => Some(item),
+        _ => None,
+    }
+}
+
 impl AccountState {
     /// Returns a review's entries, sorted by ARN and unique ID. For an open review, this inspects
     /// every user and role.
@@ -139,5 +164,84 @@ impl AccountState {
         }
         entries.sort_by(|a, b| (&a.item.arn, &a.item.id).cmp(&(&b.item.arn, &b.item.id)));
         entries
+    }
+
+    /// Returns the retained reviews, oldest first.
+    pub fn reviews(&self) -> impl DoubleEndedIterator<Item = &Review> {
+        let stored = self.resources(ResourceKind::AccessReview);
+        let mut reviews: Vec<_> = stored.filter_map(|r| as_review(r.value.body.as_ref())).collect();
+        reviews.sort_by_key(|review| review.id);
+        reviews.into_iter()
+    }
+
+    /// Looks up a review by its decimal ID.
+    pub fn review(&self, id: &str) -> Option<&Review> {
+        as_review(self.resource(ResourceKind::AccessReview, id)?.value.body.as_ref())
+    }
+
+    /// Looks up a role by its unique ID.
+    pub fn reviewed_role(&self, id: &str) -> Option<&Role> {
+        Some(&self.role(self.role_ids.get(id)?)?.value)
+    }
+
+    /// Returns the latest sign-off of a retained review that has an item for the identity `id`.
+    pub fn last_reviewed(&self, id: &str) -> Option<u64> {
+        let reviews = self.reviews().filter(|review| self.review_item(review, id).is_some());
+        reviews.filter_map(Review::signed_off).max()
+    }
+
+    pub(crate) fn review_item(&self, review: &Review, id: &str) -> Option<&Item> {
+        let stored = self.resource(ResourceKind::ReviewItem, &review.item_name(id))?;
+        as_item(stored.value.body.as_ref()).filter(|item| item.id == id)
+    }
+
+    pub(crate) fn review_items<'a>(
+        &'a self,
+        review: &Review,
+    ) -> impl Iterator<Item = &'a Item> + use<'a> {
+        let (kind, prefix) = (ResourceKind::ReviewItem, review.item_name(""));
+        self.resources
+            .range((kind, Arc::<str>::from(prefix.as_str()))..)
+            .take_while(move |((k, name), _)| *k == kind && name.starts_with(&prefix))
+            .filter_map(|(_, stored)| as_item(stored.value.body.as_ref()))
+    }
+
+    /// Returns an open review that shares identities with `scope`.
+    pub(crate) fn overlapping_review(&self, scope: Scope) -> Option<&Review> {
+        self.reviews().find(|review| {
+            review.state() == ReviewState::Open
+                && (scope.covers(review.scope()) || review.scope().covers(scope))
+        })
+    }
+
+    /// Returns the review schedules, beginning with that of [`Scope::All`].
+    pub fn review_schedules(&self) -> impl Iterator<Item = &Schedule> {
+        self.resources(ResourceKind::ReviewSchedule).filter_map(|r| match &r.value.body {
+            Some(ResourceBody::ReviewSchedule(schedule)) => Some(schedule),
+            _ => None,
+        })
+    }
+
+    /// Returns the time of a schedule's next review: one interval after the start of the latest
+    /// review that covers its scope, or `now` if there is none.
+    pub fn next_review_time(&self, schedule: &Schedule, now: u64) -> u64 {
+        // A start time in the future is left over from a wrong clock, and must not delay reviews.
+        let latest = self.reviews().rev().find(|review| {
+            review.scope().covers(schedule.scope()) && review.started <= now + DAY_MILLIS
+        });
+        latest.map_or(now, |review| Review::due_time(review.started, schedule.interval_days))
+    }
+
+    /// Returns a schedule whose next review should start at `now`.
+    pub fn due_review_schedule(&self, now: u64) -> Option<&Schedule> {
+        self.review_schedules().find(|schedule| {
+            self.next_review_time(schedule, now) <= now
+                && self.overlapping_review(schedule.scope()).is_none()
+        })
+    }
+
+    /// Returns `true` if `id` is a role that still has the trust policy that a revocation gave it.
+    pub(super) fn is_revoked_role(&self, id: &str) -> bool {
+        self.reviewed_role(id).is_some_and(|role| role.trust_policy == CUT_OFF_TRUST_POLICY)
     }
 }

@@ -1,13 +1,14 @@
-//! Validates and compiles the policies of registered resources.
+//! The registry of resources behind a gateway, with their compiled policies.
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use tidegate_base::AccountId;
-use tidegate_policy::{ActionBlock, CompiledPolicy, PolicyKind, PolicySource, ResourceBlock};
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource};
 
 use crate::{
-    BadRecord, Rejection, RejectionKind,
-    registered_resource::{ClaimState, Registration, ResourceArn},
+    BadRecord, DirectoryState,
+    record::registered_resource::{ClaimState, Registration, arn::ResourceArn},
     validate,
 };
 
@@ -65,40 +66,69 @@ impl RegisteredResource {
     }
 }
 
-/// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.
-///
-/// # Errors
-///
-/// `MalformedPolicyDocument`, with S3's messages.
-pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Rejection> {
-    let malformed = |message: &str| Rejection::new(RejectionKind::MalformedPolicyDocument, message);
-    let max = arn.policy_size_max();
-    let document = validate::document(text, PolicyKind::Resource, max, || {
-        malformed(&format!(
-            "Normalized policy document exceeds the maximum allowed size of {max} bytes"
-        ))
-    })?;
-    let is_in_scope = |pattern: &str| arn.contains(pattern) || (pattern == "*" && !arn.is_bucket());
-    let is_of_service = |action: &str| {
-        let prefix = action.split_once(':').map(|(prefix, _)| prefix);
-        prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
-    };
-    for statement in document.statements() {
-        let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
-        if !actions.iter().map(|action| &**action).all(is_of_service) {
-            return Err(malformed("Policy has invalid action"));
-        }
-        match &statement.resources {
-            ResourceBlock::Resource(patterns) | ResourceBlock::NotResource(patterns) => {
-                if !patterns.iter().map(|pattern| &**pattern).all(is_in_scope) {
-                    return Err(malformed("Policy has invalid resource"));
-                }
+/// Resources by [`ResourceArn::key`].
+type Resources = OrdMap<Arc<str>, Arc<RegisteredResource>>;
+
+/// All registered resources, with an index by owner.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Registry {
+    pub(crate) all: Resources,
+    pub(crate) by_owner: OrdMap<u64, Resources>,
+}
+
+impl Registry {
+    /// Replaces or removes the record with the given key.
+    pub(super) fn set(&mut self, key: &str, record: Option<Registration>) -> Result<(), BadRecord> {
+        let resource = record.map(RegisteredResource::new).transpose()?.map(Arc::new);
+        if let Some(old) = self.all.remove(key) {
+            let owner = old.record().owner;
+            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
+            owned.remove(key);
+            if !owned.is_empty() {
+                self.by_owner.insert(owner, owned);
             }
-            ResourceBlock::None if arn.is_bucket() => {
-                return Err(malformed("Missing required field Resource"));
-            }
-            ResourceBlock::None => {}
         }
+        if let Some(resource) = resource {
+            let (key, owner) = (Arc::<str>::from(key), resource.record().owner);
+            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
+            owned.insert(Arc::clone(&key), Arc::clone(&resource));
+            self.by_owner.insert(owner, owned);
+            self.all.insert(key, resource);
+        }
+        Ok(())
     }
-    Ok(())
+}
+
+impl DirectoryState {
+    /// Returns the registered resource that `arn` is or is part of, in any state. For example, the
+    /// ARN of an object finds its bucket.
+    pub fn registered_resource(&self, arn: &str) -> Option<&RegisteredResource> {
+        let arn = ResourceArn::containing(arn)?;
+        let found = self.registry.all.get(arn.key())?;
+        // The policy's statements would not match an ARN in another partition.
+        (found.record().arn == arn.as_str()).then_some(&**found)
+    }
+
+    /// Returns the resources of `owner`, or of all accounts, with the keys that they are sorted by.
+    /// A key begins with the service and a colon.
+    pub fn registered_resources(
+        &self,
+        owner: Option<AccountId>,
+    ) -> impl Iterator<Item = (&str, &RegisteredResource)> {
+        self.registered_resources_from(owner, "")
+    }
+
+    /// Like [`Self::registered_resources`], from the key `start` on.
+    pub fn registered_resources_from<'a>(
+        &'a self,
+        owner: Option<AccountId>,
+        start: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a RegisteredResource)> + use<'a> {
+        let resources = match owner {
+            Some(owner) => self.registry.by_owner.get(&owner.as_u64()),
+            None => Some(&self.registry.all),
+        };
+        let resources = resources.map(|all| all.range(Arc::<str>::from(start)..));
+        resources.into_iter().flatten().map(|(key, resource)| (&**key, &**resource))
+    }
 }

@@ -1,13 +1,20 @@
 //! Tests for the retention and eviction of idempotency records.
 
 use super::*;
-use crate::{Command, Reply, command::VersionedReply};
+use crate::{
+    CallerRef, Command, Envelope, Outcome, Reply,
+    command::{
+        Delete, VersionedReply,
+        retry::{fingerprint, store_outcome, stored_outcome},
+    },
+    record::caller::caller_kind,
+};
 
 fn request(account: u64, id: &str) -> Envelope {
     Envelope {
         request_id: id.to_owned(),
         account,
-        command: Some(Command::Delete(crate::command::Delete::default())),
+        command: Some(Command::Delete(Delete::default())),
         ..Envelope::default()
     }
 }
@@ -20,14 +27,14 @@ fn success() -> Outcome {
 fn busy_account_evicts_only_its_own_records() {
     let mut requests = IdempotencyStore::default();
     let quiet = request(1, "mine");
-    requests.record(&quiet, 0, &success());
+    store_outcome(&mut requests, &quiet, 0, &success());
     for n in 0..REQUESTS_MAX + 10 {
-        requests.record(&request(2, &n.to_string()), n as u64, &success());
+        store_outcome(&mut requests, &request(2, &n.to_string()), n as u64, &success());
     }
-    assert_eq!(requests.lookup(&quiet), Some(Outcome { is_replay: true, ..success() }));
-    assert_eq!(requests.lookup(&request(2, "9")), None);
-    assert_eq!(requests.lookup(&request(2, "10010")), None, "never recorded");
-    assert!(requests.lookup(&request(2, "10009")).is_some());
+    assert_eq!(stored_outcome(&requests, &quiet), Some(Outcome { is_replay: true, ..success() }));
+    assert_eq!(stored_outcome(&requests, &request(2, "9")), None);
+    assert_eq!(stored_outcome(&requests, &request(2, "10010")), None, "never recorded");
+    assert!(stored_outcome(&requests, &request(2, "10009")).is_some());
     assert_eq!(requests.len, REQUESTS_MAX + 1);
     assert!(requests.accounts.values().all(|e| e.by_age.len() == e.by_id.len()));
     assert_eq!(requests.counts.iter().map(|(n, _)| n).sum::<usize>(), requests.len);
@@ -36,27 +43,29 @@ fn busy_account_evicts_only_its_own_records() {
 #[test]
 fn records_expire_after_one_day() {
     let mut requests = IdempotencyStore::default();
-    requests.record(&request(1, "old"), 5, &success());
-    let rows = requests.record(&request(2, "a"), 5 + REQUEST_RETENTION_MILLIS, &success());
+    store_outcome(&mut requests, &request(1, "old"), 5, &success());
+    let rows =
+        store_outcome(&mut requests, &request(2, "a"), 5 + REQUEST_RETENTION_MILLIS, &success());
     assert_eq!(rows.len(), 1, "a record that is exactly one day old is kept");
-    let rows = requests.record(&request(2, "b"), 6 + REQUEST_RETENTION_MILLIS, &success());
+    let rows =
+        store_outcome(&mut requests, &request(2, "b"), 6 + REQUEST_RETENTION_MILLIS, &success());
     assert_eq!(rows.iter().filter(|r| r.value.is_none()).count(), 1);
-    assert_eq!(requests.lookup(&request(1, "old")), None);
+    assert_eq!(stored_outcome(&requests, &request(1, "old")), None);
 }
 
 #[test]
 fn full_group_evicts_from_largest_account() {
     let mut requests = IdempotencyStore::default();
     let accounts = REQUESTS_PER_GROUP_MAX / REQUESTS_MAX;
-    requests.record(&request(999, "mine"), 0, &success());
+    store_outcome(&mut requests, &request(999, "mine"), 0, &success());
     for account in 0..accounts as u64 {
         for n in 0..REQUESTS_MAX {
-            requests.record(&request(account, &n.to_string()), 1, &success());
+            store_outcome(&mut requests, &request(account, &n.to_string()), 1, &success());
         }
     }
     assert_eq!(requests.len, REQUESTS_PER_GROUP_MAX);
     assert!(
-        requests.lookup(&request(999, "mine")).is_some(),
+        stored_outcome(&requests, &request(999, "mine")).is_some(),
         "the smallest account keeps its record"
     );
 }
@@ -65,7 +74,7 @@ fn full_group_evicts_from_largest_account() {
 fn rows_restore_all_records() {
     let mut requests = IdempotencyStore::default();
     for n in 0..10 {
-        requests.record(&request(n % 3, &n.to_string()), n, &success());
+        store_outcome(&mut requests, &request(n % 3, &n.to_string()), n, &success());
     }
     let mut restored = IdempotencyStore::default();
     for row in requests.rows() {
@@ -90,10 +99,15 @@ fn refreshing_a_role_session_keeps_the_fingerprint() {
 fn records_from_before_a_time_reset_are_evicted_first() {
     let mut requests = IdempotencyStore::default();
     for n in 0..REQUESTS_MAX {
-        requests.record(&request(1, &n.to_string()), 9 * REQUEST_RETENTION_MILLIS, &success());
+        store_outcome(
+            &mut requests,
+            &request(1, &n.to_string()),
+            9 * REQUEST_RETENTION_MILLIS,
+            &success(),
+        );
     }
-    requests.record(&request(1, "new"), 5, &success());
-    assert!(requests.lookup(&request(1, "new")).is_some());
+    store_outcome(&mut requests, &request(1, "new"), 5, &success());
+    assert!(stored_outcome(&requests, &request(1, "new")).is_some());
     assert_eq!(requests.len, REQUESTS_MAX);
 }
 
@@ -102,7 +116,7 @@ fn written_rows_reproduce_evictions() {
     let (mut requests, mut restored) = (IdempotencyStore::default(), IdempotencyStore::default());
     for n in 0..40 {
         let (request, time) = (request(n % 7, &n.to_string()), n * REQUEST_RETENTION_MILLIS / 4);
-        for row in requests.record(&request, time, &success()) {
+        for row in store_outcome(&mut requests, &request, time, &success()) {
             restored.apply_row(&row.key, row.value.as_deref()).unwrap();
         }
     }

@@ -1,10 +1,12 @@
 //! Authorization rules and quotas for issuing and lifting quarantines.
 
-use super::{
-    NodeLocalState, QUARANTINE_MILLIS_MAX, Quarantine, QuarantineSubject, REASON_CHARS_MAX, Target,
-    target_kind,
+use super::{NodeLocalState, status::QuarantineSubject};
+use crate::{
+    Rejection, RejectionKind,
+    record::node_local::{
+        QUARANTINE_MILLIS_MAX, Quarantine, REASON_CHARS_MAX, Target, target_kind,
+    },
 };
-use crate::{Rejection, RejectionKind};
 
 /// Maximum number of active quarantines per issuer. To cover more targets, quarantine the whole
 /// account.
@@ -12,7 +14,7 @@ pub const ISSUER_MAX: usize = 100;
 /// Maximum number of stored quarantines written by one node. This bounds memory use on every node.
 pub const NODE_MAX: usize = 10_000;
 /// Maximum number of active quarantines per account. Operators are exempt.
-pub(super) const ACCOUNT_MAX: usize = 1_000;
+const ACCOUNT_MAX: usize = 1_000;
 /// The part of [`ACCOUNT_MAX`] that is reserved for the root user.
 const RESERVED_FOR_ROOT: usize = 100;
 /// The part of [`NODE_MAX`] that is reserved for operators.

@@ -1,15 +1,22 @@
 //! Combines node-local records with a Raft group's imports and lifts to determine which callers are
 //! currently denied.
 
-use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
+use tidegate_policy::PrincipalKind;
 use tidegate_replica::{NodeId, lattice::TwoPhaseSet};
 
-use super::{
-    CLOCK_SKEW_MAX_MILLIS, NODE_MAX, NodeLocalState, Quarantine, QuarantineSubject, ROOT_ENTITY,
-    SessionRevocation, is_revocation_obsolete, times::Timestamped,
+use super::{NodeLocalState, times::Timestamped};
+use crate::{
+    AccountState, CallerRef, ResolvedCaller,
+    record::node_local::{
+        CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, SessionRevocation, Target,
+        checkpoint::UNTRACKED_USE, target_kind,
+    },
 };
-use crate::{AccountState, command::ImportLocalRecords};
+
+/// The root user's entry in a lineage.
+const ROOT_IN_LINEAGE: &str = "root";
 
 /// A quarantine or session revocation that a node has written for an account.
 #[derive(Clone, Copy, Debug)]
@@ -115,15 +122,80 @@ pub fn is_session_revoked(
     before > 0 && issued < before.saturating_add(CLOCK_SKEW_MAX_MILLIS)
 }
 
-/// Returns the values that fit in one list's share of an import log entry.
-fn fit_in_entry<'a, T: prost::Message + Clone + 'a>(
-    values: impl Iterator<Item = &'a Arc<T>>,
-) -> Vec<T> {
-    let mut remaining: usize = 20 << 10;
-    let fits = |value: &&Arc<T>| {
-        remaining.checked_sub(value.encoded_len()).inspect(|left| remaining = *left).is_some()
-    };
-    values.filter(fits).map(|value| T::clone(value)).collect()
+/// A caller or principal to check against quarantines.
+#[derive(Clone, Copy, Debug)]
+pub struct QuarantineSubject<'a> {
+    pub account: u64,
+    pub is_root: bool,
+    /// Unique ID of the user or role, or empty for the root user.
+    pub entity: &'a str,
+    /// The access key that signed the request, or empty when checking a principal.
+    pub access_key: &'a str,
+    /// The principals and access keys that the session derives from.
+    pub lineage: &'a [String],
+}
+
+impl<'a> QuarantineSubject<'a> {
+    /// Creates a subject from a resolved caller.
+    pub fn from_caller(reference: &'a CallerRef, resolved: &'a ResolvedCaller) -> Self {
+        Self {
+            account: reference.account,
+            is_root: is_root(resolved),
+            entity: &resolved.principal.entity_id,
+            access_key: &reference.access_key,
+            lineage: &reference.lineage,
+        }
+    }
+
+    /// Creates a subject for a principal, independent of any credential.
+    pub fn from_principal(account: u64, resolved: &'a ResolvedCaller) -> Self {
+        let entity = &resolved.principal.entity_id;
+        Self { account, is_root: is_root(resolved), entity, access_key: "", lineage: &[] }
+    }
+
+    /// Returns the lineage of a session created by this subject.
+    pub fn child_lineage(&self) -> Vec<String> {
+        let own = if self.is_root { ROOT_IN_LINEAGE } else { self.entity };
+        let own = [own, self.access_key].map(str::to_owned);
+        let mut lineage: Vec<String> = self.lineage.iter().cloned().chain(own).collect();
+        lineage.sort();
+        lineage.dedup();
+        lineage
+    }
+
+    fn matches_id(&self, id: &str) -> bool {
+        self.entity == id || self.access_key == id || self.lineage.iter().any(|l| l == id)
+    }
+}
+
+fn is_root(resolved: &ResolvedCaller) -> bool {
+    resolved.principal.kind == PrincipalKind::Root
+}
+
+impl Target {
+    /// Returns `true` if `subject` is the target or a session derived from it.
+    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
+        match self.kind {
+            target_kind::ACCOUNT => true,
+            target_kind::ROOT_IN_LINEAGE => {
+                subject.is_root || subject.lineage.iter().any(|l| l == ROOT_IN_LINEAGE)
+            }
+            target_kind::PRINCIPAL | target_kind::ACCESS_KEY => {
+                !self.id.is_empty() && subject.matches_id(&self.id)
+            }
+            // A target kind from a newer build matches nothing.
+            _ => false,
+        }
+    }
+}
+
+impl Quarantine {
+    /// Returns `true` if the quarantine applies to `subject` while it is active.
+    pub fn covers(&self, subject: &QuarantineSubject<'_>) -> bool {
+        self.account == subject.account
+            && !(self.excludes_root && subject.is_root)
+            && self.target.as_ref().is_some_and(|t| t.covers(subject))
+    }
 }
 
 impl AccountState {
@@ -148,7 +220,7 @@ impl AccountState {
                     || self.role_ids.contains_key(entity)
             }
             None => {
-                id == super::UNTRACKED_USE
+                id == UNTRACKED_USE
                     || self.access_key(id).is_some()
                     || self.user_ids.contains_key(id)
                     || self.role_ids.contains_key(id)
@@ -169,55 +241,5 @@ impl AccountState {
     /// Returns the imported quarantine with this ID.
     pub fn imported_quarantine(&self, id: &str) -> Option<&Arc<Quarantine>> {
         self.imported.get(id)
-    }
-
-    /// Returns a command that imports this account's outstanding node-local records, at most
-    /// `limit` of each kind, or `None` if there are none.
-    pub fn pending_import(
-        &self,
-        local: &NodeLocalState,
-        now: u64,
-        limit: usize,
-        is_trusted: ClaimFilter<'_>,
-    ) -> Option<ImportLocalRecords> {
-        let number = self.id().as_u64();
-        let imported_by_writer = LazyCell::new(|| {
-            let mut by_writer = BTreeMap::<u64, usize>::new();
-            for imported in self.imported.values() {
-                *by_writer.entry(imported.node).or_default() += 1;
-            }
-            by_writer
-        });
-        let should_import = |q: &&Arc<Quarantine>| {
-            // Another writer's copy can extend a quarantine but cannot change its target.
-            let extends = |existing: &Arc<Quarantine>| {
-                existing.until < q.until
-                    && (&existing.target, existing.excludes_root) == (&q.target, q.excludes_root)
-            };
-            self.imported.get(q.id.as_str()).is_none_or(extends)
-                && q.is_active(now)
-                && !self.has_lifted(&q.id)
-                && imported_by_writer.get(&q.node).is_none_or(|count| *count < NODE_MAX)
-                && is_trusted(Claim::Quarantine(q))
-        };
-        let quarantines = local.quarantines_of(number).filter(should_import);
-        let mut quarantines = fit_in_entry(quarantines.take(limit));
-        quarantines.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
-        quarantines.dedup_by(|b, a| a.id == b.id);
-        let withdrawn = self.imported.values().filter(|q| !is_trusted(Claim::Imported(q)));
-        let withdrawn: Vec<_> = withdrawn.take(limit).map(|q| q.id.clone()).collect();
-        let revocations = local.revocations_of(number, now, is_trusted).filter(|v| {
-            let newer = self.revocations.get(v.role.as_str()).is_none_or(|existing| existing < *v);
-            newer && !is_revocation_obsolete(v.before, now)
-        });
-        let revocations = fit_in_entry(revocations.take(limit));
-        let has_changes =
-            !(quarantines.is_empty() && revocations.is_empty() && withdrawn.is_empty());
-        has_changes.then_some(ImportLocalRecords {
-            quarantines,
-            revocations,
-            withdrawn,
-            expiry_time: Some(now),
-        })
     }
 }

@@ -1,14 +1,20 @@
 //! Tests for the lattice laws, quarantine matching, and the rules for issuing and lifting
 //! quarantines.
 
-use std::sync::Arc;
-
 use proptest::prelude::*;
 use tidegate_base::AccountId;
-use tidegate_replica::{Dot, GroupId, NodeId, Origin, Record, Stamp, lattice::Lattice};
+use tidegate_replica::{Dot, GroupId, Stamp};
 
-use super::*;
-use crate::{AccountState, GroupState, Key, RejectionKind};
+use super::{
+    rules::{ISSUER_MAX, NODE_MAX, check_can_lift, check_can_quarantine, check_quota},
+    status::{QuarantineSubject, active_quarantines, find_quarantine, is_session_revoked},
+    *,
+};
+use crate::{
+    AccountState, GroupState, Key, RejectionKind,
+    command::ImportLocalRecords,
+    record::node_local::{Lift, QUARANTINE_MILLIS_MAX, Target, key::check_writer, target_kind},
+};
 
 const ACCOUNT: u64 = 123_456_789_012;
 const OPERATOR: u64 = 1;
@@ -37,7 +43,7 @@ fn quarantine(id: &str, target: Target, until: u64) -> Quarantine {
     }
 }
 
-fn write(key: &NodeLocalKey, value: &impl prost::Message, writer: Origin, sequence: u64) -> Record {
+fn write(key: &NodeLocalKey, value: &impl Message, writer: Origin, sequence: u64) -> Record {
     Record {
         key: key.encode(writer).unwrap(),
         value: Some(value.encode_to_vec().into()),
@@ -201,9 +207,9 @@ fn target_covers_its_credentials_and_derived_sessions() {
     }
 }
 
-fn account(records: &[(Key, Option<bytes::Bytes>)]) -> Arc<AccountState> {
+fn account(records: &[(Key, Option<Bytes>)]) -> Arc<AccountState> {
     let mut state = GroupState::new(GroupId(1));
-    let first = (Key::Account(ACCOUNT), Some(bytes::Bytes::new()));
+    let first = (Key::Account(ACCOUNT), Some(Bytes::new()));
     for (n, (key, value)) in [first].iter().chain(records).enumerate() {
         let revision = n as u64 + 1;
         let dot =
@@ -214,7 +220,7 @@ fn account(records: &[(Key, Option<bytes::Bytes>)]) -> Arc<AccountState> {
     Arc::clone(state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap())
 }
 
-fn value(message: &impl prost::Message) -> bytes::Bytes {
+fn value(message: &impl Message) -> Bytes {
     message.encode_to_vec().into()
 }
 
@@ -331,7 +337,10 @@ fn future_timestamp_does_not_mask_valid_one() {
         assert_eq!(local.revoked_before(ACCOUNT, "AROA", now, &|_| true), now);
         assert_eq!(local.usage(now).last_used(ACCOUNT, "AKIA").unwrap().minute, now / 60_000);
         assert_eq!(
-            account(&[]).pending_import(&local, now, 9, &|_| true).unwrap().revocations[0].before,
+            ImportLocalRecords::pending(&account(&[]), &local, now, 9, &|_| true)
+                .unwrap()
+                .revocations[0]
+                .before,
             now
         );
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use tidegate_replica::{NodeId, lattice::Lattice};
 
-use super::CLOCK_SKEW_MAX_MILLIS;
+use crate::record::node_local::CLOCK_SKEW_MAX_MILLIS;
 
 /// A value that is ordered by its timestamp.
 pub(super) trait Timestamped: Ord {
@@ -24,7 +24,7 @@ pub(super) trait Timestamped: Ord {
 
 /// A node and one of its slots. A node uses a further slot only while the earlier ones hold future
 /// timestamps, which would mask its valid ones.
-pub(super) type Writer = (NodeId, u8);
+type Writer = (NodeId, u8);
 
 /// The latest value of each writer, ordered by writer. Most cells have one or two.
 type Cell<T> = Vec<(Writer, Arc<T>)>;
@@ -60,7 +60,7 @@ impl<T: Timestamped> TimesByWriter<T> {
     }
 
     /// Returns a cell's latest trusted value that is not in the future.
-    pub(super) fn get(
+    pub(crate) fn get(
         &self,
         account: u64,
         name: &str,

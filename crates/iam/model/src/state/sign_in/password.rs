@@ -1,7 +1,9 @@
 //! Password requirements and expiry.
 
-use super::{PasswordPolicy, ResourceKind};
-use crate::{AccountState, sign_in::DAY_MILLIS};
+use crate::{
+    AccountState, ResourceKind,
+    record::{resource::PasswordPolicy, sign_in::DAY_MILLIS},
+};
 
 /// The most common passwords in lowercase, one per line. See `NOTICE` for the source.
 const COMMON_PASSWORDS: &str = include_str!("common-passwords.txt");

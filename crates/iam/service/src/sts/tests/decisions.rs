@@ -3,7 +3,6 @@
 use tidegate_model::{
     EntityKind, RequiredPermission, ResourceKind, TargetResource,
     command::Attach,
-    permissions::required_permissions,
     resource::{ChangeResource, InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
 use tidegate_policy::{Budget, Effect, Explanation, PolicyType};
@@ -296,7 +295,7 @@ fn decisions_agree_with_iam_enforcement() {
     for name in ["worker", "capped", "missing"] {
         required.push(RequiredPermission::new("iam:GetRole", TargetResource::role(&state, name)));
         let attach = Attach::new(EntityKind::Role, name.into(), READ_ONLY.into(), true);
-        required.extend(required_permissions(&Command::Attach(attach), &state));
+        required.extend(Command::Attach(attach).permissions(&state));
     }
     let mut allowed = 0;
     for caller in [fixture.ada(), fixture.as_root(), fixture.user("blue"), fixture.user("bounded")]

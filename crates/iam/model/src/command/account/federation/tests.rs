@@ -4,11 +4,16 @@ use tidegate_base::AccountId;
 
 use super::*;
 use crate::{
-    AccountState, CallerRef, Command,
-    apply::tests::{ACCOUNT, TRUST, World},
-    command::{ContextEntry, CreateRole, caller_kind},
-    federation::Federation,
-    record::Tag,
+    CallerRef, Command,
+    command::{
+        CreateRole,
+        tests::{ACCOUNT, TRUST, World},
+    },
+    record::{
+        Tag,
+        caller::{ContextEntry, caller_kind},
+        federation::Federation,
+    },
 };
 
 fn enable(id: &str) -> Command {

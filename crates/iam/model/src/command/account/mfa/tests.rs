@@ -1,14 +1,17 @@
 //! Tests for MFA devices, single-use codes and self-service password changes.
 
+use tidegate_base::AccountId;
+
 use super::*;
 use crate::{
-    CallerRef, Command, EntityKind, Rejection,
-    apply::tests::{ACCOUNT, World, create_user, root},
-    command::{CreateAccessKey, Delete, PutInline, UpdateUser, VersionedReply},
-    mfa::MFA_STEP_MILLIS,
-    resource::{ChangeResource, PasswordPolicy, ResourceChange},
+    CallerRef, Command, EntityKind,
+    command::{
+        ChangeResource, CreateAccessKey, Delete, PutInline, ResourceChange, UpdateAccessKey,
+        UpdateUser, VersionedReply,
+        tests::{ACCOUNT, World, create_user, root},
+    },
+    record::{caller::caller_kind, mfa::MFA_STEP_MILLIS, resource::PasswordPolicy},
 };
-use tidegate_base::AccountId;
 
 /// The TOTP time step at which these tests start.
 const STEP: u64 = 1_000;
@@ -186,7 +189,7 @@ fn assigned_device_blocks_deletion_and_follows_rename() {
     let mut world = world();
     world.root(enable("ada", STEP)).unwrap();
     assert_eq!(kind(world.root(delete_phone())), RejectionKind::DeleteConflict);
-    let key = crate::command::UpdateAccessKey {
+    let key = UpdateAccessKey {
         user: "ada".into(),
         id: "adaKEY".into(),
         delete: true,

@@ -1,68 +1,11 @@
-//! Reduces a command to what the client sent, so that a retry has the same fingerprint.
+//! Clears the generated values of each kind of resource, so that a retry has the same fingerprint.
 
-use super::sign_in;
 use crate::{
-    Command,
-    compliance::ControlOperation,
-    registered_resource::RegistrationChange,
-    resource::{ChangeResource, ResourceBody, ResourceChange, split_owned_name},
+    command::{ChangeResource, ResourceChange},
+    record::resource::{ResourceBody, credentials::split_owned_name},
 };
 
-impl Command {
-    /// Clears the values that the serving node generated or looked up.
-    pub(crate) fn clear_generated(&mut self) {
-        match self {
-            Self::CreateUser(c) => c.id.clear(),
-            Self::CreateGroup(c) => c.id.clear(),
-            Self::CreateRole(c) => {
-                c.id.clear();
-                c.principals.clear();
-            }
-            Self::UpdateRole(c) => c.principals.clear(),
-            Self::CreatePolicy(c) => c.id.clear(),
-            Self::ChangeControls(c) => {
-                if let Some(ControlOperation::CreateException(new)) = &mut c.change {
-                    new.id.clear();
-                }
-            }
-            Self::SetControlMinimum(c) => c.version = 0,
-            Self::InitAccount(c) => c.control_minimum = None,
-            Self::CreateAccessKey(c) => {
-                c.id.clear();
-                c.sealed_secret.clear();
-            }
-            Self::ChangeResource(c) => clear_resource(c),
-            Self::ChangeReview(c) => c.clear_generated(),
-            Self::CreateServiceLinkedRole(c) => c.id.clear(),
-            Self::DeleteServiceLinkedRole(c) => c.task.clear(),
-            // The serving node generates the keys and chooses the issuer URL.
-            Self::ChangeOutbound(c) => {
-                c.keys.clear();
-                c.issuer.clear();
-            }
-            Self::ChangePassword(c) => {
-                c.hash.clear();
-                c.old_hash.clear();
-            }
-            Self::ChangeSignIn(c) => sign_in::clear_generated(c),
-            Self::ChangeRegistration(c) => match &mut c.change {
-                Some(RegistrationChange::Claim(_)) => c.claim_id.clear(),
-                Some(RegistrationChange::MarkDeleted(claim_id)) => claim_id.clear(),
-                _ => {}
-            },
-            Self::ReserveAccount(c) => {
-                if let Some(placement) = c.placement.as_mut() {
-                    placement.root_key = None;
-                    placement.account = 0;
-                    placement.group = 0;
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-fn clear_resource(command: &mut ChangeResource) {
+pub(super) fn clear_resource(command: &mut ChangeResource) {
     let is_create = matches!(command.change, Some(ResourceChange::Create(_)));
     let Some(ResourceChange::Create(new) | ResourceChange::Update(new)) = &mut command.change
     else {
@@ -103,6 +46,7 @@ fn clear_resource(command: &mut ChangeResource) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Command;
     use crate::resource::{
         AccessReport, Resource, SamlProvider, ServiceCredential, SigningCertificate, SshPublicKey,
     };

@@ -2,13 +2,35 @@
 
 use tidegate_policy::catalog::ServiceDefinition;
 
-use super::{ApplyContext, ApplyResult, resources::kind_mismatch};
 use crate::{
-    Key, Rejection, Reply,
-    resource::{Resource, ResourceChange, ResourceKind, StoredDefinition},
+    Command, Key, Rejection, Reply, ResourceKind,
+    command::{
+        ChangeResource, ResourceChange,
+        account::{ApplyContext, ApplyResult, kind_mismatch},
+    },
+    record::resource::{Resource, ResourceBody, StoredDefinition},
 };
 
 const KIND: ResourceKind = ResourceKind::ServiceDefinition;
+
+impl StoredDefinition {
+    /// Returns the command that creates or replaces the definition of the service `prefix`.
+    pub fn put(prefix: &str, document: String) -> Command {
+        let body = Some(ResourceBody::ServiceDefinition(Self { document }));
+        let new = Resource { name: prefix.to_owned(), body, ..Resource::default() };
+        command(prefix, ResourceChange::Update(new))
+    }
+
+    /// Returns the command that deletes the definition of the service `prefix`.
+    pub fn delete(prefix: &str) -> Command {
+        command(prefix, ResourceChange::Delete(true))
+    }
+}
+
+fn command(prefix: &str, change: ResourceChange) -> Command {
+    let name = prefix.to_ascii_lowercase();
+    Command::ChangeResource(ChangeResource::new(ResourceKind::ServiceDefinition, name, change))
+}
 
 impl ApplyContext<'_> {
     pub(super) fn change_service_definition(

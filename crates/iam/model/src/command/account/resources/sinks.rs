@@ -2,20 +2,48 @@
 
 use core::cmp::Reverse;
 
-use super::{
-    ApplyContext, ApplyResult,
-    resources::{already_exists, kind_mismatch, no_such_resource},
-};
+use super::already_exists;
 use crate::{
-    Key, Rejection, Reply,
-    node_local::{Quarantine, QuarantineSubject},
-    resource::{
-        AuditSink, DELETED_SINKS_MAX, Resource, ResourceBody, ResourceChange, ResourceKind,
-        SinkDeletion, deleted_sink_name,
+    AccountState, Key, Rejection, Reply, ResourceKind,
+    command::{
+        ResourceChange,
+        account::{ApplyContext, ApplyResult, kind_mismatch},
     },
+    no_such_resource,
+    record::sign_in::sign_in_session_name,
+    record::{
+        node_local::Quarantine,
+        resource::{
+            Resource, ResourceBody,
+            sink::{AuditSink, DELETED_SINKS_MAX, SinkDeletion, deleted_sink_name},
+        },
+    },
+    state::node_local::status::QuarantineSubject,
 };
 
+/// Maximum length of the result of [`with_creators`].
+const CREATORS_MAX: usize = 256;
 const KIND: ResourceKind = ResourceKind::AuditSink;
+
+/// Extends a lineage, transitively, with the creators of the access keys and passwords in it.
+fn with_creators(account: &AccountState, mut creators: Vec<String>) -> Vec<String> {
+    let mut next = 0;
+    while let Some(entry) = creators.get(next) {
+        let key = account.access_key(entry).map(|key| &key.creators);
+        let user = sign_in_session_name(&creators).and(account.user_name(entry));
+        let password = user.and_then(|user| match user {
+            "" => account.sign_in_state(user).map(|root| &root.password_creators),
+            _ => account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators),
+        });
+        for creator in key.into_iter().chain(password).flatten() {
+            if creators.len() < CREATORS_MAX && !creators.contains(creator) {
+                creators.push(creator.clone());
+            }
+        }
+        next += 1;
+    }
+    creators
+}
 
 impl ApplyContext<'_> {
     pub(super) fn change_sink(&mut self, name: &str, change: &ResourceChange) -> ApplyResult {
@@ -49,7 +77,7 @@ impl ApplyContext<'_> {
 
     /// Suspends the sinks whose creators the `imported` quarantines cover, and resumes those that
     /// only the `released` ones suspend.
-    pub(super) fn update_sink_suspensions(&mut self, imported: &[&Quarantine], released: &[&str]) {
+    pub(crate) fn update_sink_suspensions(&mut self, imported: &[&Quarantine], released: &[&str]) {
         let account = self.account;
         for (stored, sink) in account.sinks() {
             let current = Some(&sink.suspended_by).filter(|id| !released.contains(&id.as_str()));
@@ -85,8 +113,7 @@ impl ApplyContext<'_> {
         let account = self.account;
         let found = account.sinks().find(|(stored, _)| stored.name.eq_ignore_ascii_case(name));
         let (stored, sink) = found.ok_or_else(|| no_such_resource(account, KIND, name))?;
-        let caller = self.caller.and_then(|caller| account.resolve(caller, self.time).ok());
-        let caller = caller.map(|resolved| resolved.principal.arn.to_string()).unwrap_or_default();
+        let caller = self.caller_arn();
         let sink =
             AuditSink { deletion: Some(SinkDeletion { time: self.time, caller }), ..sink.clone() };
         self.prune_deleted_sinks(DELETED_SINKS_MAX - 1);
@@ -118,6 +145,6 @@ impl ApplyContext<'_> {
     /// Returns the caller's lineage and, transitively, the creators of the access keys and
     /// passwords in it. They are resolved now, because those credentials can be deleted later.
     fn sink_creators(&self) -> Vec<String> {
-        self.account.with_creators(self.creators.clone())
+        with_creators(self.account, self.creators.clone())
     }
 }

@@ -1,18 +1,20 @@
 //! Tests for instance profiles, providers, aliases, password policies, login profiles, tags and
 //! group renames.
 
+use tidegate_base::AccountId;
+
 use super::*;
 use crate::{
-    AccountState, Command, EntityKind, ObjectKind,
-    apply::tests::{ACCOUNT, TRUST, World, create_user},
-    command::{Attach, CreateGroup, CreateRole, Delete, Membership, UpdateUser},
-    record::Tag,
-    resource::{
-        AccountAlias, ChangeTags, Instance, InstanceProfile, LoginProfile, OidcProvider,
-        PasswordPolicy, UpdateGroup,
+    Command, EntityKind, ObjectKind,
+    command::{
+        Attach, ChangeTags, CreateGroup, CreateRole, Delete, Membership, UpdateGroup, UpdateUser,
+        tests::{ACCOUNT, TRUST, World, create_user},
+    },
+    record::{
+        Tag,
+        resource::{Instance, InstanceProfile, LoginProfile, OidcProvider, PasswordPolicy},
     },
 };
-use tidegate_base::AccountId;
 
 fn change(name: &str, kind: ResourceKind, change: ResourceChange) -> Command {
     Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))
@@ -308,8 +310,7 @@ fn instance_role_must_trust_ec2() {
     world
         .root(change("profile", ResourceKind::InstanceProfile, ResourceChange::Add("Web".into())))
         .unwrap();
-    let required =
-        crate::permissions::required_permissions(&instance("profile", ""), &account(&world));
+    let required = instance("profile", "").permissions(&account(&world));
     let required: Vec<_> = required.iter().map(|n| (n.action(), n.resource())).collect();
     assert_eq!(
         required,
@@ -324,7 +325,7 @@ fn instance_role_must_trust_ec2() {
     world.root(instance("profile", "")).unwrap();
     assert!(rejection_for(&mut world, instance("", "web")).1.contains("already exists"));
     let deregister = || change(id, ResourceKind::Instance, ResourceChange::Delete(true));
-    let required = crate::permissions::required_permissions(&deregister(), &account(&world));
+    let required = deregister().permissions(&account(&world));
     assert_eq!(required[0].action(), "tidegate:DeregisterInstance");
     assert!(required[0].resource().contains(":eu-central-1:"), "{required:?}");
     world.root(deregister()).unwrap();

@@ -1,14 +1,12 @@
 //! Ownership rules and quotas for certificates, SSH keys and service-specific credentials. Also
 //! covers account properties and report retention.
 
+use super::already_exists;
 use crate::{
-    Key,
-    apply::{
-        ApplyContext, ApplyResult,
-        resources::{already_exists, kind_mismatch, no_such_resource},
-    },
-    rejection::{Rejection, RejectionKind},
-    resource::{Resource, ResourceBody, ResourceKind, owned_name, split_owned_name},
+    Key, Rejection, RejectionKind, ResourceKind,
+    command::account::{ApplyContext, ApplyResult, kind_mismatch},
+    no_such_resource,
+    record::resource::{Resource, ResourceBody, credentials::split_owned_name},
     validate,
 };
 
@@ -17,7 +15,7 @@ const PROPERTIES_MAX: usize = 100;
 
 /// Returns the body that results from applying the update `new` to `old`. Fields that the update
 /// does not specify are preserved.
-pub(super) fn updated_body(
+pub(super) fn updated_credential(
     old: &ResourceBody,
     new: &ResourceBody,
 ) -> Result<ResourceBody, Rejection> {
@@ -125,8 +123,7 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         match split_owned_name(name).0 {
             user if kind.is_user_owned() && !user.is_empty() => {
-                let found = self.account.user(user);
-                found.map(drop).ok_or_else(|| Rejection::no_such("user", user))
+                self.account.require_user(user).map(drop)
             }
             _ => Ok(()),
         }
@@ -173,34 +170,8 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Checks that a user has no certificates, SSH keys or service-specific credentials left before
-    /// deletion.
-    pub(super) fn check_no_credentials(&self, user: &str) -> Result<(), Rejection> {
-        let kinds = [
-            ResourceKind::SigningCertificate,
-            ResourceKind::SshPublicKey,
-            ResourceKind::ServiceCredential,
-        ];
-        if kinds.into_iter().any(|kind| self.account.owned_by(kind, user).next().is_some()) {
-            return Err(Rejection::conflict("must remove referenced objects first"));
-        }
-        Ok(())
-    }
-
-    /// Moves a renamed user's credentials to the new name. Both names must be lowercase.
-    pub(super) fn move_credentials(&mut self, from: &str, to: &str) {
-        for kind in ResourceKind::USER_OWNED {
-            for credential in self.account.owned_by(kind, from) {
-                let old = credential.value.name.to_ascii_lowercase();
-                let name = owned_name(to, split_owned_name(&credential.value.name).1);
-                self.changes.delete(Key::Resource(self.account_id, kind, old));
-                self.put_resource(kind, Resource { name, ..credential.value.clone() });
-            }
-        }
-    }
-
     /// Deletes the oldest resources of `kind` until the quota has room for one more.
-    pub(super) fn evict_oldest(&mut self, kind: ResourceKind) {
+    pub(crate) fn evict_oldest(&mut self, kind: ResourceKind) {
         let mut by_age: Vec<(u64, String)> = self
             .account
             .resources(kind)

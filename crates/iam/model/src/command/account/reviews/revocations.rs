@@ -2,13 +2,18 @@
 
 use crate::{
     AccountState, EntityKind, Key, Rejection, RejectionKind,
-    apply::{ApplyContext, service_linked::check_unprotected},
-    compliance::{
-        DisableCause, LockoutCheck,
-        reviews::{CUT_OFF_POLICY, CUT_OFF_POLICY_NAME, CUT_OFF_TRUST_POLICY, Entry, Review},
+    command::account::{ApplyContext, service_linked::check_unprotected},
+    record::{
+        DisableCause, InlinePolicy, Role, compliance::reviews::Review,
+        node_local::SessionRevocation,
     },
-    node_local::SessionRevocation,
-    record::{InlinePolicy, Role},
+    state::compliance::{
+        LockoutCheck,
+        reviews::{
+            Entry,
+            access::{CUT_OFF_POLICY, CUT_OFF_POLICY_NAME, CUT_OFF_TRUST_POLICY},
+        },
+    },
 };
 
 fn has_administrator_user(account: &AccountState, now: u64) -> bool {
@@ -32,7 +37,7 @@ impl ApplyContext<'_> {
         review: &Review,
         entries: &[Entry],
     ) -> Result<(), Rejection> {
-        let (account, signer) = (self.account, self.review_actor());
+        let (account, signer) = (self.account, self.caller_arn());
         for entry in entries {
             let Some(decision) = entry.current_decision().filter(|d| d.revoke) else { continue };
             let id = &entry.item.id;

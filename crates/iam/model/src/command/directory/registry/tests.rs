@@ -1,9 +1,14 @@
 //! Tests for claims, policies and quotas.
 
+use std::sync::Arc;
+
 use RegistrationChange::{Activate, Claim, Confirm, Release};
 
 use super::*;
-use crate::{Command, Envelope, command::CloseAccount, record::AccountPlacement};
+use crate::{
+    Command, DirectoryState, Envelope, RegisteredResource, command::CloseAccount,
+    record::AccountPlacement, state::directory::registry::Registry,
+};
 
 const BUCKET: &str = "arn:aws:s3:::photos";
 const ADA: u64 = 111_111_111_111;

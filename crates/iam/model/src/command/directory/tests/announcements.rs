@@ -1,6 +1,7 @@
 //! Tests for the capabilities that nodes announce.
 
 use super::*;
+use crate::command::AnnounceNode;
 
 fn announcement(node: u64) -> AnnounceNode {
     AnnounceNode { node, apply_version_max: 2, sealing_keys: vec![7], standby_proof: vec![1] }

@@ -1,10 +1,7 @@
 //! Tests for former voters and revoked nodes.
 
 use super::*;
-use crate::{
-    command::{CallerRef, ResetTime},
-    node_local::SESSION_MILLIS_MAX,
-};
+use crate::{command::ResetTime, state::node_local::SESSION_MILLIS_MAX};
 
 fn with_signing_keys() -> DirectoryState {
     let mut directory = bootstrapped();

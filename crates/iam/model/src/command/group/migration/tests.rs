@@ -4,11 +4,12 @@ use tidegate_replica::GroupId;
 
 use super::*;
 use crate::{
-    Command, RejectionKind,
-    apply::tests::{ACCOUNT, create_user},
-    command::{CallerRef, InitAccount, OutcomeResult, UpdateUser},
-    membership::MigratedRow,
-    record::AccessKey,
+    CallerRef,
+    command::{
+        InitAccount, OutcomeResult, UpdateUser,
+        tests::{ACCOUNT, create_user},
+    },
+    record::{AccessKey, caller::caller_kind},
 };
 
 /// A Raft group's state and every record that it has written.

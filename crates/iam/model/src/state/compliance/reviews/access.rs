@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use sha2::{Digest as _, Sha256};
 
-use super::records::{Access, IdentityKind};
 use crate::{
     AccountState, EntityKind, ResourceKind,
-    record::{Role, Tag, User},
-    resource::{ResourceBody, split_owned_name},
+    record::{
+        Role, Tag, User,
+        compliance::reviews::{Access, IdentityKind},
+        resource::{ResourceBody, credentials::split_owned_name},
+    },
 };
 
 /// The name of the inline policy that a revocation adds to a role.
@@ -22,13 +24,6 @@ pub(crate) const CUT_OFF_TRUST_POLICY: &str = concat!(
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Principal":{"AWS":"*"},"#,
     r#""Action":"sts:AssumeRole"}]}"#,
 );
-
-impl AccountState {
-    /// Returns `true` if `id` is a role that still has the trust policy that a revocation gave it.
-    pub(crate) fn is_revoked_role(&self, id: &str) -> bool {
-        self.reviewed_role(id).is_some_and(|role| role.trust_policy == CUT_OFF_TRUST_POLICY)
-    }
-}
 
 /// Limits of the summary. The fingerprint covers everything.
 const POLICIES_LISTED_MAX: usize = 50;

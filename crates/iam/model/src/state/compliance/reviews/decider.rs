@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{entries::Entry, records::Review};
+use super::Entry;
 use crate::{
     AccountState, CallerRef, ResolvedCaller,
-    node_local::{QuarantineSubject, ROOT_ENTITY},
+    record::{compliance::reviews::Review, node_local::ROOT_ENTITY},
+    state::node_local::status::QuarantineSubject,
 };
 
 /// A caller, together with everyone who may be acting through its credentials.

@@ -8,11 +8,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tidegate_base::{AccountId, UnixMillis};
 
-use super::{
-    access::to_hex,
-    entries::Entry,
-    records::{Change, Counts, Decision, IdentityKind, Review, Usage},
-};
+use super::{Entry, access::to_hex};
+use crate::record::compliance::reviews::{Change, Counts, Decision, IdentityKind, Review, Usage};
 
 fn time(millis: u64) -> String {
     UnixMillis(millis).to_string()

@@ -5,16 +5,18 @@ use tidegate_policy::{Context, Value};
 
 use super::*;
 use crate::{
-    AccountState, Command, EntityKind,
-    apply::tests::{ACCOUNT, TRUST, World, create_user},
+    AccountState, Command, EntityKind, Reply, TASKS_MAX,
     command::{
-        Attach, CreateRole, CreateServiceLinkedRole, Delete, DeleteServiceLinkedRole, PutBoundary,
-        PutInline, UpdateRole, UpdateUser,
+        Attach, ChangeResource, CreateRole, CreateServiceLinkedRole, Delete,
+        DeleteServiceLinkedRole, PutBoundary, PutInline, ResourceChange, UpdateRole, UpdateUser,
+        tests::{ACCOUNT, TRUST, World, create_user},
     },
-    record::Tag,
-    resource::{
-        AccessReport, AccountProperties, ChangeResource, ReportKind, ResourceChange,
-        ServerCertificate, ServiceCredential, SigningCertificate, SshPublicKey,
+    record::{
+        Tag,
+        resource::credentials::{
+            AccessReport, AccountProperties, ReportKind, RoleDeletion, ServerCertificate,
+            ServiceCredential, SigningCertificate, SshPublicKey,
+        },
     },
 };
 
@@ -190,15 +192,14 @@ fn bounds_reports_and_rejects_forged_tasks() {
         let body = AccessReport::new(ReportKind::Services, "arn".into());
         create(&format!("job{n:03}"), ResourceBody::AccessReport(body))
     };
-    for n in 0..crate::TASKS_MAX + 2 {
+    for n in 0..TASKS_MAX + 2 {
         world.root(report(n)).unwrap();
     }
     let kind = ResourceKind::AccessReport;
     let found = account(&world);
-    assert_eq!(found.resources(kind).count(), crate::TASKS_MAX);
+    assert_eq!(found.resources(kind).count(), TASKS_MAX);
     assert!(found.resource(kind, "job001").is_none() && found.resource(kind, "job002").is_some());
-    let forged =
-        create("task/x", ResourceBody::RoleDeletion(crate::resource::RoleDeletion::default()));
+    let forged = create("task/x", ResourceBody::RoleDeletion(RoleDeletion::default()));
     assert_eq!(rejection_kind(&mut world, forged), RejectionKind::AccessDenied);
     let erased = change("job002", kind, ResourceChange::Delete(true));
     assert_eq!(rejection_kind(&mut world, erased), RejectionKind::AccessDenied);
@@ -286,7 +287,7 @@ fn service_linked_role_is_unmodifiable() {
     assert_eq!(rejection_kind(&mut world, delete("ada".into())), RejectionKind::NoSuchEntity);
     let reply = world.root(delete(name())).unwrap().reply;
     let task = "task/aws-service-role/autoscaling.amazonaws.com/AWSServiceRoleForAutoScaling/t";
-    assert!(matches!(reply, Some(crate::Reply::Resource(r)) if r.name == task));
+    assert!(matches!(reply, Some(Reply::Resource(r)) if r.name == task));
     let found = account(&world);
     assert!(found.role(&name()).is_none());
     assert_eq!(found.attached(EntityKind::Role, &name()).count(), 0);
@@ -306,7 +307,7 @@ fn request_context_includes_resource_tags() {
     world.root(change("site", kind, ResourceChange::Create(certificate))).unwrap();
     let found = account(&world);
     let delete = change("site", kind, ResourceChange::Delete(true));
-    let [permission] = &crate::permissions::required_permissions(&delete, &found)[..] else {
+    let [permission] = &delete.permissions(&found)[..] else {
         panic!("expected exactly one required permission")
     };
     let context = permission.context(&Context::default().with("aws:SourceIp", "10.0.0.1"));

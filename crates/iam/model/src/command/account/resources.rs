@@ -1,20 +1,31 @@
 //! Commands for instance profiles, identity providers, account aliases, password policies and login
 //! profiles.
 
+mod fingerprint;
+mod permissions;
+mod service_definitions;
+mod sinks;
+mod user_credentials;
+
+use prost::{Message, Oneof};
+use tidegate_policy::{Context, TagKeyCase};
 use tidegate_replica::RegionName;
 
-use tidegate_policy::{Context, TagKeyCase};
-
+use self::{
+    fingerprint::clear_resource,
+    permissions::resource_permissions,
+    user_credentials::{check_properties, updated_credential},
+};
+use super::{Apply, ApplyContext, ApplyResult, kind_mismatch, service_linked::check_unprotected};
 use crate::{
-    AccountState, Key, Reply,
-    apply::{ApplyContext, ApplyResult, service_linked::check_unprotected, user_credentials},
-    mfa::{MfaDevice, hardware_serial},
-    record::Account,
-    rejection::{Rejection, RejectionKind},
-    resource::{
-        AccountAlias, ChangeResource, EC2, Resource, ResourceBody, ResourceChange, ResourceKind,
-        instance_entity_id, instance_role, split_owned_name, trusts_service,
+    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
+    command::content::Content,
+    record::{
+        Account,
+        mfa::{MfaDevice, hardware_serial},
+        resource::{AccountAlias, Resource, ResourceBody, credentials::split_owned_name},
     },
+    state::resources::{EC2, instance_entity_id, instance_role, trusts_service},
     validate,
 };
 
@@ -22,6 +33,49 @@ use crate::{
 const CLIENT_IDS_MAX: usize = 100;
 /// Maximum number of thumbprints per OIDC provider.
 const THUMBPRINTS_MAX: usize = 5;
+
+/// Creates, updates or deletes one resource.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ChangeResource {
+    #[prost(uint32, tag = "1")]
+    kind: u32,
+    /// Name of the resource.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The change to make.
+    #[prost(oneof = "ResourceChange", tags = "16, 17, 18, 19, 20")]
+    pub change: Option<ResourceChange>,
+}
+
+impl ChangeResource {
+    /// Creates the command.
+    pub fn new(kind: ResourceKind, name: String, change: ResourceChange) -> Self {
+        Self { kind: kind as u32, name, change: Some(change) }
+    }
+
+    /// Returns the kind, or `None` if this build does not know the encoded number.
+    pub fn kind(&self) -> Option<ResourceKind> {
+        ResourceKind::from_number(self.kind)
+    }
+}
+
+/// An operation on a resource.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum ResourceChange {
+    #[prost(message, tag = "16")]
+    Create(Resource),
+    /// Updates the fields that the body specifies and keeps the rest.
+    #[prost(message, tag = "17")]
+    Update(Resource),
+    #[prost(bool, tag = "18")]
+    Delete(bool),
+    /// Adds a role or client ID.
+    #[prost(string, tag = "19")]
+    Add(String),
+    /// Removes a role or client ID.
+    #[prost(string, tag = "20")]
+    Remove(String),
+}
 
 /// Returns AWS's `NoSuchEntity` error for a resource.
 pub fn no_such_resource(account: &AccountState, kind: ResourceKind, name: &str) -> Rejection {
@@ -74,10 +128,6 @@ pub(super) fn already_exists(kind: ResourceKind, name: &str) -> Rejection {
     Rejection::new(RejectionKind::EntityAlreadyExists, message)
 }
 
-pub(super) fn kind_mismatch() -> Rejection {
-    Rejection::invalid("The change is not valid for this resource type.")
-}
-
 fn check_lists(body: &ResourceBody) -> Result<(), Rejection> {
     let ResourceBody::OidcProvider(provider) = body else { return Ok(()) };
     if provider.client_ids.len() > CLIENT_IDS_MAX {
@@ -110,7 +160,7 @@ fn updated_body(old: &ResourceBody, new: &ResourceBody) -> Result<ResourceBody, 
         }
         (ResourceBody::SamlProvider(_), ResourceBody::SamlProvider(_))
         | (ResourceBody::PasswordPolicy(_), ResourceBody::PasswordPolicy(_)) => new.clone(),
-        (old, new) => user_credentials::updated_body(old, new)?,
+        (old, new) => updated_credential(old, new)?,
     })
 }
 
@@ -163,64 +213,114 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
     Err(Rejection::invalid(message))
 }
 
-impl ApplyContext<'_> {
-    pub(crate) fn change_resource(&mut self, c: &ChangeResource) -> ApplyResult {
-        let kind = c.kind().ok_or_else(kind_mismatch)?;
-        let change = c.change.as_ref().ok_or_else(kind_mismatch)?;
+impl Apply for ChangeResource {
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        resource_permissions(account, self).unwrap_or_default()
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let kind = self.kind().ok_or_else(kind_mismatch)?;
+        let change = self.change.as_ref().ok_or_else(kind_mismatch)?;
         if kind == ResourceKind::AuditSink {
-            return self.change_sink(&c.name, change);
+            return cx.change_sink(&self.name, change);
         }
         if kind == ResourceKind::ServiceDefinition {
-            return self.change_service_definition(&c.name, change);
+            return cx.change_service_definition(&self.name, change);
         }
         if let ResourceChange::Create(new) = change {
-            return self.create_resource(kind, &c.name, new);
+            return cx.create_resource(kind, &self.name, new);
         }
         // Account settings are created by their first update.
         if let ResourceChange::Update(new) = change
             && kind.is_setting()
-            && self.account.resource(kind, &c.name).is_none()
+            && cx.account.resource(kind, &self.name).is_none()
         {
-            return self.create_resource(kind, &c.name, new);
+            return cx.create_resource(kind, &self.name, new);
         }
         if let (ResourceKind::ServerCertificate, ResourceChange::Update(new)) = (kind, change) {
-            return self.rename_certificate(&c.name, new);
+            return cx.rename_certificate(&self.name, new);
         }
-        self.check_owner_exists(kind, &c.name)?;
+        cx.check_owner_exists(kind, &self.name)?;
         if let ResourceChange::Delete(_) = change {
-            return self.delete_resource(kind, &c.name);
+            return cx.delete_resource(kind, &self.name);
         }
-        let old = self
+        let old = cx
             .account
-            .resource(kind, &c.name)
-            .ok_or_else(|| no_such_resource(self.account, kind, &c.name))?;
+            .resource(kind, &self.name)
+            .ok_or_else(|| no_such_resource(cx.account, kind, &self.name))?;
         let mut resource = old.value.clone();
         let body = resource.body.as_mut().ok_or_else(kind_mismatch)?;
         match change {
             ResourceChange::Update(new) => {
                 *body = updated_body(body, new.body.as_ref().ok_or_else(kind_mismatch)?)?;
             }
-            ResourceChange::Add(item) => self.add(body, item)?,
-            ResourceChange::Remove(item) => remove(self.account, body, item, &c.name)?,
+            ResourceChange::Add(item) => cx.add(body, item)?,
+            ResourceChange::Remove(item) => remove(cx.account, body, item, &self.name)?,
             ResourceChange::Create(_) | ResourceChange::Delete(_) => return Err(kind_mismatch()),
         }
         if let ResourceChange::Update(new) = change {
-            self.set_timestamps(body, new.body.as_ref());
+            cx.set_timestamps(body, new.body.as_ref());
         }
         check_lists(body)?;
         // An update replaces the whole policy, and the evidence report shows since when it applies.
         if kind == ResourceKind::PasswordPolicy && resource.body != old.value.body {
-            resource.created = self.time;
+            resource.created = cx.time;
         }
         if matches!(
             change,
             ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret()
         ) {
-            resource.creators.clone_from(&self.creators);
+            resource.creators.clone_from(&cx.creators);
         }
-        Ok(self.put_resource(kind, resource))
+        Ok(cx.put_resource(kind, resource))
     }
 
+    fn clear_generated(&mut self) {
+        clear_resource(self);
+    }
+
+    fn content(&self) -> Content<'_> {
+        match &self.change {
+            Some(ResourceChange::Create(new)) => Content { tags: &new.tags, ..Content::default() },
+            _ => Content::default(),
+        }
+    }
+}
+
+/// Clears the fields of a new resource that only dedicated commands may set.
+fn clear_managed_fields(body: &mut ResourceBody) {
+    match body {
+        ResourceBody::LoginProfile(login) => login.previous.clear(),
+        ResourceBody::MfaDevice(device) => {
+            let sealed_seed = core::mem::take(&mut device.sealed_seed);
+            *device = MfaDevice { sealed_seed, ..MfaDevice::default() };
+        }
+        _ => {}
+    }
+}
+
+fn remove(
+    account: &AccountState,
+    body: &mut ResourceBody,
+    item: &str,
+    name: &str,
+) -> Result<(), Rejection> {
+    match body {
+        ResourceBody::InstanceProfile(profile) if profile.role.eq_ignore_ascii_case(item) => {
+            profile.role.clear();
+        }
+        ResourceBody::InstanceProfile(_) => {
+            account.require_role(item)?;
+            let message = format!("Role {item} in Instance Profile {name} cannot be found.");
+            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+        }
+        ResourceBody::OidcProvider(provider) => provider.client_ids.retain(|id| id != item),
+        _ => return Err(kind_mismatch()),
+    }
+    Ok(())
+}
+
+impl ApplyContext<'_> {
     /// Records the current time if `new` sets a password or `body` is a credential report.
     fn set_timestamps(&self, body: &mut ResourceBody, new: Option<&ResourceBody>) {
         if let ResourceBody::CredentialReport(report) = body {
@@ -232,12 +332,6 @@ impl ApplyContext<'_> {
         {
             login.changed = self.time;
         }
-    }
-
-    pub(super) fn put_resource(&mut self, kind: ResourceKind, resource: Resource) -> Reply {
-        let key = Key::Resource(self.account_id, kind, resource.name.to_ascii_lowercase());
-        self.changes.put(key, &resource);
-        Reply::Resource(resource)
     }
 
     fn create_resource(&mut self, kind: ResourceKind, name: &str, new: &Resource) -> ApplyResult {
@@ -253,12 +347,12 @@ impl ApplyContext<'_> {
             }
             ResourceKind::MfaDevice => check_device_name(name)?,
             ResourceKind::LoginProfile => {
-                self.account.user(name).ok_or_else(|| Rejection::no_such("user", name))?;
+                self.account.require_user(name)?;
             }
             ResourceKind::ServerCertificate => {
                 drop(validate::name("serverCertificateName", name, 128)?);
             }
-            ResourceKind::AccountProperties => user_credentials::check_properties(body)?,
+            ResourceKind::AccountProperties => check_properties(body)?,
             _ if kind.is_user_owned() => self.check_can_add_credential(kind, name, body)?,
             ResourceKind::Instance => check_instance(self.account, new)?,
             _ => {}
@@ -290,7 +384,8 @@ impl ApplyContext<'_> {
         let mut resource = Resource { path, created: self.time, creators, ..new.clone() };
         if let Some(ResourceBody::Instance(instance)) = resource.body.as_mut() {
             let entity = instance_entity_id(self.account, instance);
-            instance.entity_id = entity.unwrap_or_default().to_owned();
+            // An empty ID would bind the instance to any later role with the same name.
+            entity.ok_or_else(kind_mismatch)?.clone_into(&mut instance.entity_id);
         }
         if let Some(body) = resource.body.as_mut() {
             self.set_timestamps(body, Some(&body.clone()));
@@ -360,8 +455,7 @@ impl ApplyContext<'_> {
     fn add(&self, body: &mut ResourceBody, item: &str) -> Result<(), Rejection> {
         match body {
             ResourceBody::InstanceProfile(profile) => {
-                let role =
-                    self.account.role(item).ok_or_else(|| Rejection::no_such("role", item))?;
+                let role = self.account.require_role(item)?;
                 check_unprotected(&role.value)?;
                 if !profile.role.is_empty() {
                     return Err(Rejection::limit("InstanceSessionsPerInstanceProfile", 1));
@@ -378,70 +472,6 @@ impl ApplyContext<'_> {
         }
         Ok(())
     }
-
-    /// Checks that the role is not in any instance profile.
-    pub(crate) fn check_not_in_instance_profile(&self, role: &str) -> Result<(), Rejection> {
-        let has_role = |r: &Resource| {
-            matches!(
-                &r.body,
-                Some(ResourceBody::InstanceProfile(p)) if p.role == role
-            )
-        };
-        if self.account.resources(ResourceKind::InstanceProfile).any(|r| has_role(&r.value)) {
-            return Err(Rejection::conflict("must remove roles from instance profile first"));
-        }
-        Ok(())
-    }
-
-    /// Checks that the user has no login profile.
-    pub(crate) fn check_no_login(&self, user: &str) -> Result<(), Rejection> {
-        match self.account.resource(ResourceKind::LoginProfile, user) {
-            Some(_) => Err(Rejection::conflict("must delete login profile first")),
-            None => Ok(()),
-        }
-    }
-
-    /// Moves a renamed user's login profile to the new name.
-    pub(crate) fn move_login(&mut self, from: &str, to: &str, name: &str) {
-        let kind = ResourceKind::LoginProfile;
-        let Some(login) = self.account.resource(kind, from) else { return };
-        let moved = Resource { name: name.to_owned(), ..login.value.clone() };
-        self.changes.delete(Key::Resource(self.account_id, kind, from.to_owned()));
-        self.changes.put(Key::Resource(self.account_id, kind, to.to_owned()), &moved);
-    }
-}
-
-/// Clears the fields of a new resource that only dedicated commands may set.
-fn clear_managed_fields(body: &mut ResourceBody) {
-    match body {
-        ResourceBody::LoginProfile(login) => login.previous.clear(),
-        ResourceBody::MfaDevice(device) => {
-            let sealed_seed = core::mem::take(&mut device.sealed_seed);
-            *device = MfaDevice { sealed_seed, ..MfaDevice::default() };
-        }
-        _ => {}
-    }
-}
-
-fn remove(
-    account: &AccountState,
-    body: &mut ResourceBody,
-    item: &str,
-    name: &str,
-) -> Result<(), Rejection> {
-    match body {
-        ResourceBody::InstanceProfile(profile) if profile.role.eq_ignore_ascii_case(item) => {
-            profile.role.clear();
-        }
-        ResourceBody::InstanceProfile(_) => {
-            account.role(item).ok_or_else(|| Rejection::no_such("role", item))?;
-            let message = format!("Role {item} in Instance Profile {name} cannot be found.");
-            return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
-        }
-        ResourceBody::OidcProvider(provider) => provider.client_ids.retain(|id| id != item),
-        _ => return Err(kind_mismatch()),
-    }
-    Ok(())
 }
 
 #[cfg(test)]
