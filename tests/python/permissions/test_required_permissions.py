@@ -4,6 +4,7 @@
 """
 
 import os
+import re
 
 import pytest
 from botocore.loaders import Loader
@@ -66,6 +67,15 @@ def test_table_rows_match_existing_operations():
 
 def test_parameters_are_defined_only_for_existing_operations(matrix):
     assert matrix.factories.keys() <= OPERATIONS
+
+
+def test_only_listed_operations_lack_valid_parameters():
+    invalid = re.compile("-> (ValidationError|VALIDATION_ERROR)$")
+    assert {operation for operation, row in golden_rows().items() if invalid.search(row)} == {
+        "AuditService/CreateSink",
+        "MembershipService/RecoverCluster",
+        "MembershipService/TransferLeader",
+    }
 
 
 def test_only_listed_operations_require_no_permission():
