@@ -1,9 +1,9 @@
-//! Checks that the generated code in `crates/sdk/proto` matches `proto/`. With `cargo xtask generate`,
-//! writes the code instead.
+//! Checks that the generated code in `crates/sdk/proto` matches `proto/`. With `cargo xtask
+//! generate`, writes the code instead.
 //!
 //! The code is checked in so that building Tidegate does not build a protobuf compiler. This test
-//! belongs to `xtask`, not `crates/sdk/proto`, because it must run even when the generated code does
-//! not compile.
+//! belongs to `xtask`, not `crates/sdk/proto`, because it must run even when the generated code
+//! does not compile.
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 

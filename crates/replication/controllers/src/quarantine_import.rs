@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
-use tidegate_model::{Command, Envelope};
+use tidegate_model::{Command, Envelope, command::ImportLocalRecords};
 use tidegate_service::claim_validator;
 
 use crate::{
@@ -57,8 +57,9 @@ fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
     let now = cluster.platform.wall().0;
     let import = |number: u64| {
         let (_, state) = cluster.led_account(&view, number)?;
+        let is_trusted = claim_validator(&view, state);
         let mut missing =
-            state.pending_import(&view.region, now, BATCH_SIZE, &claim_validator(&view, state))?;
+            ImportLocalRecords::pending(state, &view.region, now, BATCH_SIZE, &is_trusted)?;
         // If the store cannot be read, nothing expires.
         missing.expiry_time = Some(cluster.local_log().expiry_time().unwrap_or_default());
         Some(system_envelope(number, Command::ImportLocalRecords(missing)))

@@ -91,9 +91,7 @@ pub async fn before_stop(cluster: &Cluster) {
     let is_leader = || cluster.groups().iter().any(Group::is_leading);
     let all = async {
         // A successor may lag behind, and leadership may return in the meantime.
-        while is_leader()
-            && cluster.groups().iter().any(|group| group.status().voters.len() > 1)
-        {
+        while is_leader() && cluster.groups().iter().any(|group| group.status().voters.len() > 1) {
             let Some(status) = cluster.gossip().status().await else { return };
             transfer_all(cluster, &cluster.views.load(), &status).await;
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;

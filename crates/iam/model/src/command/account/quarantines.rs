@@ -1,0 +1,224 @@
+//! Imports node-local quarantines and session revocations into the account's Raft log, and lifts
+//! quarantines.
+
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
+
+use super::{Apply, ApplyContext, ApplyResult};
+use crate::{
+    AccountState, Key, Rejection, Reply, RequiredPermission, TargetResource,
+    record::node_local::{Lift, QUARANTINE_MILLIS_MAX, Quarantine, SessionRevocation},
+    state::node_local::{
+        NodeLocalState, is_quarantine_obsolete, is_revocation_obsolete,
+        rules::{LIFTS_PER_COMMAND_MAX, NODE_MAX, check_quarantine},
+        status::{Claim, ClaimFilter},
+    },
+};
+
+impl Apply for ImportLocalRecords {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        Vec::new()
+    }
+
+    /// Imports the node-local records that the leader has received. Skips records that are already
+    /// imported, lifted, expired or invalid.
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let time = cx.time.min(self.expiry_time.unwrap_or(u64::MAX));
+        let (mut imported, mut withdrawn) = (Vec::new(), Vec::new());
+        for quarantine in &self.quarantines {
+            let id = quarantine.id.as_str();
+            let is_valid =
+                check_quarantine(quarantine).is_ok() && quarantine.account == cx.account_id;
+            let is_newer = cx.account.imported.get(id).is_none_or(|q| **q < *quarantine);
+            let is_expired = is_quarantine_obsolete(quarantine.until, time);
+            if is_valid && is_newer && !is_expired && !cx.account.lifted.contains_key(id) {
+                cx.changes.put(Key::ImportedQuarantine(cx.account_id, id.to_owned()), quarantine);
+                imported.push(quarantine);
+            }
+        }
+        for id in &self.withdrawn {
+            if cx.account.has_imported(id) && !self.quarantines.iter().any(|q| q.id == *id) {
+                cx.changes.delete(Key::ImportedQuarantine(cx.account_id, id.clone()));
+                withdrawn.push(id.as_str());
+            }
+        }
+        cx.update_sink_suspensions(&imported, &withdrawn);
+        for revocation in &self.revocations {
+            let is_newer = cx
+                .account
+                .revocations
+                .get(revocation.role.as_str())
+                .is_none_or(|v| **v < *revocation);
+            if is_newer && !revocation.role.is_empty() && !cx.can_forget(revocation) {
+                cx.changes.put(
+                    Key::SessionRevocation(cx.account_id, revocation.role.clone()),
+                    revocation,
+                );
+            }
+        }
+        cx.delete_expired(time);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl Apply for LiftQuarantine {
+    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
+        self.quarantines.iter().map(lift_permission).collect()
+    }
+
+    /// Lifts quarantines by ID, so that one created after the caller's read is not affected.
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        if !(1..=LIFTS_PER_COMMAND_MAX).contains(&self.quarantines.len()) {
+            return Err(Rejection::invalid(format!(
+                "A request must lift between 1 and {LIFTS_PER_COMMAND_MAX} quarantines."
+            )));
+        }
+        for quarantine in &self.quarantines {
+            check_quarantine(quarantine)?;
+            if quarantine.account != cx.account_id {
+                return Err(Rejection::invalid(format!(
+                    "The quarantine {} belongs to another account.",
+                    quarantine.id
+                )));
+            }
+            if cx.account.lifted.contains_key(quarantine.id.as_str()) {
+                continue;
+            }
+            let id = quarantine.id.clone();
+            // Cap the expiry at the latest that a node could have set. Otherwise the lift record
+            // could be kept forever.
+            let until = quarantine.until.min(cx.time.saturating_add(2 * QUARANTINE_MILLIS_MAX));
+            let lift = Lift { until, time: cx.time, access_key: cx.access_key.to_owned() };
+            cx.changes.put(Key::Lift(cx.account_id, id.clone()), &lift);
+            if cx.account.imported.contains_key(id.as_str()) {
+                cx.changes.delete(Key::ImportedQuarantine(cx.account_id, id));
+            }
+        }
+        let lifted: Vec<&str> = self.quarantines.iter().map(|q| q.id.as_str()).collect();
+        cx.update_sink_suspensions(&[], &lifted);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+messages! {
+    /// Imports node-local records into an account's Raft log. Only the cluster itself can propose
+    /// this.
+    ImportLocalRecords {
+        /// Quarantines to import.
+        quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
+        /// Session revocations to import.
+        revocations: Vec<SessionRevocation> = (message, repeated, tag = "2");
+        /// IDs of imported quarantines to remove because the nodes that wrote them were revoked.
+        withdrawn: Vec<String> = (string, repeated, tag = "3");
+        /// The latest time by which quarantines and lifts expire, in milliseconds since the Unix
+        /// epoch. The Raft group's time may be ahead.
+        expiry_time: Option<u64> = (uint64, optional, tag = "4");
+    }
+
+    /// Lifts quarantines.
+    LiftQuarantine {
+        /// The quarantines to lift, as the caller read them.
+        quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
+        /// `true` if the caller is a cluster operator. The proposing leader determines this from
+        /// the directory.
+        by_operator: bool = (bool, tag = "2");
+    }
+}
+
+fn lift_permission(quarantine: &Quarantine) -> RequiredPermission {
+    let arn = quarantine.target.as_ref().map(|t| t.arn.as_str()).unwrap_or_default();
+    RequiredPermission::new("tidegate:LiftQuarantine", TargetResource::from_trusted_arn(arn))
+}
+
+/// Returns the values that fit in one list's share of an import log entry.
+fn fit_in_entry<'a, T: prost::Message + Clone + 'a>(
+    values: impl Iterator<Item = &'a Arc<T>>,
+) -> Vec<T> {
+    let mut remaining: usize = 20 << 10;
+    let fits = |value: &&Arc<T>| {
+        remaining.checked_sub(value.encoded_len()).inspect(|left| remaining = *left).is_some()
+    };
+    values.filter(fits).map(|value| T::clone(value)).collect()
+}
+
+impl ImportLocalRecords {
+    /// Returns a command that imports an account's outstanding node-local records, at most
+    /// `limit` of each kind, or `None` if there are none.
+    pub fn pending(
+        account: &AccountState,
+        local: &NodeLocalState,
+        now: u64,
+        limit: usize,
+        is_trusted: ClaimFilter<'_>,
+    ) -> Option<Self> {
+        let number = account.id().as_u64();
+        let imported_by_writer = LazyCell::new(|| {
+            let mut by_writer = BTreeMap::<u64, usize>::new();
+            for imported in account.imported.values() {
+                *by_writer.entry(imported.node).or_default() += 1;
+            }
+            by_writer
+        });
+        let should_import = |q: &&Arc<Quarantine>| {
+            // Another writer's copy can extend a quarantine but cannot change its target.
+            let extends = |existing: &Arc<Quarantine>| {
+                existing.until < q.until
+                    && (&existing.target, existing.excludes_root) == (&q.target, q.excludes_root)
+            };
+            account.imported.get(q.id.as_str()).is_none_or(extends)
+                && q.is_active(now)
+                && !account.has_lifted(&q.id)
+                && imported_by_writer.get(&q.node).is_none_or(|count| *count < NODE_MAX)
+                && is_trusted(Claim::Quarantine(q))
+        };
+        let quarantines = local.quarantines_of(number).filter(should_import);
+        let mut quarantines = fit_in_entry(quarantines.take(limit));
+        quarantines.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
+        quarantines.dedup_by(|b, a| a.id == b.id);
+        let withdrawn = account.imported.values().filter(|q| !is_trusted(Claim::Imported(q)));
+        let withdrawn: Vec<_> = withdrawn.take(limit).map(|q| q.id.clone()).collect();
+        let revocations = local.revocations_of(number, now, is_trusted).filter(|v| {
+            let newer =
+                account.revocations.get(v.role.as_str()).is_none_or(|existing| existing < *v);
+            newer && !is_revocation_obsolete(v.before, now)
+        });
+        let revocations = fit_in_entry(revocations.take(limit));
+        let has_changes =
+            !(quarantines.is_empty() && revocations.is_empty() && withdrawn.is_empty());
+        has_changes.then_some(Self { quarantines, revocations, withdrawn, expiry_time: Some(now) })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// A revocation is kept as long as its role, because the Raft group's time may be ahead, and
+    /// the revoked sessions would be valid again after a reset.
+    fn can_forget(&self, revocation: &SessionRevocation) -> bool {
+        !self.account.has_role(&revocation.role)
+            && is_revocation_obsolete(revocation.before, self.time)
+    }
+
+    fn delete_expired(&mut self, time: u64) {
+        let (account, number) = (self.account, self.account_id);
+        let tombstones = |keys: Vec<Key>| keys.into_iter().map(|key| (key, None));
+        let lifted = account.lifted.iter().filter(|(_, l)| is_quarantine_obsolete(l.until, time));
+        let lifted = lifted.map(|(id, _)| Key::Lift(number, id.to_string())).collect();
+        let imported =
+            account.imported.iter().filter(|(_, q)| is_quarantine_obsolete(q.until, time));
+        let imported =
+            imported.map(|(id, _)| Key::ImportedQuarantine(number, id.to_string())).collect();
+        let revocations = account.revocations.iter().filter(|(_, v)| self.can_forget(v));
+        let revocations =
+            revocations.map(|(role, _)| Key::SessionRevocation(number, role.to_string())).collect();
+        let writes = &mut self.changes.writes;
+        for (key, value) in
+            tombstones(lifted).chain(tombstones(imported)).chain(tombstones(revocations))
+        {
+            if !writes.iter().any(|(other, _)| *other == key) {
+                writes.push((key, value));
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The command that recovers Raft groups after their voters are lost. Each one continues in a new
+//! generation that records where the old one ended.
+//!
+//! Before the command is proposed, every reachable node has the old generation's records up to that
+//! index and has durably promised to reject later ones. The same command evicts the unreachable
+//! nodes, so any later records that they have are discarded.
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+
+use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
+use crate::{
+    Key, Rejection, Reply,
+    command::account::ApplyResult,
+    record::{DepartedNode, Node, Placement, node_state},
+};
+
+impl ApplyToDirectory for RecoverGroups {
+    /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let region = cx.voter_region(&self.voters, &self.lost)?;
+        for recovered_placement in &self.groups {
+            if let Some(placement) = cx.recovered_placement(recovered_placement, self, &region)? {
+                cx.changes.put(Key::Placement(recovered_placement.group), &placement);
+            }
+        }
+        let recovering: BTreeSet<u32> = self.groups.iter().map(|g| g.group).collect();
+        for lost in &self.lost {
+            let other_group = cx.directory.placements.values().find(|p| {
+                !recovering.contains(&p.group) && p.members().any(|member| member == *lost)
+            });
+            if let Some(placement) = other_group {
+                return Err(Rejection::invalid(format!(
+                    "n{lost} is also a voter in g{}, which is not being recovered. Change the \
+                     voters of that Raft group first.",
+                    placement.group
+                )));
+            }
+            // On a retry, the node has already been evicted.
+            let Some(node) = cx.directory.node(*lost) else { continue };
+            let node = Node { state: node_state::ACTIVE, ..node.clone() };
+            let departure =
+                DepartedNode { node: Some(node), removed_at: cx.time, can_rejoin: true };
+            cx.changes.delete(Key::Node(*lost));
+            cx.changes.put(Key::Departed(*lost), &departure);
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+/// A Raft group that continues in a new generation.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct RecoveredGroup {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    /// The generation that ended.
+    #[prost(uint32, tag = "2")]
+    pub generation: u32,
+    /// Index of that generation's last log entry. The new generation's indexes continue after it.
+    #[prost(uint64, tag = "3")]
+    pub base: u64,
+    /// The node that bootstrapped the new generation as its only voter.
+    #[prost(uint64, tag = "4")]
+    pub seed: u64,
+}
+
+messages! {
+    /// Recovers Raft groups whose voters are lost.
+    RecoverGroups {
+        groups: Vec<RecoveredGroup> = (message, repeated, tag = "1");
+        /// The new voters. They must all be in one region, which becomes the home region.
+        voters: Vec<u64> = (uint64, repeated, tag = "2");
+        /// Unreachable nodes. They are evicted and must resync when they rejoin.
+        lost: Vec<u64> = (uint64, repeated, tag = "3");
+    }
+}
+
+impl DirectoryContext<'_> {
+    /// Validates the new voters and returns their region.
+    fn voter_region(&self, voters: &[u64], lost: &[u64]) -> Result<String, Rejection> {
+        let distinct = check_voters(voters)?;
+        let mut regions = BTreeSet::new();
+        for voter in &distinct {
+            let node = self.directory.node(*voter).filter(|n| n.state == node_state::ACTIVE);
+            let node = node.filter(|_| !lost.contains(voter));
+            let node =
+                node.ok_or_else(|| Rejection::invalid(format!("n{voter} is not an active node.")))?;
+            regions.insert(node.region.clone());
+        }
+        match (regions.pop_first(), regions.is_empty()) {
+            (Some(region), true) => Ok(region),
+            _ => Err(Rejection::invalid("All voters of a Raft group must be in the same region.")),
+        }
+    }
+
+    /// Returns the Raft group's placement in its new generation, or `None` if this command has
+    /// already been applied.
+    fn recovered_placement(
+        &self,
+        recovered_placement: &RecoveredGroup,
+        c: &RecoverGroups,
+        region: &str,
+    ) -> Result<Option<Placement>, Rejection> {
+        let RecoveredGroup { group, generation, base, seed } = *recovered_placement;
+        let placement = self.directory.require_group(group)?;
+        if placement.generation() == generation.saturating_add(1)
+            && placement.generation_ends.last() == Some(&base)
+        {
+            return Ok(None);
+        }
+        if placement.generation() != generation {
+            return Err(Rejection::invalid(format!(
+                "g{group} is in generation {}, but the request recovers generation {generation}.",
+                placement.generation()
+            )));
+        }
+        if placement.generation_ends.last().is_some_and(|before| base < *before) {
+            return Err(Rejection::invalid(format!(
+                "The recovery point of g{group} is before the start of its current generation."
+            )));
+        }
+        if self.directory.node(seed).is_none() || c.lost.contains(&seed) {
+            return Err(Rejection::no_such("node", &format!("n{seed}")));
+        }
+        let mut ended = placement.generation_ends.clone();
+        ended.push(base);
+        Ok(Some(Placement {
+            region: region.to_owned(),
+            voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
+            leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
+            changes: placement.changes + 1,
+            former_voters: updated_former_voters(
+                &placement.former_voters,
+                placement.members(),
+                self.time,
+            ),
+            generation_ends: ended,
+            ..placement.clone()
+        }))
+    }
+}

@@ -1,0 +1,268 @@
+//! The registry of resources behind a gateway. ADR 30 describes the protocol for claims.
+
+use prost::{Message, Oneof};
+use tidegate_policy::{ActionBlock, PolicyKind, ResourceBlock};
+
+use super::{ApplyToDirectory, DirectoryContext};
+use crate::{
+    Key, Rejection, RejectionKind, Reply,
+    command::account::ApplyResult,
+    record::registered_resource::{
+        ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX, Registration,
+        ResourcePolicy, arn::ResourceArn,
+    },
+    validate,
+};
+
+impl ApplyToDirectory for ChangeRegistration {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let arn = ResourceArn::parse(&self.arn)?;
+        let key = Key::Registration(arn.key().to_owned());
+        let current = cx.directory.registry.all.get(arn.key()).map(|resource| resource.record());
+        let claimed = |at_least| require_claim(current, self, at_least);
+        let mut record = match &self.change {
+            Some(RegistrationChange::Claim(false)) => {
+                let record = cx.claim(&arn, current, self)?;
+                if record.state() == ClaimState::Active {
+                    let message = format!("The account already owns the resource {}.", self.arn);
+                    return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
+                }
+                record
+            }
+            Some(RegistrationChange::Claim(true)) => {
+                advance(cx.claim(&arn, current, self)?, ClaimState::Active)
+            }
+            Some(RegistrationChange::Confirm(_)) => {
+                advance(claimed(ClaimState::Pending)?, ClaimState::Creating)
+            }
+            Some(RegistrationChange::Activate(_)) => {
+                advance(claimed(ClaimState::Creating)?, ClaimState::Active)
+            }
+            Some(RegistrationChange::Release(only_if_pending)) => {
+                let state = claimed(ClaimState::Pending)?.state();
+                if *only_if_pending && state != ClaimState::Pending {
+                    return Err(wrong_state(&self.arn, "is no longer pending"));
+                }
+                cx.changes.delete(key);
+                return Ok(Reply::Done(true));
+            }
+            Some(RegistrationChange::MarkDeleted(claim_id)) => {
+                claimed(ClaimState::Pending)?;
+                let claim_id = claim_id.clone();
+                Registration { claim_id, is_deleted: true, ..new_claim(cx.time, &arn, self) }
+            }
+            Some(RegistrationChange::Policy(policy)) => {
+                cx.with_policy(claimed(ClaimState::Active)?, &arn, policy)?
+            }
+            Some(RegistrationChange::PublicAccessBlock(block)) => {
+                if !arn.is_bucket() {
+                    return Err(Rejection::invalid("Block Public Access applies only to buckets."));
+                }
+                Registration { public_access_block: Some(*block), ..claimed(ClaimState::Active)? }
+            }
+            Some(RegistrationChange::RemovePublicAccessBlock(_)) => {
+                Registration { public_access_block: None, ..claimed(ClaimState::Active)? }
+            }
+            None => return Err(Rejection::invalid("The change is missing.")),
+        };
+        cx.changes.put(key, &record);
+        // The reply is kept in an idempotency record, which must stay small.
+        if let Some(policy) = &mut record.policy {
+            policy.document = String::new();
+        }
+        Ok(Reply::Registration(record))
+    }
+
+    fn clear_generated(&mut self) {
+        match &mut self.change {
+            Some(RegistrationChange::Claim(_)) => self.claim_id.clear(),
+            Some(RegistrationChange::MarkDeleted(claim_id)) => claim_id.clear(),
+            _ => {}
+        }
+    }
+}
+
+fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Registration {
+    Registration {
+        arn: c.arn.clone(),
+        owner: c.owner,
+        claim_id: c.claim_id.clone(),
+        state: ClaimState::Pending.into(),
+        created: time,
+        policy: None,
+        public_access_block: arn.is_bucket().then_some(PublicAccessBlock::ALL),
+        is_deleted: false,
+    }
+}
+
+/// Returns the registration that `c` refers to, if it has reached the state `at_least`.
+fn require_claim(
+    current: Option<&Registration>,
+    c: &ChangeRegistration,
+    at_least: ClaimState,
+) -> Result<Registration, Rejection> {
+    let is_same =
+        |r: &&Registration| r.arn == c.arn && r.owner == c.owner && r.claim_id == c.claim_id;
+    let record = current.filter(is_same).ok_or_else(|| {
+        let message = format!("The resource {} has no claim with this ID and owner.", c.arn);
+        Rejection::new(RejectionKind::NoSuchEntity, message)
+    })?;
+    if record.state() < at_least {
+        let is_pending = record.state() == ClaimState::Pending;
+        return Err(wrong_state(
+            &c.arn,
+            if is_pending { "is pending" } else { "is being created" },
+        ));
+    }
+    Ok(record.clone())
+}
+
+fn advance(record: Registration, state: ClaimState) -> Registration {
+    Registration { state: record.state().max(state).into(), is_deleted: false, ..record }
+}
+
+fn wrong_state(arn: &str, problem: &str) -> Rejection {
+    Rejection::new(RejectionKind::ConcurrentModification, format!("The resource {arn} {problem}."))
+}
+
+/// Creates, changes or removes a [`Registration`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ChangeRegistration {
+    #[prost(string, tag = "1")]
+    pub arn: String,
+    /// The owner's account ID.
+    #[prost(uint64, tag = "2")]
+    pub owner: u64,
+    /// The ID of the claim to change or, for [`RegistrationChange::Claim`], of the new claim.
+    #[prost(string, tag = "3")]
+    pub claim_id: String,
+    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    pub change: Option<RegistrationChange>,
+}
+
+/// The change that a [`ChangeRegistration`] makes.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum RegistrationChange {
+    /// Registers the resource: as active if `true` (adoption), and otherwise as pending.
+    #[prost(bool, tag = "4")]
+    Claim(bool),
+    /// Moves a pending claim to [`ClaimState::Creating`]. The value is ignored.
+    #[prost(bool, tag = "5")]
+    Confirm(bool),
+    /// Moves a confirmed claim to [`ClaimState::Active`]. The value is ignored.
+    #[prost(bool, tag = "6")]
+    Activate(bool),
+    /// Removes the registration. If `true`, it must be pending.
+    #[prost(bool, tag = "7")]
+    Release(bool),
+    /// Sets the policy, or removes it if the document is empty.
+    #[prost(message, tag = "8")]
+    Policy(ResourcePolicy),
+    /// Replaces a bucket's Block Public Access settings.
+    #[prost(message, tag = "9")]
+    PublicAccessBlock(PublicAccessBlock),
+    /// Removes a bucket's Block Public Access settings. The value is ignored.
+    #[prost(bool, tag = "10")]
+    RemovePublicAccessBlock(bool),
+    /// Replaces the registration with a pending claim that has this ID and is marked as deleted.
+    #[prost(string, tag = "11")]
+    MarkDeleted(String),
+}
+
+/// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.
+///
+/// # Errors
+///
+/// `MalformedPolicyDocument`, with S3's messages.
+pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Rejection> {
+    let malformed = |message: &str| Rejection::new(RejectionKind::MalformedPolicyDocument, message);
+    let max = arn.policy_size_max();
+    let document = validate::document(text, PolicyKind::Resource, max, || {
+        malformed(&format!(
+            "Normalized policy document exceeds the maximum allowed size of {max} bytes"
+        ))
+    })?;
+    let is_in_scope = |pattern: &str| arn.contains(pattern) || (pattern == "*" && !arn.is_bucket());
+    let is_of_service = |action: &str| {
+        let prefix = action.split_once(':').map(|(prefix, _)| prefix);
+        prefix.is_none_or(|prefix| prefix.eq_ignore_ascii_case(arn.service()))
+    };
+    for statement in document.statements() {
+        let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
+        if !actions.iter().map(|action| &**action).all(is_of_service) {
+            return Err(malformed("Policy has invalid action"));
+        }
+        match &statement.resources {
+            ResourceBlock::Resource(patterns) | ResourceBlock::NotResource(patterns) => {
+                if !patterns.iter().map(|pattern| &**pattern).all(is_in_scope) {
+                    return Err(malformed("Policy has invalid resource"));
+                }
+            }
+            ResourceBlock::None if arn.is_bucket() => {
+                return Err(malformed("Missing required field Resource"));
+            }
+            ResourceBlock::None => {}
+        }
+    }
+    Ok(())
+}
+
+impl DirectoryContext<'_> {
+    /// Returns the owner's existing registration, or a new pending one.
+    fn claim(
+        &self,
+        arn: &ResourceArn<'_>,
+        current: Option<&Registration>,
+        c: &ChangeRegistration,
+    ) -> Result<Registration, Rejection> {
+        let account = self.directory.accounts.get(&c.owner).filter(|a| a.active && !a.closing);
+        let account =
+            account.ok_or_else(|| Rejection::no_such("account", &format!("{:012}", c.owner)))?;
+        let partition = if account.partition.is_empty() { "aws" } else { &account.partition };
+        if !arn.can_belong_to(partition, c.owner) {
+            return Err(Rejection::invalid("The ARN's partition and account must be the owner's."));
+        }
+        if let Some(current) = current {
+            if current.owner != c.owner {
+                let message = format!("The resource {} belongs to another account.", c.arn);
+                return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+            }
+            return Ok(current.clone());
+        }
+        if self
+            .directory
+            .registry
+            .by_owner
+            .get(&c.owner)
+            .is_some_and(|owned| owned.len() >= RESOURCES_MAX)
+        {
+            return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
+        }
+        Ok(new_claim(self.time, arn, c))
+    }
+
+    fn with_policy(
+        &self,
+        record: Registration,
+        arn: &ResourceArn<'_>,
+        policy: &ResourcePolicy,
+    ) -> Result<Registration, Rejection> {
+        if policy.document.is_empty() {
+            return Ok(Registration { policy: None, ..record });
+        }
+        check_resource_policy(arn, &policy.document)?;
+        if policy.is_public && record.public_access_block.is_some_and(|b| b.block_public_policy) {
+            let message = "Public policies are blocked by the BlockPublicPolicy setting.";
+            return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
+        }
+        let owned = self.directory.registry.by_owner.get(&record.owner).into_iter().flatten();
+        let used: usize = owned.map(|(_, resource)| resource.record().document().len()).sum();
+        if used + policy.document.len() > POLICY_BYTES_MAX + record.document().len() {
+            return Err(Rejection::limit("ResourcePolicyBytesPerAccount", POLICY_BYTES_MAX));
+        }
+        Ok(Registration { policy: Some(policy.clone()), ..record })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,223 @@
+//! Applies commands to an account Raft group: converts them to records, and merges the records. The
+//! submodules have the commands that change a Raft group as a whole.
+
+pub(crate) mod batch;
+pub(crate) mod init;
+pub(crate) mod migration;
+pub(crate) mod time_reset;
+pub(crate) mod version;
+
+use bytes::Bytes;
+use prost::Message;
+use tidegate_base::AccountId;
+use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
+
+use super::{
+    VersionedReply,
+    account::ApplyContext,
+    authorize::check_caller,
+    retry::{store_outcome, stored_outcome},
+};
+use crate::{
+    AccountState, ApplyOutput, Command, DirectoryState, ENTITY_BYTES_MAX, Envelope, GroupState,
+    Key, LocalPlacement, Outcome, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, Reply,
+    record::version::{TEST_VERSION, TEST_VERSION_PREFIX},
+    state::node_local::status::QuarantineSubject,
+};
+
+/// The key writes and deletions that a command produces.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) writes: Vec<(Key, Option<Bytes>)>,
+}
+
+impl Changes {
+    pub(super) fn put(&mut self, key: Key, value: &impl Message) {
+        self.writes.push((key, Some(value.encode_to_vec().into())));
+    }
+
+    pub(super) fn delete(&mut self, key: Key) {
+        self.writes.push((key, None));
+    }
+}
+
+/// A command that changes a Raft group as a whole.
+pub(crate) trait ApplyToGroup {
+    /// Returns the records that the command writes in an account Raft group.
+    fn apply(&self, group: &GroupState, entry: LogEntry<'_>) -> GroupResult;
+
+    /// Returns the records that the command writes in the directory.
+    fn apply_to_directory(&self, directory: &DirectoryState, entry: LogEntry<'_>) -> GroupResult;
+
+    /// See [`Apply::clear_generated`](super::account::Apply::clear_generated).
+    fn clear_generated(&mut self);
+}
+
+/// A command with the index and timestamp of its log entry.
+#[derive(Clone, Copy)]
+pub(crate) struct LogEntry<'a> {
+    pub(crate) index: u64,
+    pub(crate) time: u64,
+    pub(crate) envelope: &'a Envelope,
+}
+
+pub(crate) type GroupResult = Result<(Vec<Record>, Reply), Rejection>;
+
+/// Converts an entry's writes to records. `placement` is that of the account they belong to.
+pub(super) fn records(
+    origin: Origin,
+    index: u64,
+    placement: &LocalPlacement,
+    writes: Vec<(Key, Option<Bytes>)>,
+) -> Vec<Record> {
+    let stamp = Stamp { epoch: placement.epoch, revision: placement.base() + index };
+    let dot = Dot { origin, sequence: index };
+    let record =
+        |(key, value): (Key, _)| Record { key: key.encode_at(placement.epoch), value, stamp, dot };
+    writes.into_iter().map(record).collect()
+}
+
+/// Rejects records that are too large for the store. This runs before anything is merged, because
+/// a committed entry that cannot be stored would permanently halt the Raft group on every voter.
+pub(super) fn check_sizes(records: &[Record], outcome: &Outcome) -> Result<(), Rejection> {
+    let largest = records.iter().filter_map(|r| r.value.as_ref()).map(Bytes::len).max();
+    if largest.unwrap_or(0).max(outcome.encoded_len()) > ENTITY_BYTES_MAX {
+        return Err(Rejection::limit("EntityBytes", ENTITY_BYTES_MAX));
+    }
+    Ok(())
+}
+
+/// Rejects a request id that is too long for an idempotency record.
+pub(super) fn check_request_id(envelope: &Envelope) -> Result<(), Rejection> {
+    if envelope.request_id.len() > REQUEST_ID_BYTES_MAX {
+        return Err(Rejection::invalid(format!(
+            "The request id is longer than {REQUEST_ID_BYTES_MAX} bytes."
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn origin(group: GroupId) -> Origin {
+    Origin::Group { group, generation: 0 }
+}
+
+fn account_not_found(account_number: u64) -> Rejection {
+    Rejection::new(
+        RejectionKind::AccountNotFound,
+        format!("The account {account_number:012} is not in this Raft group."),
+    )
+}
+
+impl GroupState {
+    /// Applies a command at a log index, using the entry's time. A rejected command changes
+    /// nothing.
+    pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
+        if let Some(Command::Migrate(relocate)) = &envelope.command {
+            return self.apply_migration(index, envelope, relocate);
+        }
+        // Check this before the idempotency records, because the account's current Raft group has
+        // them too.
+        if let Some(rejection) = self.migration_rejection(envelope.account) {
+            let outcome = Outcome::new(Err(rejection));
+            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
+        }
+        if let Some(outcome) = stored_outcome(&self.requests, envelope) {
+            return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
+        }
+        let result =
+            self.execute(LogEntry { index, time, envelope }).and_then(|(records, reply)| {
+                let revision = records.first().map_or(index, |r| r.stamp.revision);
+                let outcome = Outcome::new(Ok(VersionedReply { reply: Some(reply), revision }));
+                check_sizes(&records, &outcome)?;
+                self.apply_records(&records)
+                    .map_err(|error| Rejection::invalid(error.to_string()))?;
+                Ok((records, outcome))
+            });
+        let (records, outcome) =
+            result.unwrap_or_else(|rejection| (Vec::new(), Outcome::new(Err(rejection))));
+        // Rejections are not recorded for idempotency, because a retry may succeed.
+        let local = if records.is_empty() {
+            Vec::new()
+        } else {
+            store_outcome(&mut self.requests, envelope, time, &outcome)
+        };
+        ApplyOutput { records, local, outcome }
+    }
+
+    pub(super) fn execute(&self, entry: LogEntry<'_>) -> GroupResult {
+        let LogEntry { index, time, envelope } = entry;
+        check_request_id(envelope)?;
+        let command = envelope
+            .command
+            .as_ref()
+            .ok_or_else(|| Rejection::invalid("The request contains no command."))?;
+        if let Some(result) = command.apply_to_group(self, entry) {
+            return result;
+        }
+        let account_number = envelope.account;
+        let id =
+            AccountId::from_u64(account_number).map_err(|e| Rejection::invalid(e.to_string()))?;
+        // An account that is being erased no longer counts as existing but still has records.
+        let is_erase = matches!(command, Command::EraseAccount(_));
+        let found = if is_erase { self.accounts.get(&account_number) } else { self.account(id) };
+        let account = found.ok_or_else(|| account_not_found(account_number))?;
+        let caller = envelope.caller.as_ref();
+        if caller.is_some_and(|c| c.account == account_number && account.is_from_deleted_account(c))
+        {
+            let message = "The session is older than the account.";
+            return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
+        }
+        check_caller(account, envelope, command, time)?;
+        let mut context = ApplyContext {
+            account,
+            account_id: account_number,
+            time,
+            caller,
+            access_key: caller.map_or("", |c| &c.access_key),
+            author: self.author(envelope),
+            creators: Self::creators(account, envelope, time),
+            is_seeding: envelope.is_from_cluster(),
+            changes: Changes::default(),
+        };
+        context.check_service_password(command)?;
+        context.prepare_sign_in(command);
+        let reply = command.apply_to_account(&mut context)?;
+        context.apply_sign_in_effects(command);
+        let placement = context.account.placement();
+        Ok((records(origin(self.group), index, placement, context.changes.writes), reply))
+    }
+
+    /// Returns the creator to record for a new user.
+    pub(super) fn author(&self, envelope: &Envelope) -> String {
+        let author = match &envelope.caller {
+            None => String::new(),
+            Some(caller) if caller.id.is_empty() => format!("{:012}", caller.account),
+            Some(caller) if caller.session.is_empty() => caller.id.clone(),
+            Some(caller) => format!("{}:{}", caller.id, caller.session),
+        };
+        if self.version() >= TEST_VERSION {
+            format!("{TEST_VERSION_PREFIX}{author}")
+        } else {
+            author
+        }
+    }
+
+    /// Returns the principals and access keys to record as the provenance of new credentials.
+    pub(super) fn creators(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
+        let caller = envelope.caller.as_ref();
+        let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
+        let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
+            QuarantineSubject::from_caller(c, &resolved).child_lineage()
+        });
+        if let Some(
+            Command::CreateAccessKey(_)
+            | Command::ChangeResource(_)
+            | Command::ChangePassword(_)
+            | Command::ChangeSignIn(_),
+        ) = &envelope.command
+        {
+            creators.extend(account.inherited_creators(&creators));
+        }
+        creators
+    }
+}

@@ -1,0 +1,85 @@
+//! Resources behind a gateway, such as S3 buckets, with their owners and resource policies.
+
+pub(crate) mod arn;
+
+/// Maximum number of registered resources per account, in any state.
+pub const RESOURCES_MAX: usize = 1_000;
+/// Maximum total size of an account's resource policies, in bytes.
+pub const POLICY_BYTES_MAX: usize = 2 << 20;
+
+/// The state of a registration. It only moves forward.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum ClaimState {
+    /// The ARN is reserved. If the upstream has the resource, it may be someone else's.
+    Pending = 0,
+    /// The upstream did not have the resource after the claim. If it does now, it is the owner's.
+    Creating = 1,
+    /// The resource exists and can be accessed.
+    Active = 2,
+}
+
+messages! {
+    /// A resource policy and the result of its analysis.
+    ResourcePolicy {
+        /// The document, as JSON. Empty for no policy.
+        document: String = (string, tag = "1");
+        /// `false` only if the serving node proved that the policy grants no public access.
+        is_public: bool = (bool, tag = "2");
+    }
+
+    /// The directory's record of a resource.
+    Registration {
+        arn: String = (string, tag = "1");
+        /// The owner's account ID.
+        owner: u64 = (uint64, tag = "2");
+        /// Unique ID of the claim, which every later change must present.
+        claim_id: String = (string, tag = "3");
+        state: i32 = (enumeration = "ClaimState", tag = "4");
+        /// Time of the claim, in milliseconds since the Unix epoch.
+        created: u64 = (uint64, tag = "5");
+        policy: Option<ResourcePolicy> = (message, optional, tag = "6");
+        /// Set only for buckets.
+        public_access_block: Option<PublicAccessBlock> = (message, optional, tag = "7");
+        /// `true` for a pending claim that only reserves the name of a deleted resource.
+        is_deleted: bool = (bool, tag = "8");
+    }
+}
+
+/// A bucket's Block Public Access settings.
+#[expect(clippy::struct_excessive_bools, reason = "the four settings of S3")]
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct PublicAccessBlock {
+    #[prost(bool, tag = "1")]
+    pub block_public_acls: bool,
+    #[prost(bool, tag = "2")]
+    pub ignore_public_acls: bool,
+    /// Rejects a new policy if it is public.
+    #[prost(bool, tag = "3")]
+    pub block_public_policy: bool,
+    /// Restricts a bucket with a public policy to its owner's account.
+    #[prost(bool, tag = "4")]
+    pub restrict_public_buckets: bool,
+}
+
+impl PublicAccessBlock {
+    /// The settings of a new bucket.
+    pub const ALL: Self = Self {
+        block_public_acls: true,
+        ignore_public_acls: true,
+        block_public_policy: true,
+        restrict_public_buckets: true,
+    };
+}
+
+impl Registration {
+    /// Returns `true` if the resource has a public policy.
+    pub fn is_public(&self) -> bool {
+        self.policy.as_ref().is_some_and(|policy| policy.is_public)
+    }
+
+    /// Returns the policy document, or an empty string if there is none.
+    pub fn document(&self) -> &str {
+        self.policy.as_ref().map_or("", |policy| policy.document.as_str())
+    }
+}

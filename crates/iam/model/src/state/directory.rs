@@ -1,0 +1,282 @@
+//! The directory (Raft group 0), which stores the cluster's nodes, Raft groups and account
+//! placements.
+
+pub(crate) mod registry;
+mod trust;
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use tidegate_base::AccountId;
+use tidegate_replica::{GroupId, Record};
+
+use self::registry::Registry;
+use super::{decode, idempotency::IdempotencyStore, records::apply_entry};
+use crate::{
+    BadRecord, Key, LocalRow, Rejection, ids,
+    record::{
+        AccountPlacement, ApplyVersion, Cluster, ControlMinimum, DepartedNode, EmailOwner,
+        Features, KeyOwner, Node, Placement, SigningKey,
+    },
+};
+
+/// The directory's state machine. Clones are cheap because they share structure.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DirectoryState {
+    pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) nodes: OrdMap<u64, Arc<Node>>,
+    pub(crate) departed: OrdMap<u64, Arc<DepartedNode>>,
+    pub(crate) placements: OrdMap<u32, Arc<Placement>>,
+    pub(crate) accounts: OrdMap<u64, Arc<AccountPlacement>>,
+    /// Accounts with a migration in progress.
+    migrating: OrdSet<u64>,
+    /// IDs of closed accounts, which are never reused.
+    pub(crate) closed: OrdSet<u64>,
+    pub(crate) emails: OrdMap<Arc<str>, u64>,
+    /// The account that owns each alias, and the log index of the reservation.
+    pub(crate) aliases: OrdMap<Arc<str>, (u64, u64)>,
+    pub(crate) features: Features,
+    /// The account that owns each custom access key ID.
+    pub(crate) reserved_keys: OrdMap<Arc<str>, u64>,
+    /// Keyed by node ID and key number.
+    pub(crate) signing_keys: OrdMap<(u64, u32), Arc<SigningKey>>,
+    pub(crate) registry: Registry,
+    pub(crate) requests: IdempotencyStore,
+    version: Option<u32>,
+}
+
+impl DirectoryState {
+    /// Returns the cluster record, or `None` before bootstrap.
+    pub fn cluster(&self) -> Option<&Cluster> {
+        self.cluster.as_deref()
+    }
+
+    /// Returns the directory's apply version.
+    pub fn version(&self) -> u32 {
+        self.version.unwrap_or(1)
+    }
+
+    /// Returns all nodes, ordered by ID.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().map(|n| &**n)
+    }
+
+    /// Returns the node with the given ID.
+    pub fn node(&self, id: u64) -> Option<&Node> {
+        self.nodes.get(&id).map(|n| &**n)
+    }
+
+    /// Returns the record of a removed or evicted node.
+    pub fn departed(&self, id: u64) -> Option<&DepartedNode> {
+        self.departed.get(&id).map(|n| &**n)
+    }
+
+    /// Returns the placements of all Raft groups, ordered by ID. The directory is first.
+    pub fn placements(&self) -> impl Iterator<Item = &Placement> {
+        self.placements.values().map(|p| &**p)
+    }
+
+    /// Returns the placement of a Raft group.
+    pub fn placement(&self, group: GroupId) -> Option<&Placement> {
+        self.placements.get(&group.0).map(|p| &**p)
+    }
+
+    /// Returns all accounts, ordered by ID.
+    pub fn accounts(&self) -> impl Iterator<Item = &AccountPlacement> {
+        self.accounts_from(0)
+    }
+
+    /// Returns the accounts from the ID `start` on.
+    pub fn accounts_from(&self, start: u64) -> impl Iterator<Item = &AccountPlacement> {
+        self.accounts.range(start..).map(|(_, a)| &**a)
+    }
+
+    /// Returns the accounts that are migrating to another Raft group, ordered by ID.
+    pub fn migrating(&self) -> impl Iterator<Item = &AccountPlacement> {
+        self.migrating.iter().filter_map(|a| self.accounts.get(a)).map(|a| &**a)
+    }
+
+    /// Returns the placement of an account.
+    pub fn account(&self, id: AccountId) -> Option<&AccountPlacement> {
+        self.accounts.get(&id.as_u64()).map(|a| &**a)
+    }
+
+    /// Returns `true` if an account with this ID was closed.
+    pub fn was_closed(&self, account: u64) -> bool {
+        self.closed.contains(&account)
+    }
+
+    /// Returns a node's current and former signing keys, oldest first. The keys remain after the
+    /// node leaves the cluster.
+    pub fn signing_keys_of(&self, node: u64) -> impl Iterator<Item = &SigningKey> {
+        self.signing_keys.range((node, 0)..=(node, u32::MAX)).map(|(_, key)| &**key)
+    }
+
+    /// Returns `true` if any node has a signing key.
+    pub fn has_signing_keys(&self) -> bool {
+        !self.signing_keys.is_empty()
+    }
+
+    /// Returns the Raft group for a new account, chosen by a hash of its ID from the groups in the
+    /// directory's home region.
+    pub fn group_for(&self, account: u64) -> Option<GroupId> {
+        let home = &self.placements.get(&0)?.region;
+        let groups = self.placements.values().filter(|p| p.group != 0 && p.region == *home);
+        let groups: Vec<u32> = groups.map(|p| p.group).collect();
+        let n = usize::try_from(account.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33).ok()?;
+        groups.get(n.checked_rem(groups.len())?).map(|g| GroupId(*g))
+    }
+
+    /// Returns the enabled organization features.
+    pub fn features(&self) -> Features {
+        self.features
+    }
+
+    /// Returns the account that has reserved `alias`.
+    pub fn alias(&self, alias: &str) -> Option<u64> {
+        self.aliases.get(alias).map(|(account, _)| *account)
+    }
+
+    /// Returns the account whose root user has this email address, ignoring case.
+    pub fn email(&self, email: &str) -> Option<u64> {
+        self.emails.get(email.to_ascii_lowercase().as_str()).copied()
+    }
+
+    /// Applies a record to the state. All changes to the directory go through this method.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the record cannot be decoded or does not belong to the directory.
+    pub fn apply_record(&mut self, record: &Record) -> Result<(), BadRecord> {
+        let key = Key::decode(&record.key).ok_or_else(|| BadRecord("unknown key".to_owned()))?;
+        let value = record.value.as_ref();
+        match key {
+            Key::Cluster => self.cluster = value.map(decode).transpose()?.map(Arc::new),
+            Key::Node(n) => apply_entry(&mut self.nodes, n, value)?,
+            Key::Departed(n) => apply_entry(&mut self.departed, n, value)?,
+            Key::Placement(g) => apply_entry(&mut self.placements, g, value)?,
+            Key::AccountPlacement(a) => {
+                let account = value.map(decode::<AccountPlacement>).transpose()?;
+                if account.as_ref().is_some_and(|account| account.closed != 0) {
+                    self.closed.insert(a);
+                } else {
+                    self.closed.remove(&a);
+                }
+                let account = account.filter(|account| account.closed == 0);
+                if account.as_ref().is_some_and(|account| account.previous != 0) {
+                    self.migrating.insert(a);
+                } else {
+                    self.migrating.remove(&a);
+                }
+                match account {
+                    Some(account) => drop(self.accounts.insert(a, Arc::new(account))),
+                    None => drop(self.accounts.remove(&a)),
+                }
+            }
+            Key::Email(e) => match value.map(decode::<EmailOwner>).transpose()? {
+                Some(owner) => drop(self.emails.insert(e.into(), owner.account)),
+                None => drop(self.emails.remove(e.as_str())),
+            },
+            Key::Alias(a) => match value.map(decode::<EmailOwner>).transpose()? {
+                Some(owner) => {
+                    self.aliases.insert(a.into(), (owner.account, record.stamp.revision));
+                }
+                None => {
+                    self.aliases.remove(a.as_str());
+                }
+            },
+            Key::ApplyVersion(0) => {
+                self.version = value.map(decode::<ApplyVersion>).transpose()?.map(|v| v.version);
+            }
+            Key::Features => self.features = value.map(decode).transpose()?.unwrap_or_default(),
+            Key::CustomKeyId(id) => match value.map(decode::<KeyOwner>).transpose()? {
+                Some(owner) => drop(self.reserved_keys.insert(id.into(), owner.account)),
+                None => drop(self.reserved_keys.remove(id.as_str())),
+            },
+            Key::SigningKey(node, number) => {
+                apply_entry(&mut self.signing_keys, (node, number), value)?;
+            }
+            Key::Registration(key) => self.registry.set(&key, value.map(decode).transpose()?)?,
+            _ => return Err(BadRecord("account key found in the directory".to_owned())),
+        }
+        Ok(())
+    }
+
+    /// Restores a row that was previously returned in `ApplyOutput::local`.
+    pub fn apply_local_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
+        self.requests.apply_row(key, value)
+    }
+
+    /// Returns the directory's local rows, which contain its idempotency records.
+    pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
+        self.requests.rows()
+    }
+
+    pub(crate) fn require_node(&self, node: u64) -> Result<&Node, Rejection> {
+        self.node(node).ok_or_else(|| no_such_node(node))
+    }
+
+    /// Returns `true` if the cluster was restored and its audit sinks have not been resumed.
+    pub fn are_sinks_paused(&self) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.sinks_paused)
+    }
+
+    /// Returns `true` if the node that signed an audit event at `time` has been revoked, in this
+    /// cluster or in one that it was restored from.
+    pub fn is_signer_revoked(&self, node: u64, time: u64) -> bool {
+        let was_revoked = |cluster: &Cluster| {
+            cluster.formerly_revoked.contains(&node)
+                && cluster.audit_gaps.last().is_some_and(|gap| time <= gap.end)
+        };
+        self.is_revoked(node) || self.cluster().is_some_and(was_revoked)
+    }
+
+    /// Returns the node of each revoked signing key.
+    pub fn revoked_nodes(&self) -> impl Iterator<Item = u64> {
+        self.signing_keys.values().filter(|key| key.revoked).map(|key| key.node)
+    }
+
+    pub(crate) fn bootstrapped(&self) -> Result<Cluster, Rejection> {
+        self.cluster().cloned().ok_or_else(|| Rejection::invalid("The cluster does not exist yet."))
+    }
+
+    pub(crate) fn require_account(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
+        let found = self.accounts.get(&account);
+        found.map(|a| &**a).ok_or_else(|| Rejection::no_such("account", &format!("{account:012}")))
+    }
+
+    pub(crate) fn require_group(&self, group: u32) -> Result<&Placement, Rejection> {
+        let found = self.placement(GroupId(group));
+        found.ok_or_else(|| Rejection::no_such("group", &format!("g{group}")))
+    }
+
+    /// Returns the cluster-wide minimum. Its version is 0 if it has never been set.
+    pub fn control_minimum(&self) -> ControlMinimum {
+        self.cluster().and_then(|cluster| cluster.control_minimum.clone()).unwrap_or_default()
+    }
+
+    /// Returns the account that reserved the access key ID or, if it is not reserved, the account
+    /// that the ID encodes.
+    pub fn account_of_key(&self, id: &str) -> Option<AccountId> {
+        match self.reserved_keys.get(id) {
+            Some(account) => AccountId::from_u64(*account).ok(),
+            None => ids::account_of_key(id),
+        }
+    }
+
+    /// Returns the IDs that an account has reserved, in order.
+    pub(crate) fn keys_of(&self, account: u64) -> impl Iterator<Item = &str> {
+        self.reserved_keys.iter().filter(move |(_, owner)| **owner == account).map(|(id, _)| &**id)
+    }
+
+    /// Returns `true` if an ID reserved by another account encodes `account`.
+    pub(crate) fn is_encoded_in_reserved_key(&self, account: u64) -> bool {
+        let encodes_account =
+            |id: &str| ids::account_of_key(id).is_some_and(|a| a.as_u64() == account);
+        self.reserved_keys.iter().any(|(id, owner)| *owner != account && encodes_account(id))
+    }
+}
+
+pub(crate) fn no_such_node(node: u64) -> Rejection {
+    Rejection::no_such("node", &format!("n{node}"))
+}

@@ -1,0 +1,134 @@
+//! The registry of resources behind a gateway, with their compiled policies.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use tidegate_base::AccountId;
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource};
+
+use crate::{
+    BadRecord, DirectoryState,
+    record::registered_resource::{ClaimState, Registration, arn::ResourceArn},
+    validate,
+};
+
+/// A registration with its compiled policy.
+#[derive(Debug)]
+pub struct RegisteredResource {
+    record: Registration,
+    owner: AccountId,
+    policy: Option<Arc<CompiledPolicy>>,
+}
+
+impl PartialEq for RegisteredResource {
+    fn eq(&self, other: &Self) -> bool {
+        self.record == other.record
+    }
+}
+
+impl RegisteredResource {
+    pub(crate) fn new(record: Registration) -> Result<Self, BadRecord> {
+        let owner = AccountId::from_u64(record.owner).map_err(|e| BadRecord(e.to_string()))?;
+        let policy = record.policy.as_ref().and_then(|policy| {
+            let source = PolicySource::Resource(record.arn.as_str().into());
+            validate::compile_policy(&policy.document, PolicyKind::Resource, source)
+        });
+        Ok(Self { record, owner, policy })
+    }
+
+    /// Returns the stored record.
+    pub fn record(&self) -> &Registration {
+        &self.record
+    }
+
+    /// Returns the account that owns the resource.
+    pub fn owner(&self) -> AccountId {
+        self.owner
+    }
+
+    /// Returns `true` if the resource can be accessed. It cannot if this build fails to compile its
+    /// policy, which may contain a `Deny`.
+    pub fn is_active(&self) -> bool {
+        self.record.state() == ClaimState::Active
+            && self.record.policy.is_some() == self.policy.is_some()
+    }
+
+    /// Returns the resource policy.
+    pub fn policy(&self) -> Option<&Arc<CompiledPolicy>> {
+        self.policy.as_ref()
+    }
+
+    /// Returns `true` if the policy is public and `RestrictPublicBuckets` is set, so that only the
+    /// owner's account may use the resource.
+    pub fn restricts_public_access(&self) -> bool {
+        self.record.is_public()
+            && self.record.public_access_block.is_some_and(|block| block.restrict_public_buckets)
+    }
+}
+
+/// Resources by [`ResourceArn::key`].
+type Resources = OrdMap<Arc<str>, Arc<RegisteredResource>>;
+
+/// All registered resources, with an index by owner.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Registry {
+    pub(crate) all: Resources,
+    pub(crate) by_owner: OrdMap<u64, Resources>,
+}
+
+impl Registry {
+    /// Replaces or removes the record with the given key.
+    pub(super) fn set(&mut self, key: &str, record: Option<Registration>) -> Result<(), BadRecord> {
+        let resource = record.map(RegisteredResource::new).transpose()?.map(Arc::new);
+        if let Some(old) = self.all.remove(key) {
+            let owner = old.record().owner;
+            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
+            owned.remove(key);
+            if !owned.is_empty() {
+                self.by_owner.insert(owner, owned);
+            }
+        }
+        if let Some(resource) = resource {
+            let (key, owner) = (Arc::<str>::from(key), resource.record().owner);
+            let mut owned = self.by_owner.remove(&owner).unwrap_or_default();
+            owned.insert(Arc::clone(&key), Arc::clone(&resource));
+            self.by_owner.insert(owner, owned);
+            self.all.insert(key, resource);
+        }
+        Ok(())
+    }
+}
+
+impl DirectoryState {
+    /// Returns the registered resource that `arn` is or is part of, in any state. For example, the
+    /// ARN of an object finds its bucket.
+    pub fn registered_resource(&self, arn: &str) -> Option<&RegisteredResource> {
+        let arn = ResourceArn::containing(arn)?;
+        let found = self.registry.all.get(arn.key())?;
+        // The policy's statements would not match an ARN in another partition.
+        (found.record().arn == arn.as_str()).then_some(&**found)
+    }
+
+    /// Returns the resources of `owner`, or of all accounts, with the keys that they are sorted by.
+    /// A key begins with the service and a colon.
+    pub fn registered_resources(
+        &self,
+        owner: Option<AccountId>,
+    ) -> impl Iterator<Item = (&str, &RegisteredResource)> {
+        self.registered_resources_from(owner, "")
+    }
+
+    /// Like [`Self::registered_resources`], from the key `start` on.
+    pub fn registered_resources_from<'a>(
+        &'a self,
+        owner: Option<AccountId>,
+        start: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a RegisteredResource)> + use<'a> {
+        let resources = match owner {
+            Some(owner) => self.registry.by_owner.get(&owner.as_u64()),
+            None => Some(&self.registry.all),
+        };
+        let resources = resources.map(|all| all.range(Arc::<str>::from(start)..));
+        resources.into_iter().flatten().map(|(key, resource)| (&**key, &**resource))
+    }
+}
