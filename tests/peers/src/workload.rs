@@ -140,7 +140,9 @@ mod tests {
 
     #[test]
     fn mixed_shape_matches_test_data() {
-        let text = include_str!("../../../crates/policy/engine/testdata/decision-workload/k10/policies.json");
+        let text = include_str!(
+            "../../../crates/policy/engine/testdata/decision-workload/k10/policies.json"
+        );
         let expected: serde_json::Value = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_value(Shape::Mixed.policies(10)).unwrap(), expected);
     }
