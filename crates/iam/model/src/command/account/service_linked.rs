@@ -4,6 +4,7 @@ use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
     AccountState, EntityKind, Key, Quota, Rejection, RejectionKind, Reply, RequiredPermission,
     ResourceKind, TargetResource,
+    command::content::Content,
     record::{
         Edge, Role,
         resource::{Resource, ResourceBody, credentials::RoleDeletion},
@@ -81,6 +82,10 @@ impl Apply for CreateServiceLinkedRole {
 
     fn clear_generated(&mut self) {
         self.id.clear();
+    }
+
+    fn content(&self) -> Content<'_> {
+        Content { description: &self.description, ..Content::default() }
     }
 }
 

@@ -320,6 +320,26 @@ fn a_command_with_tags_lists_them_in_its_content() {
     }
 }
 
+/// Otherwise its description or policy would escape the checks in `content.rs`.
+#[test]
+fn a_command_with_a_description_or_policy_implements_content() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/command/account");
+    let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let files = files.filter(|path| path.is_file());
+    let source: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    for command in commands().into_iter().chain(other_commands().into_iter().map(|(c, _)| c)) {
+        // The pretty format indents the message's own fields by eight spaces.
+        let text = format!("{command:#?}");
+        let has_field = |field| text.contains(&format!("\n        {field}: "));
+        if ["description", "document", "trust_policy"].into_iter().any(has_field) {
+            let name = text.split_whitespace().nth(1).unwrap();
+            let (_, rest) = source.split_once(&format!("impl Apply for {name} {{")).unwrap();
+            let (methods, _) = rest.split_once("\n}").unwrap();
+            assert!(methods.contains("fn content("), "{name} must implement `content`");
+        }
+    }
+}
+
 #[test]
 fn rejects_control_characters_in_the_tags_of_a_new_resource() {
     let tags = vec![Tag { key: "Team".into(), value: "\u{1b}[2J".into() }];
