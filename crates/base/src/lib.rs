@@ -1,5 +1,5 @@
 //! The value types and encodings that all of Tidegate shares: account IDs, ARNs, timestamps,
-//! readable units, percent-encoding and XML escaping.
+//! readable units, percent-encoding, and escaping for XML, terminals and shells.
 //!
 //! They have their own crate so that their users do not have to wait for the policy engine to
 //! compile, and are not rebuilt when it changes.
@@ -7,6 +7,8 @@
 mod account;
 mod arn;
 mod percent;
+pub mod shell;
+pub mod text;
 mod time;
 pub mod units;
 pub mod xml;

@@ -3,7 +3,7 @@
 //! An administrator creates the keys of everyone in an account, so denying all of them
 //! automatically would take the account down. Instead they are listed for a human to review.
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, shell::Command};
 use tidegate_model::{
     AccountState, RequiredPermission, ResourceKind,
     node_local::{Quarantine, QuarantineSubject, Target, target_kind},
@@ -32,6 +32,12 @@ pub struct ResidualAccess {
     pub description: String,
     /// The shell command that disables it.
     pub command: String,
+}
+
+impl ResidualAccess {
+    fn new(description: String, command: &Command) -> Self {
+        Self { description, command: command.to_string() }
+    }
 }
 
 /// Returns true if the quarantine's target is among the creators of an entity in `account`.
@@ -109,15 +115,8 @@ fn may_see(caller: &Caller, state: &AccountState, stored: &Resource) -> bool {
 fn describe_key(stored_key: &AccessKey) -> ResidualAccess {
     let owner = if stored_key.user.is_empty() { "the root user" } else { &stored_key.user };
     let description = format!("access key {} of {owner}", stored_key.id);
-    let user = if stored_key.user.is_empty() {
-        String::new()
-    } else {
-        format!(" --user {}", stored_key.user)
-    };
-    ResidualAccess {
-        description,
-        command: format!("tidegate key set {} Inactive{user}", stored_key.id),
-    }
+    let command = Command::new("tidegate key set").arg(&stored_key.id).arg("Inactive");
+    ResidualAccess::new(description, &command.option("--user", &stored_key.user))
 }
 
 fn describe_resource(state: &AccountState, stored: &Resource) -> Option<ResidualAccess> {
@@ -125,31 +124,33 @@ fn describe_resource(state: &AccountState, stored: &Resource) -> Option<Residual
     let arn = stored.body.as_ref()?.kind().arn(state, &stored.path, name);
     let (description, command) = match stored.body.as_ref()? {
         ResourceBody::Instance(_) => {
-            (format!("instance {name}"), format!("tidegate instance deregister {name}"))
+            (format!("instance {name}"), Command::new("tidegate instance deregister").arg(name))
         }
         ResourceBody::OidcProvider(_) => (
             format!("identity provider {name}, which roles may trust"),
-            format!("aws iam delete-open-id-connect-provider --open-id-connect-provider-arn {arn}"),
+            Command::new("aws iam delete-open-id-connect-provider")
+                .option("--open-id-connect-provider-arn", &arn),
         ),
         ResourceBody::SamlProvider(_) => (
             format!("identity provider {name}, which roles may trust"),
-            format!("aws iam delete-saml-provider --saml-provider-arn {arn}"),
+            Command::new("aws iam delete-saml-provider").option("--saml-provider-arn", &arn),
         ),
         ResourceBody::LoginProfile(_) => (
             format!("password of {name}"),
-            format!("aws iam delete-login-profile --user-name {name}"),
+            Command::new("aws iam delete-login-profile").option("--user-name", name),
         ),
         ResourceBody::ServiceCredential(_) => {
             let (user, id) = split_owned_name(name);
-            let command = "aws iam update-service-specific-credential --status Inactive";
+            let command = Command::new("aws iam update-service-specific-credential")
+                .flag("--status Inactive");
             (
                 format!("service credential {id} of {user}"),
-                format!("{command} --service-specific-credential-id {id} --user-name {user}"),
+                command.option("--service-specific-credential-id", id).option("--user-name", user),
             )
         }
         _ => return None,
     };
-    Some(ResidualAccess { description, command })
+    Some(ResidualAccess::new(description, &command))
 }
 
 /// Returns the residual access in one account. An item is `None` if the caller is not allowed to
@@ -213,7 +214,7 @@ fn sinks<'a>(
         };
         Some(check(caller, "cloudtrail:DescribeTrails", "*").is_ok().then(|| ResidualAccess {
             description: format!("audit sink {name} ({} at {}), {status}", sink.kind, sink.host),
-            command: format!("tidegate sink delete {name}"),
+            command: Command::new("tidegate sink delete").arg(name).to_string(),
         }))
     })
 }
@@ -229,10 +230,10 @@ fn sign_in_credentials(
         state.resources(ResourceKind::SignInState).filter_map(|r| state.user_name(&r.value.name));
     let mut found = Vec::new();
     for user in names.filter(|user| !is_denied(quarantine, state, user, "")) {
-        let mut add = |action, description, command| {
+        let mut add = |action, description, command: Command| {
             found.push(
                 may_list(caller, state, action, user)
-                    .then_some(ResidualAccess { description, command }),
+                    .then(|| ResidualAccess::new(description, &command)),
             );
         };
         if state
@@ -242,7 +243,7 @@ fn sign_in_credentials(
             add(
                 "iam:GetLoginProfile",
                 "password of the root user".to_owned(),
-                "tidegate sign-in root-password -".to_owned(),
+                Command::new("tidegate sign-in root-password -"),
             );
         }
         let passkeys =
@@ -253,12 +254,11 @@ fn sign_in_credentials(
             .map(|passkey| ("passkey", state.passkey_arn(user, passkey)))
             .chain(devices.map(|(device, _)| ("MFA device", state.mfa_serial(device))));
         for (kind, serial) in factors {
-            let owner =
-                if user.is_empty() { String::new() } else { format!(" --user-name {user}") };
+            let command = Command::new("aws iam deactivate-mfa-device").option("--user-name", user);
             add(
                 "iam:ListMFADevices",
                 format!("{kind} {serial}"),
-                format!("aws iam deactivate-mfa-device{owner} --serial-number {serial}"),
+                command.option("--serial-number", &serial),
             );
         }
     }
