@@ -155,7 +155,7 @@ def test_changing_a_password_does_not_hide_who_set_it(cluster, tenant):
     )
     wait_until(lambda: works(bob), "n1 has the sign-in")
     response = bob.call(CREATE, EXCEPTION | {"user_name": "eve"})
-    assert "its subject created" in response.message, response
+    assert "created your user or credentials" in response.message, response
 
 
 def test_another_account_approves_for_the_root_user(tenant):
@@ -191,7 +191,7 @@ def test_the_console_previews_a_change_and_manages_exceptions(cluster, tenant):
     browser, path = Browser(cluster).signed_in("ada", account=account), "/compliance/controls"
     form = {"Action": "CreateControlException", "control": "mfa", "reason": "<b>lost</b>"}
     form["duration"] = "7days"
-    assert "you are its subject" in browser.send(path, form | {"user": "ada"}).text
+    assert "it is your own access" in browser.send(path, form | {"user": "ada"}).text
     listed = browser.send(browser.send(path, form | {"user": "bob"}).location).text
     assert "Approved by user/ada" in listed and "<b>lost" not in listed
 

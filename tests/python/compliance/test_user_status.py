@@ -141,16 +141,6 @@ def test_a_service_user_needs_an_exception_to_sign_in_or_get_a_password(cluster,
     assert can_sign_in(app) and not browser.is_signed_in()
 
 
-def test_users_cannot_relax_their_own_status(tenant):
-    root, account = tenant
-    ada = create_user(root, "ada")
-    assert change(ada, "UpdateUserStatus", "ada", end_date=FAR, user_type="service").ok
-    for caller in ada, assume(ada, create_role(root, "own", account)):
-        for fields in {"end_date": FARTHER}, {"clear_end_date": True}, {"user_type": "human"}:
-            assert change(caller, "UpdateUserStatus", "ADA", **fields).code == "ACCESS_DENIED"
-    assert change(create_user(root, "bob"), "UpdateUserStatus", "ada", end_date=FARTHER).ok
-
-
 def test_bad_requests_change_nothing(tenant):
     root, _ = tenant
     iam_only = create_user(root, "ada", policy_document({"Action": "iam:*"}))

@@ -224,10 +224,10 @@ def test_role_in_another_account_depends_on_its_user(broker, shared_broker):
     assert not browser.is_signed_in()
     broker.tidegate("user", "set", "broker", "--type", "human", "--wait")
     browser = broker.signed_in(credentials)
-    broker.iam.tag_user(UserName="broker", Tags=[{"Key": "tidegate:require-mfa", "Value": "true"}])
+    broker.tidegate("user", "require-mfa", "broker", "--wait")
     assert not browser.is_signed_in()
     assert "requires MFA" in broker.request_token(credentials).text
-    broker.iam.untag_user(UserName="broker", TagKeys=["tidegate:require-mfa"])
+    broker.tidegate("user", "require-mfa", "broker", "--clear", "--wait")
     browser = broker.signed_in(credentials)
     added = broker.tidegate("quarantine", "add", broker.user, "--reason", "test")
     assert not browser.is_signed_in()

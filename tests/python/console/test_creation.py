@@ -130,13 +130,15 @@ def test_missing_permission_is_reported_before_the_first_change(account):
     needed = ("CreateRole", "AttachRolePolicy", "CreateInstanceProfile", "PassRole")
     cases = [(action, account.create_role, role) for action in needed] + [
         (action, account.create_user, {"require_mfa": "true"})
-        for action in ("CreateUser", "TagUser", "AttachUserPolicy", "CreateLoginProfile")
+        for action in ("CreateUser", "AttachUserPolicy", "CreateLoginProfile")
     ]
+    cases = [(f"iam:{action}", *rest) for action, *rest in cases]
+    cases.append(("tidegate:SetUserMfaRequirement", account.create_user, {"require_mfa": "true"}))
     browser = account.user("lim")
     for action, create, fields in cases:
-        allow = {"NotAction": f"iam:{action}", "Resource": "*"}
-        account.iam.put_user_policy(UserName="lim", PolicyName="own", PolicyDocument=policy(allow))
-        assert f"requires iam:{action}" in failure(create("denied", browser=browser, **fields))
+        document = policy({"Action": ["*", "tidegate:*"]}, {"Effect": "Deny", "Action": action})
+        account.iam.put_user_policy(UserName="lim", PolicyName="own", PolicyDocument=document)
+        assert f"requires {action}" in failure(create("denied", browser=browser, **fields))
     assert_error("NoSuchEntity", 404, lambda: account.iam.get_user(UserName="denied"))
     assert_error("NoSuchEntity", 404, lambda: account.iam.get_role(RoleName="denied"))
 
@@ -175,7 +177,7 @@ def test_console_user_policy_allows_no_escalation(account):
     for form in (
         {"Action": "CreateAccessKey", "UserName": "cy"},
         {"Action": "AttachUserPolicy", "UserName": "cy", "PolicyArn": READ_ONLY},
-        {"Action": "UntagUser", "UserName": "cy", "TagKeys.member.1": "tidegate:require-mfa"},
+        {"Action": "SetUserMfaRequirement", "user": "cy", "clear": "true"},
         {"Action": "UpdateLoginProfile", "UserName": "cy", "Password": NEW_PASSWORD},
         {"Action": "UpdateUser", "UserName": "cy", "NewUserName": "boss"},
     ):

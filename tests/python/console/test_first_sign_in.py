@@ -12,7 +12,6 @@ from support.sign_in import NEW_PASSWORD, PASSWORD, Browser
 from support.sign_in_window import SignInWindow
 from support.wait import wait_until
 
-TAG = "tidegate:require-mfa"
 ENROLL_PASSKEY = "/signin/enroll?with=passkey"
 
 
@@ -21,8 +20,8 @@ def account(shared_cluster):
     return ControlledAccount(shared_cluster)
 
 
-def require_mfa(account, name: str, key: str = TAG, value: str = "true") -> None:
-    account.iam.tag_user(UserName=name, Tags=[{"Key": key, "Value": value}])
+def require_mfa(account, name: str, *options: str) -> None:
+    account.tidegate("user", "require-mfa", name, "--wait", *options)
 
 
 def test_colleague_mistypes_the_password_and_then_enrolls_a_passkey(account, chromium):
@@ -53,13 +52,13 @@ def test_colleague_mistypes_the_password_and_then_enrolls_a_passkey(account, chr
     window.page.close()
 
 
-def test_the_tag_affects_only_its_user(account):
+def test_the_requirement_affects_only_its_user(account):
     bob, cy = (
         Browser(account.cluster).signed_in(account.create_user(name), account=account.id)
         for name in ("bob", "cy")
     )
-    require_mfa(account, "bob", TAG.upper(), "ture")
-    require_mfa(account, "cy", value="False")
+    require_mfa(account, "bob")
+    require_mfa(account, "cy", "--clear")
     assert not bob.is_signed_in() and cy.is_signed_in()
     browser, page = account.begin("bob")
     assert account.enroll(browser, page).status == 303

@@ -62,6 +62,7 @@ TIDEGATE_FORMS = {
     "UserStatusService/DisableUser": lambda p: {"user": p["user_name"], "reason": p["reason"]},
     "UserStatusService/EnableUser": lambda p: {"user": p["user_name"]},
     "UserStatusService/UpdateUserStatus": lambda p: {"user": p["user_name"], "type": "service"},
+    "UserStatusService/SetUserMfaRequirement": lambda p: {"user": p["user_name"]},
     "SignInService/UnlockUser": lambda p: {"user": p["user_name"]},
 }
 FORGED_FORM = {"Action": "CreateGroup", "GroupName": "forged"}

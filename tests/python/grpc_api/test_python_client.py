@@ -31,9 +31,9 @@ def test_signer_reproduces_the_documented_vector():
     signer = Signer("AKIAEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "127.0.0.1:7401")
     now = datetime.datetime(2026, 11, 23, 21, tzinfo=datetime.timezone.utc)
     signature = signer.metadata("/tidegate.iam.v1.IamService/CreateUser", b"\x0a\x03ada", now)[0][1]
-    assert signature == (REPOSITORY / "crates/iam/authn/testdata/signature.txt").read_text().strip(), (
-        signature
-    )
+    assert (
+        signature == (REPOSITORY / "crates/iam/authn/testdata/signature.txt").read_text().strip()
+    ), signature
 
 
 def test_read_replica_authorizes_with_a_propagated_policy(cluster):

@@ -158,8 +158,13 @@ def admin(cluster, receiver) -> Caller:
     service_user(root, "batch")
     call("iam CreateUser", UserName="ada")
     call("iam AttachUserPolicy", UserName="ada", PolicyArn=ADMINISTRATOR)
-    call("iam CreateUser", UserName="vendor", Tags=[{"Key": "third-party", "Value": "Acme"}])
-    call("UserStatusService/UpdateUserStatus", user_name="vendor", end_date=END_DATE)
+    call("iam CreateUser", UserName="vendor")
+    call(
+        "UserStatusService/UpdateUserStatus",
+        user_name="vendor",
+        end_date=END_DATE,
+        third_party=True,
+    )
     trust = trust_policy({"AWS": account}, "sts:AssumeRole")
     call("iam CreateRole", RoleName="deploy", AssumeRolePolicyDocument=trust)
     call("ControlService/SetControls", update={"preset": "pci-dss", "key_age_days_max": 200})

@@ -87,7 +87,7 @@ pub struct User {
     pub kind: UserKind,
     /// True if the user can grant permissions, directly or through a role.
     pub is_administrator: bool,
-    /// True if the user has the tag [`THIRD_PARTY_TAG`].
+    /// True if the user is marked as a third party.
     pub is_third_party: bool,
     /// The end date.
     pub end_date: Option<u64>,
@@ -100,9 +100,6 @@ pub struct User {
     /// The ID and creation time of each active access key.
     pub keys: Vec<(String, u64)>,
 }
-
-/// The key of the tag that marks a user as a third party.
-pub const THIRD_PARTY_TAG: &str = "third-party";
 
 /// A console password.
 #[derive(Clone, Copy, Debug, Default)]

@@ -282,6 +282,10 @@ pub struct User {
     /// account ID.
     #[prost(string, tag = "180")]
     pub created_by: String,
+    /// The other users who were behind the creator's credentials, such as the one who assumed its
+    /// role. They are recorded here because the links to them can be deleted.
+    #[prost(string, repeated, tag = "181")]
+    pub origins: Vec<String>,
     /// `None` until the status is first changed.
     #[prost(message, optional, boxed, tag = "90")]
     pub status: Option<Box<UserStatus>>,

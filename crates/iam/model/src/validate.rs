@@ -93,7 +93,18 @@ pub(crate) fn is_same_tag_key(case: TagKeyCase, a: &str, b: &str) -> bool {
     }
 }
 
-/// Validates tags against AWS's limits and checks that their keys are unique.
+/// Rejects a tag key that looks like one of Tidegate's settings. It would have no effect.
+fn check_not_a_setting(key: &str) -> Result<(), Rejection> {
+    if !key.split_once(':').is_some_and(|(prefix, _)| prefix.eq_ignore_ascii_case("tidegate")) {
+        return Ok(());
+    }
+    let message = "Tag keys that begin with `tidegate:` are reserved, because security controls \
+                   are not tags. To require MFA for a user, run `tidegate user require-mfa USER`, \
+                   or set `require_mfa = true` in a seed file.";
+    Err(Rejection::new(RejectionKind::InvalidInput, message))
+}
+
+/// Validates tags against AWS's limits, and checks that their keys are unique and not reserved.
 pub(crate) fn tags(tags: &[Tag], case: TagKeyCase) -> Result<(), Rejection> {
     if tags.len() > TAGS_MAX {
         let message = "The number of tags has reached the maximum limit.";
@@ -101,6 +112,7 @@ pub(crate) fn tags(tags: &[Tag], case: TagKeyCase) -> Result<(), Rejection> {
         return Err(Rejection::new(RejectionKind::LimitExceeded, message).with_hint(hint));
     }
     for (n, tag) in tags.iter().enumerate() {
+        check_not_a_setting(&tag.key)?;
         let is_length_valid =
             (1..=128).contains(&tag.key.chars().count()) && tag.value.chars().count() <= 256;
         let is_duplicate = tags.iter().take(n).any(|t| is_same_tag_key(case, &t.key, &tag.key));

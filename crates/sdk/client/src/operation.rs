@@ -88,6 +88,7 @@ operations! {
         change DisableUser DisableUserRequest DisableUserResponse;
         change EnableUser EnableUserRequest EnableUserResponse;
         change UpdateUserStatus UpdateUserStatusRequest UpdateUserStatusResponse;
+        change SetUserMfaRequirement SetUserMfaRequirementRequest SetUserMfaRequirementResponse;
         read GetUserStatus GetUserStatusRequest GetUserStatusResponse;
         read ListUserStatuses ListUserStatusesRequest ListUserStatusesResponse;
     }

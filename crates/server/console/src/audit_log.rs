@@ -52,6 +52,7 @@ const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
     ("EnableMFADevice", "added an MFA device for {it}"),
     ("DeactivateMFADevice", "removed an MFA device from {it}"),
     ("ChangePassword", "changed their password"),
+    ("SetUserMfaRequirement", "changed the MFA requirement of {it}"),
     ("UnlockUser", "unlocked {it}"),
     ("RevokeSessionsBefore", "revoked the sessions of {it}"),
 ];

@@ -83,9 +83,10 @@ pub(crate) async fn handle_form(ctx: &PageContext<'_>) -> Result<Outcome, Consol
         "DeleteEntity" => deletion::submit(ctx).await,
         "Quarantine" => quarantine::create(ctx).await,
         "LiftQuarantine" => quarantine::lift(ctx).await,
-        operation @ ("DisableUser" | "EnableUser" | "UpdateUserStatus") => {
-            user_status::handle_form(ctx, operation).await
-        }
+        operation @ ("DisableUser"
+        | "EnableUser"
+        | "UpdateUserStatus"
+        | "SetUserMfaRequirement") => user_status::handle_form(ctx, operation).await,
         "CreateAccount" => accounts::create::submit(ctx).await,
         "SetQuota" => accounts::detail::set_quota(ctx).await,
         "DeleteAccount" => accounts::detail::delete(ctx).await,

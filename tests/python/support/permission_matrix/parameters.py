@@ -497,6 +497,7 @@ def only_grpc(e: Entities) -> dict:
             "user_name": e.user(),
             "user_type": "service",
         },
+        "UserStatusService/SetUserMfaRequirement": lambda: {"user_name": e.user()},
         "UserStatusService/GetUserStatus": lambda: {"user_name": "Boss"},
         "UserStatusService/ListUserStatuses": dict,
         "SignInService/SetRootPassword": lambda: {"password": PASSWORD},

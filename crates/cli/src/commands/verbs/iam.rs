@@ -126,7 +126,7 @@ verbs! {
         ] NO_LIST;
     "user" "enable" "Restore a disabled user's keys and password"
         UserStatus/EnableUser [USER] NO_LIST;
-    "user" "set" "Set a user's end date or type"
+    "user" "set" "Set a user's end date, type or third-party flag"
         UserStatus/UpdateUserStatus [
             USER,
             f("end_date", "end-date", ArgKind::Option,
@@ -134,12 +134,21 @@ verbs! {
             f("clear_end_date", "no-end-date", ArgKind::Flag, "Remove the end date"),
             f("user_type", "type", ArgKind::Option,
                 "human, or service for a user that cannot sign in"),
+            f("third_party", "third-party", ArgKind::Option,
+                "true for a vendor or contractor, who should have an end date; or false"),
         ] NO_LIST;
-    "user" "status" "Show whether a user is disabled, their end date and their type"
+    "user" "require-mfa" "Require a second factor for a user's sign-ins"
+        UserStatus/SetUserMfaRequirement [
+            USER,
+            f("clear", "clear", ArgKind::Flag, "Remove the requirement"),
+        ] NO_LIST;
+    "user" "status" "Show whether a user is disabled, their end date, type and MFA requirement"
         UserStatus/GetUserStatus [USER] NO_LIST;
     "user" "statuses" "List the status of all users"
         UserStatus/ListUserStatuses []
-        ("statuses", &["user_name", "state", "user_type", "end_date", "disable_date", "reason"]);
+        ("statuses", &[
+            "user_name", "state", "user_type", "require_mfa", "end_date", "disable_date", "reason",
+        ]);
     "user" "groups" "List a user's groups" Iam/ListGroupsForUser [USER] GROUPS;
     "user" "attach" "Attach a managed policy" Iam/AttachUserPolicy [USER, ARN] NO_LIST;
     "user" "detach" "Detach a managed policy" Iam/DetachUserPolicy [USER, ARN] NO_LIST;

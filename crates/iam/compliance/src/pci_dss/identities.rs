@@ -4,7 +4,7 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{compliance::Control, resource::PasswordPolicy, sign_in::DAY_MILLIS};
 
 use crate::{
-    facts::{Facts, Review, THIRD_PARTY_TAG, User, UserKind},
+    facts::{Facts, Review, User, UserKind},
     verdict::{Verdict, identity},
 };
 
@@ -163,10 +163,10 @@ pub(super) fn third_parties(facts: &Facts) -> Verdict {
         all().filter(|u| u.end_date.is_none()).map(|u| identity(u, "no end date")).collect();
     let ending = |user: &User| Some(identity(user, format!("ends {}", UnixMillis(user.end_date?))));
     let verdict = if all().next().is_none() {
-        Verdict::out_of_scope(format!(
-            "No enabled user has the tag `{THIRD_PARTY_TAG}`, so Tidegate cannot identify third \
-             parties."
-        ))
+        Verdict::out_of_scope(
+            "No enabled user is marked as a third party. Mark them with `tidegate user set \
+             --third-party true`; tags are not considered.",
+        )
     } else if open_ended.is_empty() {
         Verdict::pass("Every third party has an end date, and its requests are recorded.")
             .listing(all().filter_map(ending).collect())
@@ -174,7 +174,7 @@ pub(super) fn third_parties(facts: &Facts) -> Verdict {
         let remediation = "Set an end date with `tidegate user set`, or disable the user.";
         Verdict::fail("The listed third parties have no end date.", remediation).listing(open_ended)
     };
-    verdict.with_setting(format!("End dates of users tagged {THIRD_PARTY_TAG}"), None)
+    verdict.with_setting("End dates of third parties", None)
 }
 
 /// Checks a rule that the `pci` rule set enforces, as does a password policy that `is_enough`.

@@ -32,6 +32,7 @@ use crate::{
         Tag,
         resource::{Resource, ResourceBody},
     },
+    state::caller::origins::Origins,
 };
 
 /// A command that changes one account.
@@ -160,6 +161,11 @@ impl ApplyContext<'_> {
     fn caller_arn(&self) -> String {
         let caller = self.caller.and_then(|caller| self.account.resolve(caller, self.time).ok());
         caller.map(|resolved| resolved.principal.arn.to_string()).unwrap_or_default()
+    }
+
+    /// Returns everyone who may be acting through the caller's credentials.
+    fn origins(&self) -> Origins {
+        Origins::trace(self.account, self.creators.clone())
     }
 
     /// Checks that the user exists and returns the lowercase name. The root user's name is empty.

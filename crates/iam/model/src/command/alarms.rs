@@ -53,7 +53,7 @@ impl Command {
         }
     }
 
-    /// Describes how this command weakens the account's controls, if it does.
+    /// Describes how this command weakens the account's controls or a user's status, if it does.
     pub fn weakening(&self, account: &AccountState) -> Option<String> {
         match self {
             Self::ChangeControls(c) => match c.change.as_ref()? {
@@ -67,6 +67,10 @@ impl Command {
                 }
                 ControlOperation::CopyMinimum(_) | ControlOperation::RevokeException(_) => None,
             },
+            Self::ChangeUserStatus(c) => {
+                let old = account.user_status(account.user_id(&c.user)?);
+                Some(format!("{} of {}", c.change.as_ref()?.weakening(&old)?, user(&c.user)))
+            }
             Self::ChangeSignIn(c) if account.is_pci() => {
                 matches!(c.change, Some(SignInChange::SetPci(false)))
                     .then(|| "the sign-in rules from pci to modern".to_owned())

@@ -12,9 +12,10 @@ use crate::{
     ResolvedCaller, ResourceKind, check_reserved_tags,
     permissions::reauthorize,
     record::{
-        caller::caller_kind, compliance::lineage_user, mfa::as_mfa_device,
+        caller::caller_kind, mfa::as_mfa_device, node_local::target_kind,
         resource::credentials::split_owned_name, sign_in::sign_in_session_name,
     },
+    state::caller::origins::Origins,
     state::node_local::{
         rules::check_can_lift,
         status::{QuarantineSubject, find_quarantine, is_session_revoked},
@@ -131,7 +132,7 @@ pub(super) fn check_caller(
         .check_caller_user(caller, &resolved.principal.entity_id, time)
         .map_err(|d| Rejection::new(RejectionKind::InvalidClientTokenId, d.to_string()))?;
     if let Command::LiftQuarantine(lift) = command {
-        check_lift(lift, caller, &resolved)?;
+        check_lift(account, lift, caller, &resolved)?;
     }
     check_command(account, caller, &resolved, command)?;
     check_recent_sign_in(account, caller, command, time)?;
@@ -236,12 +237,22 @@ fn check_not_quarantined_or_revoked(
 
 /// Checks that the caller is allowed to lift every quarantine in the command.
 fn check_lift(
+    account: &AccountState,
     command: &LiftQuarantine,
     caller: &CallerRef,
     resolved: &ResolvedCaller,
 ) -> Result<(), Rejection> {
     let lifter = QuarantineSubject::from_caller(caller, resolved);
-    command.quarantines.iter().try_for_each(|q| check_can_lift(q, &lifter, command.by_operator))
+    let origins = Origins::trace(account, lifter.child_lineage());
+    for quarantine in &command.quarantines {
+        check_can_lift(quarantine, &lifter, command.by_operator)?;
+        if let Some(target) = &quarantine.target
+            && target.kind == target_kind::PRINCIPAL
+        {
+            origins.check_independent(&target.id, "lift this quarantine")?;
+        }
+    }
+    Ok(())
 }
 
 /// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
@@ -312,8 +323,8 @@ fn check_recent_sign_in(
 }
 
 /// Prevents users who must use MFA from removing their own last device, after which anyone with the
-/// password could enroll another. An administrator can still remove a lost device, and so can the
-/// root user's access key.
+/// password could enroll another. An independent administrator can still remove a lost device, and
+/// so can the root user's access key.
 fn check_keeps_required_mfa(
     account: &AccountState,
     caller: &CallerRef,
@@ -329,21 +340,20 @@ fn check_keeps_required_mfa(
         _ => return Ok(()),
     };
     let Some(entity) = account.user_id(user) else { return Ok(()) };
-    let is_own = *resolved.principal.entity_id == *entity
-        || lineage_user(&caller.lineage) == Some(entity)
-        || sign_in_session_name(&caller.lineage)
-            .and_then(|name| account.sign_in_session(&name, now))
-            .is_some_and(|session| session.entity == entity);
-    if is_own
-        && account.requires_mfa(entity, now)
+    let is_last_required = account.requires_mfa(entity, now)
         && account.password(user).is_some()
-        && account.factor_count(user) == 1
-    {
-        return Err(Rejection::invalid(
-            "Your sign-in requires MFA. Add another MFA device before you remove your last one.",
-        ));
+        && account.factor_count(user) == 1;
+    let is_root_key = user.is_empty() && sign_in_session_name(&caller.lineage).is_none();
+    if !is_last_required || is_root_key {
+        return Ok(());
     }
-    Ok(())
+    let lineage = QuarantineSubject::from_caller(caller, resolved).child_lineage();
+    Origins::trace(account, lineage).conflict(entity).map_or(Ok(()), |conflict| {
+        Err(Rejection::invalid(format!(
+            "You cannot remove the last device of a user whose sign-in requires MFA: {conflict}. \
+             Add another MFA device first, or ask an independent administrator."
+        )))
+    })
 }
 
 fn ends_own_sessions(command: &Command) -> bool {

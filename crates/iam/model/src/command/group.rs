@@ -209,6 +209,7 @@ impl GroupState {
         let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
             QuarantineSubject::from_caller(c, &resolved).child_lineage()
         });
+        creators.extend(caller.into_iter().flat_map(|caller| account.workload_creators(caller)));
         if let Some(
             Command::CreateAccessKey(_)
             | Command::ChangeResource(_)

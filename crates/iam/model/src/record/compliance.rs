@@ -27,6 +27,10 @@ messages! {
         epoch: u64 = (uint64, tag = "5");
         /// The warning that the user will be disabled for inactivity.
         inactivity_warning: Option<InactivityWarning> = (message, optional, tag = "6");
+        /// Requires a second factor to sign in, whatever the account's controls and exceptions are.
+        require_mfa: bool = (bool, tag = "7");
+        /// `true` for a vendor or contractor, whom the evidence report expects to have an end date.
+        is_third_party: bool = (bool, tag = "8");
     }
 
     /// The event that disabled a user.

@@ -18,7 +18,7 @@ use crate::{
     record::{
         AccessKey, ControlMinimum, Controls, User, UserStatus,
         compliance::{
-            controls::{Control, ControlSettings, tag_requires_mfa},
+            controls::{Control, ControlSettings},
             exceptions::{Exception, name_prefix},
             lineage_user,
         },
@@ -243,9 +243,7 @@ impl AccountState {
     /// ID or [`ROOT_ENTITY`].
     pub fn requires_mfa(&self, entity: &str, now: u64) -> bool {
         self.controls().require_mfa && !self.has_exception(Control::Mfa, entity, now)
-            || self.user_by_id(entity).is_some_and(|user| {
-                user.tags.iter().any(|tag| tag_requires_mfa(&tag.key, &tag.value))
-            })
+            || self.stored_status(entity).is_some_and(|status| status.require_mfa)
     }
 
     /// Returns `true` if an entity must give a reason to sign in.

@@ -89,8 +89,8 @@ fn lists_every_checked_tidegate_action() {
         .iter()
         .flat_map(|text| text.split("\"tidegate:").skip(1))
         .filter_map(|rest| rest.split('"').next())
-        // Skip log targets such as `tidegate::needs`, and the tag key.
-        .filter(|name| !name.starts_with(':') && *name != "require-mfa")
+        // Skip log targets such as `tidegate::needs`.
+        .filter(|name| !name.starts_with(':'))
         .collect();
     let listed: BTreeSet<&str> =
         service("tidegate").unwrap().actions().iter().map(|action| action.name).collect();

@@ -2350,6 +2350,12 @@ pub struct UserStatus {
     /// When the user's access was last restored. Absent for never.
     #[prost(message, optional, tag = "10")]
     pub enable_date: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether the user must sign in with a second factor, whatever the account's controls are.
+    #[prost(bool, tag = "11")]
+    pub require_mfa: bool,
+    /// Whether the user is a vendor or contractor, who should have an end date.
+    #[prost(bool, tag = "12")]
+    pub third_party: bool,
 }
 /// Request message for `DisableUser`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2421,10 +2427,39 @@ pub struct UpdateUserStatusRequest {
     /// Validate the request without applying it.
     #[prost(bool, tag = "6")]
     pub validate_only: bool,
+    /// Whether the user is a vendor or contractor, who should have an end date.
+    #[prost(bool, optional, tag = "7")]
+    pub third_party: ::core::option::Option<bool>,
 }
 /// Response message for `UpdateUserStatus`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateUserStatusResponse {
+    /// The new status.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<UserStatus>,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `SetUserMfaRequirement`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetUserMfaRequirementRequest {
+    /// The user's name.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// Removes the requirement instead of setting it. The account's controls still apply.
+    #[prost(bool, tag = "2")]
+    pub clear: bool,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Validate the request without applying it.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// Response message for `SetUserMfaRequirement`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetUserMfaRequirementResponse {
     /// The new status.
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<UserStatus>,
@@ -2495,7 +2530,8 @@ pub mod user_status_service_client {
     use tonic::codegen::http::Uri;
     /// Manages the status of the users in the caller's account. Each method requires the `tidegate:`
     /// action with the same name. A change that would lock the account out fails with
-    /// `UNMODIFIABLE_ENTITY`.
+    /// `UNMODIFIABLE_ENTITY`. Callers cannot relax their own status, or that of a user who created their
+    /// user or credentials.
     #[derive(Debug, Clone)]
     pub struct UserStatusServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2637,7 +2673,7 @@ pub mod user_status_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Changes a user's end date or type. Users cannot relax their own.
+        /// Changes a user's end date, type or third-party flag.
         pub async fn update_user_status(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateUserStatusRequest>,
@@ -2663,6 +2699,36 @@ pub mod user_status_service_client {
                     GrpcMethod::new(
                         "tidegate.compliance.v1.UserStatusService",
                         "UpdateUserStatus",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Requires a second factor for one user's sign-ins, or removes that requirement.
+        pub async fn set_user_mfa_requirement(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetUserMfaRequirementRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetUserMfaRequirementResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.compliance.v1.UserStatusService/SetUserMfaRequirement",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.compliance.v1.UserStatusService",
+                        "SetUserMfaRequirement",
                     ),
                 );
             self.inner.unary(req, path, codec).await

@@ -144,6 +144,7 @@ operations! {
         Tidegate DisableUser => unary compliance::users::disable, Write;
         Tidegate EnableUser => unary compliance::users::enable, Write;
         Tidegate UpdateUserStatus => unary compliance::users::update, Write;
+        Tidegate SetUserMfaRequirement => unary compliance::users::set_mfa_requirement, Write;
         Tidegate GetUserStatus => unary compliance::users::get, Read;
         Tidegate ListUserStatuses => unary compliance::users::list, Read;
     }

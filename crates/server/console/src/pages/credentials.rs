@@ -1,10 +1,9 @@
 //! The access key and password sections of a user's page.
 
 use tidegate_base::UnixMillis;
-use tidegate_model::compliance::REQUIRE_MFA_TAG;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
-use super::create::password::sign_in_link;
+use super::{create::password::sign_in_link, user_status::MFA_ACTION};
 use crate::{
     audit_log::{self, Event},
     command::Command,
@@ -169,13 +168,11 @@ pub(crate) async fn password(ctx: &PageContext<'_>, user: &str, arn: &str) -> Ht
                 "PasswordResetRequired",
                 "Require a new password at next sign-in",
             ));
-        if ctx.require("iam:TagUser", arn).is_ok() {
-            let tag = Command::iam("TagUser")
-                .value("--user-name ", user)
-                .literal(&format!("--tags Key={REQUIRE_MFA_TAG},Value=true"));
+        if ctx.require(MFA_ACTION, arn).is_ok() {
+            let require = Command::new("tidegate user require-mfa").value("", user);
             form = form
                 .field(Field::flag("require_mfa", "Also require MFA from now on", false))
-                .command(tag.only_with("require_mfa"));
+                .command(require.only_with("require_mfa"));
         }
         form.into_html(ctx)
     };

@@ -40,7 +40,7 @@ pub(crate) async fn user(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         user.groups(groups),
         credentials::keys(ctx, user.name(), user.arn()).await,
         credentials::password(ctx, user.name(), user.arn()).await,
-        user_security::mfa_devices(ctx, user.details()).await,
+        user_security::mfa_devices(ctx, user.name(), user.arn()).await,
         user_security::sessions(ctx, Kind::User, user.name(), user.arn()).await,
         user.last_use().await,
     ];

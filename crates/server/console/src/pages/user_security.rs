@@ -1,6 +1,5 @@
 //! The sections for a console user's sessions, MFA devices and lockout.
 
-use tidegate_model::compliance::{REQUIRE_MFA_TAG, tag_requires_mfa};
 use tidegate_policy::PrincipalKind;
 use tidegate_proto::iam::v1 as pb;
 
@@ -16,7 +15,6 @@ use crate::{
     outcome::Outcome,
     request::link,
     section::{Link, Row, Section},
-    xml::Xml,
 };
 
 /// Lists the sessions of a user or role. An empty `name` means the signed-in user.
@@ -118,39 +116,8 @@ fn lockout_row(profile: &pb::GetSignInProfileResponse) -> Option<Row> {
     })
 }
 
-/// Adds the tag that requires MFA for a user, or the form that sets it.
-fn add_mfa_requirement(ctx: &PageContext<'_>, section: &mut Section, details: &Xml) {
-    let (user, arn) = (details.get("UserName"), details.get("Arn"));
-    let form =
-        |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
-    let mut tags = details.list("Tags").iter();
-    if tags.any(|tag| tag_requires_mfa(tag.get("Key"), tag.get("Value"))) {
-        let stop = form("UntagUser", "Stop requiring MFA")
-            .hidden("TagKeys.member.1", REQUIRE_MFA_TAG)
-            .dialog(
-                format!("Stop requiring MFA for {user}?"),
-                "Existing MFA devices stay in use, and the account’s controls still apply.",
-            );
-        let text = "Without a device, the user must add one at the next sign-in.";
-        let row = Row::new("Requirement", text).success_if(true, "MFA is required.");
-        section.rows.push(row.action(stop.into_html(ctx)));
-    } else {
-        let require = form("TagUser", "Require MFA")
-            .hidden("Tags.member.1.Key", REQUIRE_MFA_TAG)
-            .hidden("Tags.member.1.Value", "true")
-            .dialog(
-                format!("Require MFA for {user}?"),
-                "Sessions that used only a password stop working. A user without a device must \
-                 add one at the next sign-in. Access keys are not affected.",
-            );
-        section.actions.push(require.into_html(ctx));
-    }
-}
-
-/// Shows a user's MFA devices and lockout status to an administrator. `details` is the user in the
-/// response of `GetUser`.
-pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, details: &Xml) -> Html {
-    let (user, arn) = (details.get("UserName"), details.get("Arn"));
+/// Shows a user's MFA devices and lockout status to an administrator.
+pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("MFA devices");
     let read = async {
         ctx.require("iam:ListMFADevices", arn)?;
@@ -177,11 +144,7 @@ pub(crate) async fn mfa_devices(ctx: &PageContext<'_>, details: &Xml) -> Html {
         )
         .command(Command::new("tidegate sign-in unlock").value("", user));
     section.rows.extend(lockout_row(&profile).map(|row| row.action(unlock.into_html(ctx))));
-    if profile.mfa_devices.is_empty() && section.notes.is_empty() {
-        section.notes.push("No MFA devices.".to_owned());
-    }
-    add_mfa_requirement(ctx, &mut section, details);
-    section.into_html()
+    section.into_html_or("No MFA devices.")
 }
 
 fn root_recovery(ctx: &PageContext<'_>, due: prost_types::Timestamp) -> Html {

@@ -15,8 +15,10 @@ use crate::{
 };
 
 const SERVICE: &str = "/tidegate.compliance.v1.UserStatusService";
+/// The permission to change a user's MFA requirement.
+pub(crate) const MFA_ACTION: &str = "tidegate:SetUserMfaRequirement";
 
-/// Shows whether a user is disabled, their end date and their type.
+/// Shows whether a user is disabled, and the other settings of their status.
 pub(crate) async fn section(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let mut section = Section::new("Status");
     let read = async {
@@ -25,12 +27,12 @@ pub(crate) async fn section(ctx: &PageContext<'_>, user: &str, arn: &str) -> Htm
         ctx.grpc(&format!("{SERVICE}/GetUserStatus"), &request).await
     };
     let response: pb::GetUserStatusResponse = section.or_note(read.await);
-    match response.status {
-        Some(status) => {
-            let rows = [access_row, end_date_row, type_row];
-            section.rows = rows.iter().map(|row| row(ctx, &status, arn)).collect();
-        }
-        None => section.actions.push(disable_form(user, arn).into_html(ctx)),
+    if let Some(status) = response.status {
+        let rows = [access_row, end_date_row, type_row, third_party_row, mfa_row];
+        section.rows = rows.iter().map(|row| row(ctx, &status, arn)).collect();
+    } else {
+        let forms = [disable_form(user, arn), require_mfa_form(user, arn)];
+        section.actions.extend(forms.map(|form| form.into_html(ctx)));
     }
     section.into_html()
 }
@@ -123,6 +125,68 @@ fn type_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
     Row::new("Type", text).action(change.into_html(ctx))
 }
 
+fn third_party_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
+    let user = &status.user_name;
+    let (text, label, other) = if status.third_party {
+        ("Yes", "Unmark as third party", "false")
+    } else {
+        ("No", "Mark as third party", "true")
+    };
+    let change = form("UpdateUserStatus", label, user, arn)
+        .hidden("third_party", other)
+        .dialog(
+            format!("{label}: {user}?"),
+            "The evidence report checks that every vendor and contractor has an end date.",
+        )
+        .command(command("set", user).value("--third-party ", other));
+    Row::new("Third party", text).action(change.into_html(ctx))
+}
+
+fn require_mfa_form(user: &str, arn: &str) -> Form {
+    form("SetUserMfaRequirement", "Require MFA", user, arn)
+        .dialog(
+            format!("Require MFA for {user}?"),
+            "Sessions that used only a password stop working. A user without a device must add \
+             one at the next sign-in. Access keys are not affected.",
+        )
+        .command(command("require-mfa", user))
+}
+
+fn mfa_row(ctx: &PageContext<'_>, status: &pb::UserStatus, arn: &str) -> Row {
+    let user = &status.user_name;
+    if !status.require_mfa {
+        let require = require_mfa_form(user, arn);
+        return Row::new("MFA", "The account’s controls apply.").action(require.into_html(ctx));
+    }
+    let stop = form("SetUserMfaRequirement", "Stop requiring MFA", user, arn)
+        .hidden("clear", "true")
+        .dialog(
+            format!("Stop requiring MFA for {user}?"),
+            "This raises an alarm. Existing MFA devices stay in use, and the account’s controls \
+             still apply.",
+        )
+        .command(command("require-mfa", user).literal("--clear"));
+    Row::new("MFA", "Without a device, the user must add one at the next sign-in.")
+        .success_if(true, "MFA is required.")
+        .action(stop.into_html(ctx))
+}
+
+/// Sets or removes a user's MFA requirement, and returns the consistency token of the write.
+pub(crate) async fn set_mfa_requirement(
+    ctx: &PageContext<'_>,
+    user: &str,
+    is_required: bool,
+) -> Result<String, ConsoleError> {
+    let request = pb::SetUserMfaRequirementRequest {
+        user_name: user.to_owned(),
+        clear: !is_required,
+        ..Default::default()
+    };
+    let response: pb::SetUserMfaRequirementResponse =
+        ctx.grpc(&format!("{SERVICE}/SetUserMfaRequirement"), &request).await?;
+    Ok(response.metadata.unwrap_or_default().token)
+}
+
 fn update_request(ctx: &PageContext<'_>) -> Result<pb::UpdateUserStatusRequest, ConsoleError> {
     let parse = |text: &str| {
         let time = UnixMillis::parse(text.trim())
@@ -136,6 +200,7 @@ fn update_request(ctx: &PageContext<'_>) -> Result<pb::UpdateUserStatusRequest, 
         end_date: (setting == "end_date").then(|| parse(ctx.posted("end_date"))).transpose()?,
         clear_end_date: setting == "no_end_date",
         user_type: ctx.posted("type").to_owned(),
+        third_party: ctx.posted("third_party").parse().ok(),
         ..Default::default()
     })
 }
@@ -154,6 +219,10 @@ pub(crate) async fn handle_form(
         "EnableUser" => {
             let request = pb::EnableUserRequest { user_name, ..Default::default() };
             ctx.grpc::<pb::EnableUserResponse>(&path, &request).await?.metadata
+        }
+        "SetUserMfaRequirement" => {
+            let token = set_mfa_requirement(ctx, &user_name, ctx.posted("clear") != "true").await?;
+            return Ok(Outcome::back(ctx, &token));
         }
         _ => ctx.grpc::<pb::UpdateUserStatusResponse>(&path, &update_request(ctx)?).await?.metadata,
     };

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use tidegate_model::{
     Command, EntityKind, ResourceKind,
     command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
-    compliance::{ControlOperation, ControlUpdate},
+    compliance::{ChangeUserStatus, ControlOperation, ControlUpdate, StatusChange},
     ids::{self, IdKind},
     record::Tag,
     resource::{self, ChangeResource, Resource, ResourceBody, ResourceChange},
@@ -161,6 +161,8 @@ pub(super) struct User {
     #[serde(default)]
     tags: BTreeMap<String, String>,
     #[serde(default)]
+    require_mfa: bool,
+    #[serde(default)]
     pub(super) key: Vec<KeySpec>,
 }
 
@@ -183,6 +185,13 @@ impl User {
             tags: tags(&self.tags),
         });
         steps.push(Step { offset: self.name.span().start, command });
+        if self.require_mfa {
+            let command = Command::ChangeUserStatus(ChangeUserStatus {
+                user: self.name.get_ref().clone(),
+                change: Some(StatusChange::RequireMfa(true)),
+            });
+            steps.push(Step { offset: self.name.span().start, command });
+        }
         steps.extend(self.groups.iter().map(|group| Step {
             offset: group.span().start,
             command: Command::Membership(Membership {

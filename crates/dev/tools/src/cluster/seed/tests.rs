@@ -23,6 +23,7 @@ name = "ada"
 groups = ["devs"]
 policies = ["arn:aws:iam::aws:policy/ReadOnlyAccess"]
 tags = { team = "a" }
+require_mfa = true
 inline.own = '''{"Version":"2012-10-17",
     "Statement":{"Effect":"Allow","Action":"iam:GetUser","Resource":"*"}}'''
 
@@ -62,7 +63,7 @@ fn parses_accounts_and_entities() {
     assert_eq!(names, ["shop", "account-444455556666"]);
     let keys: Vec<_> = accounts[0].keys.iter().map(|k| (k.user.as_str(), k.id.as_str())).collect();
     assert_eq!(keys, [("", "AKIAROOTROOTROOTROOT"), ("ada", "AKIAIOSFODNN7EXAMPLE")]);
-    assert_eq!(accounts[0].commands.len(), 10);
+    assert_eq!(accounts[0].commands.len(), 11);
     assert_eq!(accounts[1].account.partition, "aws-cn");
     assert_eq!(Seed::parse("empty.toml", "").unwrap().accounts(&mut next_id).len(), 0);
 }
@@ -95,6 +96,10 @@ fn reports_errors_with_line_numbers() {
     check(
         &with("[[account.policy]]\nname = \"p\"\ndocument = \"{\""),
         "seed.toml:4: Syntax errors in policy",
+    );
+    check(
+        &with("[[account.user]]\nname = \"ada\"\ntags = { \"tidegate:require-mfa\" = \"true\" }"),
+        "seed.toml:4: Tag keys that begin with `tidegate:` are reserved",
     );
     let key = |id: &str| format!("{account}root_key = [{{ id = \"{id}\", secret = \"s\" }}]\n");
     check(&key("short"), "seed.toml:3: an access key ID must have 16 to 128");

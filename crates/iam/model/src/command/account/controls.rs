@@ -6,7 +6,6 @@ use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
     AccountState, Command, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
     TargetResource,
-    record::sign_in::sign_in_session_name,
     record::{
         ControlMinimum, Controls,
         compliance::{
@@ -16,10 +15,8 @@ use crate::{
                 ExceptionRevocation,
             },
         },
-        node_local::ROOT_ENTITY,
         sign_in::DAY_MILLIS,
     },
-    state::caller::origins::is_user,
     state::compliance::LockoutCheck,
 };
 
@@ -250,29 +247,6 @@ fn subject(account: &AccountState, user: &str) -> TargetResource {
     }
 }
 
-/// Returns the reason why a caller with `lineage` cannot approve anything for `subject`, a
-/// user's unique ID or [`ROOT_ENTITY`].
-fn approval_conflict(
-    account: &AccountState,
-    lineage: &[String],
-    subject: &str,
-) -> Option<&'static str> {
-    if lineage.iter().any(|entry| entry == subject) {
-        return Some("you are its subject");
-    }
-    let origins = account.origins(lineage);
-    if origins.contains(subject) {
-        return Some("its subject created your user or credentials, directly or indirectly");
-    }
-    // An entry of another account has the form `ACCOUNT/ID`.
-    let has_user = lineage.iter().filter_map(|entry| entry.rsplit('/').next()).any(is_user);
-    if !has_user && sign_in_session_name(lineage).is_none() {
-        return Some("your session was not started by a user or a sign-in");
-    }
-    (!account.is_traceable(lineage, &origins))
-        .then_some("the origin of your credentials cannot be traced")
-}
-
 impl ApplyContext<'_> {
     fn update_controls(&mut self, update: &ControlUpdate) -> ApplyResult {
         let old = self.account.control_settings().cloned().unwrap_or_default();
@@ -321,15 +295,7 @@ impl ApplyContext<'_> {
         let (control, expires) = check_exception(new, now)?;
         let entity = account.user_id(&new.user);
         let entity = entity.ok_or_else(|| Rejection::no_such("user", &new.user))?;
-        if let Some(conflict) = approval_conflict(account, &self.creators, entity) {
-            let other = if entity == ROOT_ENTITY {
-                "an administrator of another account to assume a role in this one"
-            } else {
-                "another administrator"
-            };
-            let message = format!("You cannot approve this exception: {conflict}. Ask {other}.");
-            return Err(Rejection::new(RejectionKind::AccessDenied, message));
-        }
+        self.origins().check_independent(entity, "approve this exception")?;
         if !self.prune_exceptions() {
             return Err(Rejection::limit(EXCEPTION.quota().0, EXCEPTIONS_MAX));
         }

@@ -1,4 +1,4 @@
-//! Commands that disable and enable users, and set their end dates and service flags.
+//! Commands that disable and enable users, and change the other settings of their status.
 
 use prost::Oneof;
 
@@ -9,7 +9,7 @@ use crate::{
     command::ResourceChange,
     record::{
         DisableCause, Disabled, User, UserStatus,
-        compliance::{DISABLE_REASON_CHARS_MAX, controls::Control, lineage_user},
+        compliance::{DISABLE_REASON_CHARS_MAX, controls::Control},
         resource::ResourceBody,
         sign_in::SignInState,
     },
@@ -35,6 +35,7 @@ impl Apply for ChangeUserStatus {
         let action = match self.change {
             Some(StatusChange::Disable(_)) => "tidegate:DisableUser",
             Some(StatusChange::Enable(_)) => "tidegate:EnableUser",
+            Some(StatusChange::RequireMfa(_)) => "tidegate:SetUserMfaRequirement",
             Some(StatusChange::Update(_)) | None => "tidegate:UpdateUserStatus",
         };
         vec![RequiredPermission::new(action, TargetResource::user(account, &self.user))]
@@ -43,7 +44,8 @@ impl Apply for ChangeUserStatus {
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let user = &cx.account.require_user(&self.user)?.value;
         let old = cx.account.user_status(&user.id);
-        let new = match self.change.as_ref().ok_or_else(kind_mismatch)? {
+        let change = self.change.as_ref().ok_or_else(kind_mismatch)?;
+        let new = match change {
             StatusChange::Disable(reason) => {
                 check_reason(reason)?;
                 cx.disabled_status(&old, DisableCause::Manual, reason.trim())
@@ -54,10 +56,20 @@ impl Apply for ChangeUserStatus {
                     user.name
                 )));
             }
-            StatusChange::Enable(_) if old.disabled.is_none() => old,
-            StatusChange::Enable(_) => UserStatus { disabled: None, enabled: cx.time, ..old },
-            StatusChange::Update(update) => cx.updated_status(user, &old, *update)?,
+            StatusChange::Enable(_) if old.disabled.is_none() => old.clone(),
+            StatusChange::Enable(_) => {
+                UserStatus { disabled: None, enabled: cx.time, ..old.clone() }
+            }
+            StatusChange::Update(update) => cx.updated_status(&old, *update)?,
+            StatusChange::RequireMfa(required) => {
+                UserStatus { require_mfa: *required, ..old.clone() }
+            }
         };
+        let is_restored = old.disabled.is_some() && new.disabled.is_none();
+        if is_restored || change.weakening(&old).is_some() {
+            let action = format!("relax the status of {}", user.name);
+            cx.origins().check_independent(&user.id, &action)?;
+        }
         cx.put_status(user, new).map(Reply::User)
     }
 
@@ -69,7 +81,7 @@ messages! {
     ChangeUserStatus {
         /// The user's name.
         user: String = (string, tag = "1");
-        change: Option<StatusChange> = (oneof = "StatusChange", tags = "2, 3, 4");
+        change: Option<StatusChange> = (oneof = "StatusChange", tags = "2, 3, 4, 5");
     }
 
     /// New status settings. Fields that are `None` are left unchanged.
@@ -78,6 +90,7 @@ messages! {
         /// See [`UserStatus::end_date`].
         end_date: Option<u64> = (uint64, optional, tag = "1");
         is_service: Option<bool> = (bool, optional, tag = "2");
+        is_third_party: Option<bool> = (bool, optional, tag = "3");
     }
 }
 
@@ -91,6 +104,33 @@ pub enum StatusChange {
     Enable(bool),
     #[prost(message, tag = "4")]
     Update(StatusUpdate),
+    /// Sets [`UserStatus::require_mfa`].
+    #[prost(bool, tag = "5")]
+    RequireMfa(bool),
+}
+
+impl StatusChange {
+    /// Describes the settings of `old` that this change weakens, if there are any.
+    pub(crate) fn weakening(&self, old: &UserStatus) -> Option<String> {
+        let update = match self {
+            Self::Update(update) => update,
+            Self::RequireMfa(false) if old.require_mfa => {
+                return Some("the MFA requirement".into());
+            }
+            Self::RequireMfa(_) | Self::Disable(_) | Self::Enable(_) => return None,
+        };
+        let is_later = |end_date: u64| old.end_date != 0 && !(1..=old.end_date).contains(&end_date);
+        let settings = [
+            ("the end date", update.end_date.is_some_and(is_later)),
+            ("the service user flag", old.is_service && update.is_service == Some(false)),
+            ("the third-party flag", old.is_third_party && update.is_third_party == Some(false)),
+        ];
+        let weakened: Vec<_> = settings
+            .into_iter()
+            .filter_map(|(name, is_weaker)| is_weaker.then_some(name))
+            .collect();
+        (!weakened.is_empty()).then(|| weakened.join(" and "))
+    }
 }
 
 impl ApplyContext<'_> {
@@ -138,15 +178,15 @@ impl ApplyContext<'_> {
 
     fn updated_status(
         &self,
-        user: &User,
         old: &UserStatus,
         update: StatusUpdate,
     ) -> Result<UserStatus, Rejection> {
         if update == StatusUpdate::default() {
-            return Err(Rejection::invalid("Specify an end date or the type of user."));
+            return Err(Rejection::invalid("Specify at least one setting to change."));
         }
         let mut new = old.clone();
         new.is_service = update.is_service.unwrap_or(old.is_service);
+        new.is_third_party = update.is_third_party.unwrap_or(old.is_third_party);
         if let Some(end_date) = update.end_date.filter(|end_date| *end_date != old.end_date) {
             if end_date != 0 && !(self.time + 1..=END_DATE_MAX).contains(&end_date) {
                 return Err(Rejection::invalid(
@@ -163,16 +203,6 @@ impl ApplyContext<'_> {
             if new.disabled.is_none() && (recorded.is_some() || old.has_ended(self.time)) {
                 new.enabled = self.time;
             }
-        }
-        let is_extended = old.end_date != 0 && !(1..=old.end_date).contains(&new.end_date);
-        let is_relaxed = is_extended || old.is_service && !new.is_service;
-        // The creators include the user behind a role session.
-        if is_relaxed && lineage_user(&self.creators) == Some(user.id.as_str()) {
-            return Err(Rejection::new(
-                RejectionKind::AccessDenied,
-                "Users cannot extend their own end date or stop being a service user. Ask another \
-                 administrator.",
-            ));
         }
         Ok(new)
     }

@@ -68,6 +68,7 @@ impl Apply for CreateUser {
             boundary: self.boundary.clone(),
             tags: self.tags.clone(),
             created_by: cx.author.clone(),
+            origins: cx.account.user_origins(&cx.creators, &cx.author),
             status: None,
         };
         cx.changes.put(Key::User(cx.account_id, lower), &user);

@@ -143,6 +143,7 @@ fn commands() -> Vec<Command> {
         status(StatusChange::Disable(text("r"))),
         status(StatusChange::Enable(true)),
         status(StatusChange::Update(StatusUpdate::default())),
+        status(StatusChange::RequireMfa(true)),
         delete(EntityKind::User, boss),
         delete(EntityKind::Group, crew),
         delete(EntityKind::Role, admin),

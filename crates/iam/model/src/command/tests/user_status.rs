@@ -10,7 +10,7 @@ fn change(change: StatusChange) -> Command {
 }
 
 fn end_at(time: u64) -> Command {
-    change(StatusChange::Update(StatusUpdate { end_date: Some(time), is_service: None }))
+    change(StatusChange::Update(StatusUpdate { end_date: Some(time), ..StatusUpdate::default() }))
 }
 
 fn account(world: &World) -> &AccountState {

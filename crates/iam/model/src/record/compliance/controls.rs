@@ -13,9 +13,6 @@ pub const CONTROL_HISTORY_MAX: usize = 50;
 /// Resource name of an account's [`ControlSettings`].
 const SETTINGS_NAME: &str = "controls";
 
-/// The key of the user tag that requires MFA for one user, whatever the account's controls are.
-pub const REQUIRE_MFA_TAG: &str = "tidegate:require-mfa";
-
 /// How far a warning's time can be ahead of a correct clock.
 const WARNING_AHEAD_MILLIS_MAX: u64 = 120_000;
 
@@ -224,11 +221,6 @@ impl From<ControlSettings> for Resource {
         let body = Some(ResourceBody::ControlSettings(Box::new(settings)));
         Self { name: SETTINGS_NAME.to_owned(), body, ..Self::default() }
     }
-}
-
-/// Returns `true` if a user tag requires MFA. Any value but `false` does, so a typo fails closed.
-pub fn tag_requires_mfa(key: &str, value: &str) -> bool {
-    key.eq_ignore_ascii_case(REQUIRE_MFA_TAG) && !value.eq_ignore_ascii_case("false")
 }
 
 fn after_days(time: u64, days: u32) -> u64 {

@@ -1,4 +1,6 @@
 //! Finds everyone who may be acting through a caller's credentials, for separation of duties.
+//! [`Origins::conflict`] is the only definition of "yourself" in the rules that keep a principal
+//! from acting in its own favor.
 //!
 //! A credential names the access keys that created it, but those can be deleted later. It therefore
 //! also records the users behind them, with a prefix that keeps quarantines from matching.
@@ -6,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    AccountState, ResourceKind,
-    record::{node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
+    AccountState, CallerRef, Rejection, RejectionKind, ResourceKind,
+    record::{caller::caller_kind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
 };
 
 /// Prefix of a creator that is inherited from the credentials that created this one.
@@ -20,7 +22,7 @@ const ORIGINS_MAX: usize = 1_024;
 const UNKNOWN: &str = "unknown";
 
 /// Returns `true` for the root user or an IAM user of this account.
-pub(crate) fn is_user(entry: &str) -> bool {
+fn is_user(entry: &str) -> bool {
     entry == ROOT_ENTITY || entry.starts_with("AIDA")
 }
 
@@ -34,7 +36,77 @@ fn to_inherited(origins: &BTreeSet<String>) -> Vec<String> {
     inherited.into_iter().map(|origin| format!("{INHERITED_PREFIX}{origin}")).collect()
 }
 
+/// Everyone who may be acting through a caller's credentials.
+#[derive(Debug)]
+pub(crate) struct Origins {
+    /// The principals and access keys that the credentials derive from.
+    lineage: Vec<String>,
+    /// The lineage, and the creators of the users and credentials in it.
+    all: BTreeSet<String>,
+    /// The reason why anyone else could be behind the credentials too.
+    doubt: Option<&'static str>,
+}
+
+impl Origins {
+    /// Traces a lineage that includes the caller's own identity and access key.
+    pub(crate) fn trace(account: &AccountState, lineage: Vec<String>) -> Self {
+        let all = account.origins(&lineage);
+        // An entry of another account has the form `ACCOUNT/ID`.
+        let has_user = lineage.iter().filter_map(|entry| entry.rsplit('/').next()).any(is_user);
+        let doubt = if lineage.iter().any(|entry| entry == ROOT_ENTITY) {
+            // No user or role of the account can create credentials for the root user.
+            None
+        } else if !has_user && sign_in_session_name(&lineage).is_none() {
+            Some("your session was not started by a user or a sign-in")
+        } else if all.contains(UNKNOWN) || account.has_deleted_key(&lineage) {
+            Some("the origin of your credentials cannot be traced")
+        } else {
+            None
+        };
+        Self { lineage, all, doubt }
+    }
+
+    /// Returns `true` if the identity with this unique ID is known to be among the origins.
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.all.contains(id)
+    }
+
+    /// Returns the reason why the caller counts as `subject`, or `None` if it is independent.
+    /// `subject` is the unique ID of a user or role, or [`ROOT_ENTITY`].
+    pub(crate) fn conflict(&self, subject: &str) -> Option<&'static str> {
+        if self.lineage.iter().any(|entry| entry == subject) {
+            Some("it is your own access")
+        } else if self.contains(subject) {
+            Some("that identity created your user or credentials, directly or indirectly")
+        } else {
+            self.doubt
+        }
+    }
+
+    /// Rejects a caller that counts as `subject`. `action` completes the phrase "You cannot".
+    pub(crate) fn check_independent(&self, subject: &str, action: &str) -> Result<(), Rejection> {
+        let Some(conflict) = self.conflict(subject) else { return Ok(()) };
+        let other = if subject == ROOT_ENTITY {
+            "an administrator of another account to assume a role in this one"
+        } else {
+            "an independent administrator or the root user"
+        };
+        let message = format!("You cannot {action}: {conflict}. Ask {other}.");
+        Err(Rejection::new(RejectionKind::AccessDenied, message))
+    }
+}
+
 impl AccountState {
+    /// Returns the [`User::origins`](crate::record::User::origins) of a user that a caller with
+    /// `lineage` creates. `author` is the user's `created_by`.
+    pub(crate) fn user_origins(&self, lineage: &[String], author: &str) -> Vec<String> {
+        let mut origins = self.origins(lineage);
+        // An untraceable creator taints only the credentials that it creates, which can be
+        // replaced. The root user is omitted because it is behind nearly every user.
+        origins.retain(|origin| ![author, ROOT_ENTITY, UNKNOWN].contains(&origin.as_str()));
+        to_inherited(&origins)
+    }
+
     /// Returns the creators that a credential inherits if a caller with `lineage` creates it.
     pub(crate) fn inherited_creators(&self, lineage: &[String]) -> Vec<String> {
         let mut origins = self.origins(lineage);
@@ -55,13 +127,8 @@ impl AccountState {
         lineage.iter().any(|entry| entry.starts_with("AKIA") && self.access_key(entry).is_none())
     }
 
-    /// Returns `true` if `origins`, the [origins](Self::origins) of `lineage`, are complete.
-    pub(crate) fn is_traceable(&self, lineage: &[String], origins: &BTreeSet<String>) -> bool {
-        !origins.contains(UNKNOWN) && !self.has_deleted_key(lineage)
-    }
-
     /// Returns a lineage and, transitively, the creators of the users and credentials in it.
-    pub(crate) fn origins(&self, lineage: &[String]) -> BTreeSet<String> {
+    fn origins(&self, lineage: &[String]) -> BTreeSet<String> {
         let sign_in = self.sign_in_creators(lineage);
         let mut pending: Vec<&str> = lineage.iter().chain(sign_in).map(String::as_str).collect();
         let mut found = BTreeSet::new();
@@ -79,6 +146,7 @@ impl AccountState {
             } else if let Some(user) = self.user_by_id(entry) {
                 let creator = user.created_by.split(':').next().unwrap_or_default();
                 pending.push(if creator == self.id().as_str() { ROOT_ENTITY } else { creator });
+                pending.extend(user.origins.iter().map(String::as_str));
             }
         }
         found
@@ -96,13 +164,30 @@ impl AccountState {
             creators.extend(self.passkeys(user).iter().flat_map(|passkey| &passkey.creators));
         }
         let provider = self.sign_in_providers().find(|(stored, _)| stored.name == session.provider);
-        if let Some((_, provider)) = provider {
-            for kind in [ResourceKind::OidcProvider, ResourceKind::SamlProvider] {
-                let mut all = self.resources(kind).map(|stored| &stored.value);
-                let found = all.find(|stored| kind.arn(self, "", &stored.name) == provider.arn);
-                creators.extend(found.into_iter().flat_map(|stored| &stored.creators));
-            }
-        }
+        creators.extend(provider.into_iter().flat_map(|(_, p)| self.provider_creators(&p.arn)));
         creators
+    }
+
+    /// Returns the creators of the identity provider with this ARN.
+    fn provider_creators(&self, arn: &str) -> &[String] {
+        let find = |kind: ResourceKind| {
+            self.resources(kind).find(|stored| kind.arn(self, "", &stored.value.name) == arn)
+        };
+        let found = find(ResourceKind::OidcProvider).or_else(|| find(ResourceKind::SamlProvider));
+        found.map_or(&[], |stored| &stored.value.creators)
+    }
+
+    /// Returns the users behind the identity provider or instance that started a role session. The
+    /// session's lineage does not name them.
+    pub(crate) fn workload_creators(&self, caller: &CallerRef) -> Vec<String> {
+        let creators: &[String] = match &caller.federation {
+            Some(federation) => self.provider_creators(&federation.provider),
+            None if caller.kind == caller_kind::SESSION && caller.lineage.is_empty() => {
+                let instance = self.resource(ResourceKind::Instance, &caller.session);
+                instance.map_or(&[], |stored| &stored.value.creators)
+            }
+            None => &[],
+        };
+        self.condensed_creators(creators)
     }
 }

@@ -30,7 +30,7 @@ impl AccountState {
         self.stored_status(user_id).cloned().unwrap_or_default()
     }
 
-    fn stored_status(&self, user_id: &str) -> Option<&UserStatus> {
+    pub(super) fn stored_status(&self, user_id: &str) -> Option<&UserStatus> {
         self.users.get(self.user_ids.get(user_id)?)?.value.status.as_deref()
     }
 

@@ -1,4 +1,4 @@
-//! Disables and enables users, and manages their end dates and types.
+//! Disables and enables users, and manages their end dates, types and MFA requirements.
 
 use tidegate_base::UnixMillis;
 use tidegate_model::{
@@ -53,9 +53,22 @@ pub(crate) async fn update(
             return Err(ApiError::invalid(message));
         }
     };
-    let change = StatusChange::Update(StatusUpdate { end_date, is_service });
+    let change = StatusChange::Update(StatusUpdate {
+        end_date,
+        is_service,
+        is_third_party: request.third_party,
+    });
     let (status, metadata) = commit(cx, request.user_name, change).await?;
     Ok(pb::UpdateUserStatusResponse { status: Some(status), metadata })
+}
+
+pub(crate) async fn set_mfa_requirement(
+    cx: &Context,
+    request: pb::SetUserMfaRequirementRequest,
+) -> Result<pb::SetUserMfaRequirementResponse, ApiError> {
+    let change = StatusChange::RequireMfa(!request.clear);
+    let (status, metadata) = commit(cx, request.user_name, change).await?;
+    Ok(pb::SetUserMfaRequirementResponse { status: Some(status), metadata })
 }
 
 pub(crate) async fn get(
@@ -129,5 +142,7 @@ fn to_status(user: &User, now: UnixMillis) -> pb::UserStatus {
         reason: disabled.reason,
         disabled_by: disabled.by,
         enable_date: timestamp(status.enabled),
+        require_mfa: status.require_mfa,
+        third_party: status.is_third_party,
     }
 }

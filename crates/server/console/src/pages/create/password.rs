@@ -1,14 +1,12 @@
 //! Passwords that an administrator sets, and the instructions to pass on to the user.
 
-use tidegate_model::compliance::REQUIRE_MFA_TAG;
-
 use super::{
     controls::{secret_snippet, snippet},
     steps::{self, Step},
 };
 use crate::{
     context::PageContext, html::Html, kind::Kind, layout::DetailPage, node::ConsoleError,
-    outcome::Outcome, request::link, section::Section,
+    outcome::Outcome, pages::user_status::set_mfa_requirement, request::link, section::Section,
 };
 
 /// The characters of generated passwords, without those that look alike. There are 64, so that
@@ -100,11 +98,6 @@ pub(crate) fn sign_in_link(ctx: &PageContext<'_>, user: &str) -> String {
     link(&page, &[("account", ctx.viewer.account.as_str()), ("user", user)])
 }
 
-/// Adds the tag that requires MFA to a step that creates or tags a user.
-pub(super) fn with_mfa_tag(step: Step) -> Step {
-    step.with("Tags.member.1.Key", REQUIRE_MFA_TAG).with("Tags.member.1.Value", "true")
-}
-
 /// Sets or resets an existing user's password.
 pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     let user = ctx.posted("UserName");
@@ -118,8 +111,7 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     // The password must never work without the MFA that was asked for.
     let requires_mfa = ctx.request.form.has("require_mfa");
     if requires_mfa {
-        let tag = Step::new("Require MFA", "TagUser", None).with("UserName", user);
-        with_mfa_tag(tag).run(ctx, &mut token).await?;
+        token = set_mfa_requirement(ctx, user, true).await?;
     }
     if let Err(error) = password.step(operation, user).run(ctx, &mut token).await {
         let mut error = error.into_user_facing();

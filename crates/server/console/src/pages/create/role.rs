@@ -360,7 +360,7 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let (name, arn) = permissions::name_and_arn(ctx, Kind::Role)?;
     let mut token = String::new();
     plan.creation.run(ctx, &mut token).await?;
-    let failures = steps::run_all(ctx, &plan.rest, &mut token).await;
+    let failures = steps::run_all(ctx, &plan.rest, Vec::new(), &mut token).await;
     let can_view = ctx.require("iam:GetRole", &arn).is_ok();
     if failures.is_empty() && can_view {
         return Ok(Outcome::Redirect(link(&usage::page_url(name), &[("saved", &token)])));

@@ -129,15 +129,24 @@ fn denial(description: &str, action: &str, resource: Option<&str>) -> ConsoleErr
     ConsoleError::new("AccessDenied", message)
 }
 
-/// Runs the steps until one fails. Returns a row for that step and for each one after it.
-pub(super) async fn run_all(ctx: &PageContext<'_>, steps: &[Step], token: &mut String) -> Vec<Row> {
-    let mut failures = Vec::new();
+/// Returns the row for a step that failed.
+pub(super) fn failure_row(description: &str, error: ConsoleError) -> Row {
+    Row::new(description, error.into_user_facing().message).error_if(true, "Failed.")
+}
+
+/// Runs the steps until one fails, or none if there are earlier `failures`. Returns the failures,
+/// and a row for each step after them.
+pub(super) async fn run_all(
+    ctx: &PageContext<'_>,
+    steps: &[Step],
+    mut failures: Vec<Row>,
+    token: &mut String,
+) -> Vec<Row> {
     for step in steps {
         if !failures.is_empty() {
             failures.push(Row::new(&*step.description, "").warning_if(true, "Skipped."));
         } else if let Err(error) = step.run(ctx, token).await {
-            let message = error.into_user_facing().message;
-            failures.push(Row::new(&*step.description, message).error_if(true, "Failed."));
+            failures.push(failure_row(&step.description, error));
         }
     }
     failures

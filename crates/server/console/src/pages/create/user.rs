@@ -1,10 +1,8 @@
 //! Creates a user with a password, MFA, groups and policies.
 
-use tidegate_model::compliance::REQUIRE_MFA_TAG;
-
 use super::{
     controls::{self, Control, FormPage, Input, section, section_requiring},
-    password::{Password, with_mfa_tag},
+    password::Password,
     permissions, steps,
 };
 use crate::{
@@ -16,6 +14,7 @@ use crate::{
     managed_policies::policy_arn,
     node::ConsoleError,
     outcome::Outcome,
+    pages::user_status::{MFA_ACTION, set_mfa_requirement},
     request::link,
 };
 
@@ -73,7 +72,7 @@ fn sign_in_controls(ctx: &PageContext<'_>) -> Vec<Html> {
             .hint("Leave this empty to generate one."),
         Control::checkbox("PasswordResetRequired", "Require a new password at first sign-in", true),
     ];
-    all.extend(ctx.is_offered("iam:TagUser").then(|| {
+    all.extend(ctx.is_offered(MFA_ACTION).then(|| {
         Control::checkbox("require_mfa", "Require MFA", false)
             .hint("The user sets up an MFA device at first sign-in, and needs it from then on.")
     }));
@@ -86,9 +85,7 @@ fn commands(ctx: &PageContext<'_>) -> Html {
     let create = field(command("CreateUser"), "--path ", "Path");
     let mut all = vec![
         field(create, "--permissions-boundary ", "PermissionsBoundary"),
-        command("TagUser")
-            .literal(&format!("--tags Key={REQUIRE_MFA_TAG},Value=true"))
-            .only_with("require_mfa"),
+        field(Command::new("tidegate user require-mfa"), "", "UserName").only_with("require_mfa"),
     ];
     for name in controls::GROUP_FIELDS.into_iter().take(controls::list_len(ctx, "group")) {
         all.push(field(command("AddUserToGroup"), "--group-name ", name).only_with(name));
@@ -112,11 +109,10 @@ fn commands(ctx: &PageContext<'_>) -> Html {
 pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
     let form = &ctx.request.form;
     let (name, arn) = permissions::name_and_arn(ctx, Kind::User)?;
-    let mut creation = permissions::creation(ctx, Kind::User).await?;
+    let creation = permissions::creation(ctx, Kind::User).await?;
     creation.check(ctx)?;
     if form.has("require_mfa") {
-        steps::require(ctx, "Require MFA", "iam:TagUser", Some(&arn))?;
-        creation = with_mfa_tag(creation);
+        steps::require(ctx, "Require MFA", MFA_ACTION, Some(&arn))?;
     }
     let starters = STARTER_POLICIES.iter().filter(|(field, ..)| form.has(field));
     let starters = starters.map(|(_, policy, ..)| policy_arn(ctx, policy)).collect();
@@ -136,7 +132,15 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     }
     let mut token = String::new();
     creation.run(ctx, &mut token).await?;
-    let failures = steps::run_all(ctx, &rest, &mut token).await;
+    let mut failures = Vec::new();
+    // The password must never work without the MFA that was asked for.
+    if form.has("require_mfa") {
+        match set_mfa_requirement(ctx, name, true).await {
+            Ok(new_token) => token = new_token,
+            Err(error) => failures.push(steps::failure_row("Require MFA", error)),
+        }
+    }
+    let failures = steps::run_all(ctx, &rest, failures, &mut token).await;
     let url = link(&Kind::User.page_url(name), &[("saved", &token)]);
     let can_view = ctx.require("iam:GetUser", &arn).is_ok();
     let mut page = DetailPage { heading: format!("{name} was created"), ..DetailPage::default() };

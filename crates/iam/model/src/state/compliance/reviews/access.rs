@@ -208,6 +208,7 @@ impl<'a> Inspector<'a> {
         access.is_disabled = status.disabled.is_some();
         let flags = [access.has_password, access.has_mfa, access.is_disabled, status.is_service];
         add(&mut hasher, "flags", flags.map(u8::from));
+        add(&mut hasher, "controls", [status.require_mfa, status.is_third_party].map(u8::from));
         add(&mut hasher, "end date", status.end_date.to_be_bytes());
         let kind = if status.is_service { IdentityKind::ServiceUser } else { IdentityKind::User };
         finish(&user.id, arn, kind, access, hasher)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::UnixMillis;
 use tidegate_compliance::{
-    facts::{Account, Password, Review, THIRD_PARTY_TAG, User, UserKind},
+    facts::{Account, Password, Review, User, UserKind},
     pci_dss::INACTIVE_DAYS_MAX,
 };
 use tidegate_model::{
@@ -101,7 +101,7 @@ fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, Serv
             kind: if status.is_service { UserKind::Service } else { UserKind::Person },
             is_administrator: state.is_administrator(&arn) || state.can_assume_administrator(&arn),
             arn,
-            is_third_party: user.tags.iter().any(|t| t.key.eq_ignore_ascii_case(THIRD_PARTY_TAG)),
+            is_third_party: status.is_third_party,
             end_date: (status.end_date != 0).then_some(status.end_date),
             unreviewed_since: state.last_reviewed(&user.id).unwrap_or(user.created),
             ..credentials(&user.name)
