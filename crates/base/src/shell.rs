@@ -15,8 +15,8 @@ fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_@+=:,./-".contains(c)
 }
 
-/// Returns a printable word that a POSIX shell expands to exactly `value`. Use it for the value of
-/// a variable or for a program's path. For an argument, use [`Command`] or [`argument`].
+/// Returns a printable word that a POSIX shell expands to exactly `value`. Use it for a
+/// path. For an argument, use [`Command`] or [`argument`].
 pub fn quote(value: &str) -> String {
     // zsh expands a leading equals sign.
     if !value.is_empty() && !value.starts_with('=') && value.chars().all(is_plain) {
@@ -39,6 +39,12 @@ pub fn quote(value: &str) -> String {
         }
     }
     word + "')\""
+}
+
+/// Returns the command that sets an environment variable. The value is always in quotes.
+pub fn export(name: &'static str, value: &str) -> String {
+    let word = quote(value);
+    if word == value { format!("export {name}='{word}'") } else { format!("export {name}={word}") }
 }
 
 /// Quotes `value`, unless the AWS CLI would send the contents of a local file in its place.

@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 /// Returns true if `c` can control a terminal, break a line, reorder the text around it, or is
 /// invisible. Zero-width joiners are not included, because several scripts need them.
+///
+/// The digest of an access review depends on this set.
 pub fn is_unprintable(c: char) -> bool {
     c.is_control()
         || matches!(
@@ -41,10 +43,12 @@ fn escape_except(text: &str, is_kept: fn(&str) -> bool) -> Cow<'_, str> {
     }
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
-        if is_escaped((at, c)) {
-            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
-        } else {
-            escaped.push(c);
+        match c {
+            _ if !is_escaped((at, c)) => escaped.push(c),
+            '\n' | '\r' | '\t' => escaped.extend(c.escape_default()),
+            _ => {
+                let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+            }
         }
     }
     Cow::Owned(escaped)
@@ -57,8 +61,8 @@ mod tests {
     #[test]
     fn escapes_controls_and_bidirectional_overrides() {
         let text = "é\u{1b}[2J\u{9b}\u{202e}\r\t\r\n";
-        assert_eq!(escape(text), r"é\u001b[2J\u009b\u202e\u000d\u0009\u000d\u000a");
-        assert_eq!(escape_multiline(text), "é\\u001b[2J\\u009b\\u202e\\u000d\t\r\n");
+        assert_eq!(escape(text), r"é\u001b[2J\u009b\u202e\r\t\r\n");
+        assert_eq!(escape_multiline(text), "é\\u001b[2J\\u009b\\u202e\\r\t\r\n");
         assert_eq!(escape(&escape(text)), escape(text));
     }
 }

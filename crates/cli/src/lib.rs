@@ -4,6 +4,9 @@
 //! them. The binary defines the top-level commands and calls into [`commands`]. The other public
 //! modules are shared with the server commands and the development tools.
 
+// Output goes through `commands::output`, which escapes it.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod commands;
 pub mod faults;
 pub mod files;

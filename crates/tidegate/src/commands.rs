@@ -10,6 +10,7 @@ mod sim;
 use std::{ffi::OsString, io::Write, process::ExitCode};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use tidegate_base::text::escape_multiline;
 use tidegate_cli::{
     BoxError,
     commands::{self as cli, GlobalOptions, client, environment, init, output, report},
@@ -115,10 +116,10 @@ fn print_usage(error: &clap::Error) -> ExitCode {
     // clap quotes unexpected arguments, and its help shows the values of environment variables.
     let text = error.to_string();
     let scrubbed = redact::scrub_process_inputs(&text);
-    if scrubbed == text {
+    if scrubbed == text && escape_multiline(&text) == text {
         let _printed = error.print();
     } else if is_usage_error {
-        eprint!("{scrubbed}");
+        output::eprint(&scrubbed);
     } else {
         let _printed = output::print(&scrubbed);
     }

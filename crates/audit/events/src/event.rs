@@ -14,6 +14,8 @@ pub(crate) const RESOURCES_MAX: usize = 8;
 /// Maximum size of an ARN, user agent or error message. `CloudTrail` truncates the last two at this
 /// size.
 const TEXT_BYTES_MAX: usize = 1_024;
+/// Ends a text that was cut.
+const TRUNCATED: &str = "[truncated]";
 
 crate::messages! {
     /// The caller.
@@ -125,9 +127,13 @@ impl Identity {
     }
 }
 
-/// Truncates client-supplied text to the length that an event stores.
+/// Truncates client-supplied text to the length that an event stores, and marks the cut.
 pub fn truncate_text(text: &str) -> String {
-    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned()
+    if text.len() <= TEXT_BYTES_MAX {
+        return text.to_owned();
+    }
+    let end = text.floor_char_boundary(TEXT_BYTES_MAX - TRUNCATED.len());
+    [text.get(..end).unwrap_or_default(), TRUNCATED].concat()
 }
 
 /// Formats 16 bytes as a UUID.
@@ -198,6 +204,8 @@ impl Event {
         let is_new = arn.starts_with("arn:") && self.resources.iter().all(|known| known != arn);
         if is_new && self.resources.len() < RESOURCES_MAX {
             self.resources.push(truncate_text(arn));
+        } else if is_new {
+            self.mark_truncated();
         }
     }
 
@@ -206,8 +214,16 @@ impl Event {
         self.add_resource(&check.resource);
         self.checks.retain(|c| (&c.action, &c.resource) != (&check.action, &check.resource));
         // Always keep the latest check, which may be the denial.
-        self.checks.truncate(RESOURCES_MAX - 1);
+        if self.checks.len() >= RESOURCES_MAX {
+            self.checks.truncate(RESOURCES_MAX - 1);
+            self.mark_truncated();
+        }
         self.checks.push(check);
+    }
+
+    /// Records that the event lacks some of its resources, permission checks or statements.
+    pub fn mark_truncated(&mut self) {
+        self.set_fact("truncated", "true");
     }
 
     /// Sets a Tidegate-specific field.
@@ -301,6 +317,7 @@ mod tests {
         assert_eq!((event.checks.len(), event.resources.len()), (RESOURCES_MAX, RESOURCES_MAX));
         assert!(!event.checks.contains(&check(3, "Allow")));
         assert_eq!(event.checks.last(), Some(&check(3, "ExplicitDeny")));
-        assert_eq!(truncate_text(&format!("x{}", "é".repeat(600))).len(), TEXT_BYTES_MAX - 1);
+        assert_eq!(event.facts["truncated"], "true");
+        assert_eq!(truncate_text(&"é".repeat(600)), "é".repeat(506) + TRUNCATED);
     }
 }

@@ -53,14 +53,26 @@ impl Event {
     /// Shortens the event of a request that changed nothing. A parameter is either kept whole or
     /// omitted.
     pub fn abridge(&mut self) {
-        self.resources.truncate(RESOURCES_MAX);
+        if self.resources.len() > RESOURCES_MAX {
+            self.resources.truncate(RESOURCES_MAX);
+            self.mark_truncated();
+        }
         self.add_denied_resource();
+        let items = self.item_count();
         for limits in &LIMITS {
             self.shorten(limits);
             if self.text_bytes() <= TEXT_BYTES_MAX {
-                return;
+                break;
             }
         }
+        if self.item_count() < items {
+            self.mark_truncated();
+        }
+    }
+
+    /// Returns the number of resources, checks and statements.
+    fn item_count(&self) -> usize {
+        self.resources.len() + self.checks.iter().map(|c| 1 + c.statements.len()).sum::<usize>()
     }
 
     /// Returns the size of the fields that [`Self::shorten`] limits.

@@ -11,6 +11,7 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use tidegate_base::text::escape;
 use tidegate_client::CallError;
 use tidegate_proto::audit::v1::{
     Event, FollowEventsRequest, Gap, LookupAttribute, LookupEventsRequest, LookupEventsResponse,
@@ -19,7 +20,7 @@ use tidegate_proto::audit::v1::{
 use super::{
     BoxError, GlobalOptions, connect,
     human::{new_table, render_table},
-    output::{escape_control, print, print_structured, print_structured_item},
+    output::{notice, print, print_structured, print_structured_item},
 };
 
 pub(super) use verify::find_signed_record;
@@ -151,8 +152,8 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
 fn text_at(record: &Value, pointer: &str) -> String {
     match record.pointer(pointer) {
         None | Some(Value::Null) => String::new(),
-        Some(Value::String(text)) => escape_control(text).replace('\n', "\\n"),
-        Some(other) => escape_control(&other.to_string()),
+        Some(Value::String(text)) => escape(text).into_owned(),
+        Some(other) => other.to_string(),
     }
 }
 
@@ -222,6 +223,7 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
         ("count", "/additionalEventData/count"),
         ("alarm", "/additionalEventData/message"),
         ("cause", "/additionalEventData/cause"),
+        ("cut", "/additionalEventData/truncated"),
         ("node", "/additionalEventData/node"),
         ("token", "/additionalEventData/token"),
     ];
@@ -267,7 +269,7 @@ fn describe_gap(Gap { node, region, since }: &Gap) -> String {
 fn parse_record(event: &Event) -> Result<Value, BoxError> {
     let record = serde_json::from_str(&event.record)?;
     if event.node_revoked {
-        eprintln!(
+        notice!(
             "event {} may be forged: it was signed by revoked node {}",
             text_at(&record, "/eventID"),
             event.node
@@ -305,7 +307,7 @@ fn warnings(request: &LookupEventsRequest, page: &LookupEventsResponse) -> Vec<S
     let shortened = shortened.map(|(_, covered)| {
         format!("events before {} are unknown: the audit log starts there", whole_seconds(covered))
     });
-    let caveats = page.caveats.iter().map(|caveat| escape_control(caveat));
+    let caveats = page.caveats.iter().cloned();
     page.gaps.iter().map(describe_gap).chain(shortened).chain(caveats).collect()
 }
 
@@ -322,7 +324,7 @@ async fn search(
         for warning in warnings(&request, &page) {
             found.is_incomplete = true;
             if printed.insert(warning.clone()) {
-                eprintln!("{warning}");
+                notice!("{warning}");
             }
         }
         let covered_since = page.covered_since.ok_or("the response has no search period")?;
@@ -333,7 +335,7 @@ async fn search(
             return Ok(found);
         }
         if found.records.len() >= limit {
-            eprintln!("showing the newest {limit} events; use --limit to see more");
+            notice!("showing the newest {limit} events; use --limit to see more");
             return Ok(found);
         }
     }
@@ -345,11 +347,11 @@ async fn follow(filters: EventFilters, globals: &GlobalOptions) -> Result<(), Bo
         account_id: filters.account,
     };
     let mut stream = connect(globals).await?.follow_events(request).await?;
-    eprintln!("following the audit log; press Ctrl-C to stop");
+    notice!("following the audit log; press Ctrl-C to stop");
     while let Some(response) = stream.message().await.map_err(CallError::from_status)? {
-        let caveats = response.caveats.iter().map(|caveat| escape_control(caveat));
+        let caveats = response.caveats.iter().cloned();
         for warning in response.gaps.iter().map(describe_gap).chain(caveats) {
-            eprintln!("{warning}");
+            notice!("{warning}");
         }
         if let Some(record) = response.event.as_ref().map(parse_record).transpose()?
             && !print_structured_item(globals.output, &record)?
@@ -384,7 +386,9 @@ pub(crate) async fn run(
             let records = &found.records;
             if !print_structured(globals.output, &json!({ "Records": records }))? {
                 let mut rows = new_table(&COLUMNS);
-                rows.add_rows(records.iter().map(row));
+                for record in records {
+                    rows.add_row(row(record));
+                }
                 print(&if records.is_empty() {
                     found.describe_empty()
                 } else {

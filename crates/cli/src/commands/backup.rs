@@ -23,7 +23,7 @@ use self::{
 use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
-    output::{print, print_structured},
+    output::{notice, print, print_structured},
 };
 use crate::{files, profile};
 
@@ -145,10 +145,10 @@ async fn create(
     if is_complete {
         let request = RecordBackupRequest { backup_id, ..RecordBackupRequest::default() };
         if let Err(error) = client.send(&request).await {
-            eprintln!("warning: the backup is stored, but its time was not recorded: {error}");
+            notice!("warning: the backup is stored, but its time was not recorded: {error}");
         }
     } else {
-        eprintln!(
+        notice!(
             "warning: this backup may be incomplete, so the time of the last backup is unchanged \
              and no older backup is deleted"
         );

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
+use tidegate_base::text::escape;
 use tidegate_client::{
     AgentAddress, CallError, Client, PropagationEvent, PropagationResult, Retries,
 };
@@ -24,7 +25,7 @@ use super::{
     call::{WaitScope, parse_wait_scope},
     human::{self, format_duration, format_proto_duration, new_table, render_table},
     output::{
-        OutputFormat, message_to_json, print, print_result, print_structured,
+        OutputFormat, eprint, message_to_json, notice, print, print_result, print_structured,
         print_structured_item, proto_to_json, to_dynamic,
     },
     plan, quarantine,
@@ -361,10 +362,10 @@ async fn authorize(
     if print_structured(globals.output, &json)? {
         return Ok(decision_exit_code(allowed));
     }
-    let mut text = if allowed { "allowed" } else { decision.message.as_str() }.to_owned();
+    let mut text = escape(if allowed { "allowed" } else { &decision.message }).into_owned();
     for s in &decision.statements {
-        let sid = if s.sid.is_empty() { String::new() } else { format!(" `{}`", s.sid) };
-        let (policy, line, column) = (&s.policy, s.line, s.column);
+        let sid = if s.sid.is_empty() { String::new() } else { format!(" `{}`", escape(&s.sid)) };
+        let (policy, line, column) = (escape(&s.policy), s.line, s.column);
         write!(
             text,
             "\n  by {policy} statement {}{sid} (line {line}, column {column})",
@@ -409,15 +410,15 @@ async fn follow_propagation(
     scope: &WaitScope,
     globals: &GlobalOptions,
 ) -> Result<PropagationResult, BoxError> {
-    let report = |a: PropagationEvent| eprintln!("{}", format_arrival(&a));
+    let report = |a: PropagationEvent| notice!("{}", format_arrival(&a));
     Ok(client.wait_for_propagation(token, scope.0.clone(), *globals.timeout, report).await?)
 }
 
 fn format_follower(follower: &FollowerProgress) -> String {
     let FollowerProgress { follower_id, name, node, .. } = follower;
-    let name = if name.is_empty() { String::new() } else { format!("{}, ", name.escape_debug()) };
+    let name = if name.is_empty() { String::new() } else { format!("{}, ", escape(name)) };
     let node = if node.is_empty() { "not connected".to_owned() } else { format!("at {node}") };
-    format!("\n  follower {} ({name}{node})", follower_id.escape_debug())
+    format!("\n  follower {} ({name}{node})", escape(follower_id))
 }
 
 /// Lists the nodes and followers that a change has reached or, if the wait timed out, has not.
@@ -445,7 +446,7 @@ pub(crate) async fn wait(
 ) -> Result<ExitCode, BoxError> {
     let (Some(scope), Some(token)) = (&globals.wait, token) else { return Ok(ExitCode::SUCCESS) };
     let result = follow_propagation(client, &token, scope, globals).await?;
-    eprintln!("{}", summarize(&result));
+    eprint(&format!("{}\n", summarize(&result)));
     Ok(propagation_exit_code(&result))
 }
 
@@ -453,7 +454,7 @@ async fn watch(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxErr
     let mut stream = client.watch_propagation().await?;
     while let Some(event) = stream.message().await.map_err(CallError::from_status)? {
         if event.skipped > 0 {
-            eprintln!("skipped {} events to keep up", event.skipped);
+            notice!("skipped {} events to keep up", event.skipped);
         }
         let json = proto_to_json("tidegate.propagation.v1.WatchPropagationResponse", &event)?;
         if !print_structured_item(format, &json)? {
@@ -486,8 +487,8 @@ async fn list_followers(
             new_table(&["follower", "name", "node", "region", "lag", "max staleness", "principal"]);
         for follower in all.followers {
             rows.add_row([
-                follower.follower_id.escape_debug().to_string(),
-                follower.name.escape_debug().to_string(),
+                follower.follower_id.clone(),
+                follower.name.clone(),
                 follower.node,
                 follower.region,
                 format_proto_duration(follower.lag.as_ref()),
@@ -500,6 +501,6 @@ async fn list_followers(
     if all.unreachable_nodes.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("no response from {}: their followers are unknown", all.unreachable_nodes.join(" "));
+    notice!("no response from {}: their followers are unknown", all.unreachable_nodes.join(" "));
     Ok(ExitCode::from(exit_code::NOT_PROPAGATED))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use prost_reflect::{DynamicMessage, Value};
 
-use super::{BoxError, report::UsageError};
+use super::{BoxError, output::notice, report::UsageError};
 use crate::profile;
 
 /// RPCs that return credentials, with the field paths of the access key ID, secret and session
@@ -110,7 +110,7 @@ pub(crate) fn warn_if_secret_lost(response: &DynamicMessage) {
     let Some((_, id, secret, _)) = credential_fields(response) else { return };
     if get_field(response, secret).is_some_and(|s| s.is_empty()) {
         let id = get_field(response, id).unwrap_or_default();
-        eprintln!(
+        notice!(
             "warning: the response with the secret of {id} was lost, and secrets are returned \
              only once. Delete the key and create a new one."
         );

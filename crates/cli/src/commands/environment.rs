@@ -3,6 +3,7 @@
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
+use tidegate_base::shell;
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
 
@@ -29,11 +30,6 @@ pub struct EnvArgs {
     /// Use the gateway's plain HTTP port, for clients that cannot be given a CA
     #[arg(long, conflicts_with = "reads")]
     http: bool,
-}
-
-/// Quotes `value` for a POSIX shell.
-pub fn shell_quote(value: &str) -> String {
-    format!("'{}'", value.replace('\'', r"'\''"))
 }
 
 /// Returns the gRPC URLs of all nodes in failover order: `first`, its region, then the rest.
@@ -78,7 +74,7 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         if value.is_empty() {
             script.extend(["unset ", name, "\n"]);
         } else {
-            script.extend(["export ", name, "=", &shell_quote(&value), "\n"]);
+            script.extend([&shell::export(name, &value), "\n"]);
         }
     }
     script
@@ -109,10 +105,12 @@ pub fn print<'a>(args: &'a EnvArgs, globals: &'a GlobalOptions) -> CommandFuture
         if let (true, Some(delayed)) = (globals.at.is_empty(), &profile.delayed)
             && let Some(model) = delay_model(&profile, delayed).await
         {
-            eprintln!(
+            output::notice!(
                 "Using {} in {}, where changes are delayed by the `{model}` propagation model. Use \
              `--at {}` for the home region.",
-                delayed.node, delayed.region, chosen.node
+                delayed.node,
+                delayed.region,
+                chosen.node
             );
             chosen = delayed;
         }

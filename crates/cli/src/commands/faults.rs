@@ -8,7 +8,7 @@ use prost_reflect::Value;
 
 use super::{
     BoxError, GlobalOptions, call, human,
-    output::{self, message_to_json, print_result, print_structured},
+    output::{self, message_to_json, notice, print_result, print_structured},
     report,
     verbs::Verb,
 };
@@ -47,10 +47,10 @@ async fn partition(
     faults.partition(region, is_partitioned).await?;
     match (region, is_partitioned) {
         (Some(region), true) => {
-            eprintln!("{region} is partitioned; run `tidegate cluster heal` to reconnect it");
+            notice!("{region} is partitioned; run `tidegate cluster heal` to reconnect it");
         }
-        (Some(region), false) => eprintln!("{region} is connected"),
-        (None, _) => eprintln!("all regions are connected"),
+        (Some(region), false) => notice!("{region} is connected"),
+        (None, _) => notice!("all regions are connected"),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -114,13 +114,13 @@ pub(crate) async fn run(
                 if code == report::exit_code::USAGE {
                     return Err(error);
                 }
-                eprint!("{}: {text}", endpoint.node);
+                output::eprint(&format!("{}: {text}", endpoint.node));
                 all_succeeded = false;
                 continue;
             }
         };
         let Some(Value::List(items)) = response.get_field_by_name(list).as_deref().cloned() else {
-            eprintln!("{}: done", endpoint.node);
+            notice!("{}: done", endpoint.node);
             continue;
         };
         for item in &items {

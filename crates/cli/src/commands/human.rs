@@ -2,8 +2,9 @@
 
 use std::{fmt::Write as _, io::IsTerminal, time::Duration};
 
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ContentArrangement, presets};
 use prost_reflect::{DynamicMessage, MapKey, ReflectMessage, Value};
+use tidegate_base::text::escape;
 
 use super::{BoxError, document::pretty_print, output};
 
@@ -24,21 +25,31 @@ pub fn format_proto_duration(d: Option<&prost_types::Duration>) -> String {
     d.map_or_else(|| "-".to_owned(), |d| format_duration(convert(d)))
 }
 
+/// A table whose cells are escaped, so that their text cannot add rows.
+pub(crate) struct Table(comfy_table::Table);
+
+impl Table {
+    pub(crate) fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
+        let cells = cells.into_iter().map(|cell| escape(cell.as_ref()).into_owned());
+        self.0.add_row(cells.collect::<Vec<_>>());
+    }
+}
+
 /// Creates an empty table. Borders are drawn only on a terminal.
 pub(crate) fn new_table<S: AsRef<str>>(header: &[S]) -> Table {
-    let mut table = Table::new();
+    let mut table = comfy_table::Table::new();
     let preset =
         if std::io::stdout().is_terminal() { presets::UTF8_BORDERS_ONLY } else { presets::NOTHING };
     if std::io::stdout().is_terminal() {
         table.set_content_arrangement(ContentArrangement::Dynamic);
     }
     table.load_style(preset).set_header(header.iter().map(|h| h.as_ref().replace('_', " ")));
-    table
+    Table(table)
 }
 
 /// Renders a table. Trailing whitespace is trimmed if stdout is not a terminal.
 pub(crate) fn render_table(table: &Table) -> String {
-    let text = table.to_string();
+    let text = table.0.to_string();
     if std::io::stdout().is_terminal() {
         return text + "\n";
     }
@@ -54,7 +65,7 @@ fn format_map_key(key: &MapKey) -> String {
         MapKey::I64(v) => v.to_string(),
         MapKey::U32(v) => v.to_string(),
         MapKey::U64(v) => v.to_string(),
-        MapKey::String(v) => v.clone(),
+        MapKey::String(v) => escape(v).into_owned(),
     }
 }
 
@@ -96,7 +107,7 @@ fn format_cell(value: &Value) -> String {
         Value::U64(v) => v.to_string(),
         Value::F32(v) => v.to_string(),
         Value::F64(v) => v.to_string(),
-        Value::String(v) => output::escape_control(v),
+        Value::String(v) => escape(v).into_owned(),
         Value::Bytes(v) => hex::encode(v),
         Value::Message(m) => format_message(m),
         Value::List(items) => items.iter().map(format_cell).collect::<Vec<_>>().join(", "),

@@ -6,9 +6,10 @@ use std::{
     process::ExitCode,
 };
 
+use tidegate_base::shell::{self, Command};
+
 use super::{
     BoxError, GlobalOptions,
-    environment::shell_quote,
     human::{new_table, render_table},
     output::{print, print_structured},
     report::UsageError,
@@ -167,15 +168,14 @@ pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError
 
 /// Formats a path for a command that the operator will copy.
 fn shell_path(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || b"/._-".contains(&b));
-    if is_plain { text } else { shell_quote(&text) }
+    shell::quote(&path.display().to_string())
 }
 
 fn start_command(layout: &Layout, node: &Node) -> String {
-    let config = shell_path(&layout.path(format!("n{}/node.toml", node.id)));
+    let config = layout.path(format!("n{}/node.toml", node.id));
+    let command = Command::new("tidegate node").option("--config", &config.display().to_string());
     let suffix = if node.is_loopback() { " &".to_owned() } else { format!("  # on {}", node.host) };
-    format!("  tidegate node --config {config}{suffix}\n")
+    format!("  {command}{suffix}\n")
 }
 
 fn created_message(layout: &Layout, topology: &Topology, has_promoted: bool) -> String {
@@ -234,12 +234,15 @@ fn created_message(layout: &Layout, topology: &Topology, has_promoted: bool) -> 
 
 fn added_message(layout: &Layout, node: &Node) -> String {
     let Node { id, role, region, ports, .. } = node;
+    let register = Command::new("tidegate cluster register-node")
+        .arg(&id.to_string())
+        .arg(region)
+        .arg(&node.address(ports.peer))
+        .arg(&node.address(ports.grpc));
     let mut text = format!(
         "Wrote {} for a new {role}, and added n{id} to the admin profile. Register and start \
-         it:\n  tidegate cluster register-node {id} {region} {} {}\n{}",
+         it:\n  {register}\n{}",
         shell_path(&layout.path(format!("n{id}"))),
-        node.address(ports.peer),
-        node.address(ports.grpc),
         start_command(layout, node)
     );
     if *role == Role::Voter {

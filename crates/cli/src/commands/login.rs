@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use tidegate_authn::{ROOT_RECOVERY_PURPOSE, payload_hash, pkce_challenge};
+use tidegate_base::shell;
 use tidegate_proto::sts::v1::GetCallerIdentityRequest;
 use tokio::{net::TcpListener, sync::mpsc};
 use url::{Url, form_urlencoded};
@@ -82,7 +83,7 @@ fn parse_callback(query: &[u8], state: &str) -> Option<String> {
 }
 
 fn read_code_from_terminal(state: &str) -> Result<String, BoxError> {
-    eprint!("Paste the code shown in the browser: ");
+    output::eprint("Paste the code shown in the browser: ");
     let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
     Ok(STANDARD
         .decode(line.trim())
@@ -160,7 +161,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
             ("redirect_uri", &redirect_uri),
         ],
     )?;
-    eprintln!("Sign in with your browser:\n\n{url}\n");
+    output::eprint(&format!("Sign in with your browser:\n\n{url}\n\n"));
     let code = if args.remote {
         read_code_from_terminal(&state)?
     } else {
@@ -197,13 +198,13 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         .await?
         .send(&GetCallerIdentityRequest::default())
         .await;
-    eprintln!(
+    output::notice!(
         "Signed in{}. To use this session, run:",
         identity.map(|identity| format!(" as {}", identity.arn)).unwrap_or_default()
     );
     output::print(&format!(
-        "export TIDEGATE_PROFILE={}\n",
-        super::environment::shell_quote(&path.display().to_string())
+        "{}\n",
+        shell::export("TIDEGATE_PROFILE", &path.display().to_string())
     ))?;
     Ok(ExitCode::SUCCESS)
 }

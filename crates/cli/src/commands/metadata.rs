@@ -12,6 +12,7 @@ use std::{
 
 use clap::Subcommand;
 use parking_lot::Mutex;
+use tidegate_base::shell;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{BoxError, GlobalOptions, output, report::UsageError, shutdown_signal};
@@ -180,14 +181,15 @@ fn validate(args: &ServeArgs) -> Result<(Duration, Duration), BoxError> {
 }
 
 fn print_instructions(args: &ServeArgs, address: SocketAddr) {
-    eprintln!("For applications on this machine:");
-    eprintln!("  AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{address}");
+    output::notice!("For applications on this machine:");
+    output::notice!("  AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{address}");
     if let Some(path) = &args.container_token_file {
-        eprintln!("For containers:");
-        eprintln!(
+        output::notice!("For containers:");
+        output::notice!(
             "  AWS_CONTAINER_CREDENTIALS_FULL_URI=http://{address}{CONTAINER_CREDENTIALS_PATH}"
         );
-        eprintln!("  AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={}", path.display());
+        let path = shell::quote(&path.display().to_string());
+        output::notice!("  AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={path}");
     }
 }
 

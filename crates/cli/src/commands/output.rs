@@ -1,11 +1,12 @@
-//! JSON and YAML output, and the function through which commands write to stdout. Human-readable
-//! output is in `human.rs`.
+//! JSON and YAML output, and the functions through which all output passes. They escape whatever
+//! could control a terminal. Human-readable output is in `human.rs`.
 
 use std::io::Write as _;
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::Value;
+use tidegate_base::text::{escape, escape_multiline};
 
 use super::BoxError;
 
@@ -48,23 +49,53 @@ pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMe
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)
 }
 
-/// Writes to stdout.
+/// Writes to stdout, with unprintable characters escaped. JSON keeps its value.
+///
+/// Line breaks are kept. Put untrusted text into a table, or [`escape`] it, so that it cannot add
+/// lines.
 ///
 /// # Errors
 ///
 /// Fails if the pipe is closed, as with `| head`. The program then exits quietly.
 pub fn print(text: &str) -> Result<(), BoxError> {
+    write_stdout(&escape_multiline(text))
+}
+
+fn write_stdout(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
 }
 
-/// Escapes control characters other than newlines, so that untrusted text is safe to print.
-pub(crate) fn escape_control(text: &str) -> String {
-    let escape = |c: char| {
-        if c.is_control() && c != '\n' { c.escape_unicode().collect() } else { c.to_string() }
-    };
-    text.chars().map(escape).collect()
+/// Writes a line to stdout. `style` has the parameters of an ANSI color sequence, or is empty.
+pub(crate) fn print_styled(line: &str, style: &'static str) -> Result<(), BoxError> {
+    let line = escape(line);
+    write_stdout(&match style {
+        "" => format!("{line}\n"),
+        _ => format!("\u{1b}[{style}m{line}\u{1b}[0m\n"),
+    })
+}
+
+/// Like [`print`], but writes to stderr.
+#[expect(clippy::print_stderr, reason = "the text is escaped")]
+pub fn eprint(text: &str) {
+    eprint!("{}", escape_multiline(text));
+}
+
+/// Formats a message and writes it to stderr as exactly one line.
+macro_rules! notice {
+    ($($argument:tt)*) => {{
+        let message = format!($($argument)*);
+        $crate::commands::output::eprint(&format!("{}\n", tidegate_base::text::escape(&message)))
+    }};
+}
+pub(crate) use notice;
+
+/// Serializes `value` as YAML. Escapes are valid only in double quotes, which the serializer does
+/// not always choose, so a value that needs them is written in YAML's JSON subset.
+fn to_yaml(value: &Value) -> Result<String, BoxError> {
+    let yaml = serde_yaml_ng::to_string(value)?;
+    Ok(if escape_multiline(&yaml) == yaml { yaml } else { format!("{value:#}\n") })
 }
 
 /// Prints `value` as JSON or YAML. Returns `false` without printing if the format is `table`.
@@ -72,7 +103,7 @@ pub fn print_structured(format: OutputFormat, value: &Value) -> Result<bool, Box
     match format {
         OutputFormat::Table => return Ok(false),
         OutputFormat::Json => print(&format!("{}\n", serde_json::to_string_pretty(value)?))?,
-        OutputFormat::Yaml => print(&serde_yaml_ng::to_string(value)?)?,
+        OutputFormat::Yaml => print(&to_yaml(value)?)?,
     }
     Ok(true)
 }
@@ -92,7 +123,7 @@ pub(crate) fn print_structured_item(format: OutputFormat, value: &Value) -> Resu
     match format {
         OutputFormat::Table => return Ok(false),
         OutputFormat::Json => print(&format!("{value}\n"))?,
-        OutputFormat::Yaml => print(&format!("---\n{}", serde_yaml_ng::to_string(value)?))?,
+        OutputFormat::Yaml => print(&format!("---\n{}", to_yaml(value)?))?,
     }
     Ok(true)
 }

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use tidegate_base::text::escape;
 use tidegate_client::{CallError, Client, followers_scope, request_id};
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
@@ -151,8 +152,9 @@ fn format_event(update: QuarantineResponse) -> String {
         Some(Event::Accepted(q)) => {
             let until = format_time(q.expire_date.as_ref());
             let Quarantine { quarantine_id, target_arn, node, remaining, .. } = q;
-            let survivors =
-                remaining.iter().map(|r| format!("    {}: {}\n", r.description, r.command));
+            let survivors = remaining
+                .iter()
+                .map(|r| format!("    {}: {}\n", escape(&r.description), escape(&r.command)));
             let survivors: String = survivors.collect();
             let heading = if survivors.is_empty() {
                 ""

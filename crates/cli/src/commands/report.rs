@@ -3,6 +3,7 @@
 
 use std::{error::Error, io, process::ExitCode};
 
+use tidegate_base::{shell::Command, text::escape};
 use tidegate_client::{AgentAddress, CallError, ClientError};
 use tidegate_proto::common::v1::ErrorReason;
 
@@ -161,8 +162,10 @@ fn call_details(error: &CallError, request_id: Option<&str>, hint: Option<&str>)
     }
     match (error.outcome_unknown(), request_id) {
         (true, Some(name)) => {
+            let option = Command::new("").option("--request-id", name).to_string();
             line(&format!(
-                "the change may have taken effect; retry safely with `--request-id {name}`"
+                "the change may have taken effect; retry safely with `{}`",
+                option.trim_start()
             ));
         }
         (_, Some(_)) if matches!(error, CallError::Rpc { .. }) => line("nothing was changed"),
@@ -217,6 +220,9 @@ fn describe_with(
         }
         return (text, exit_code::ERROR);
     };
+    // A node's message can quote a tenant's text, which must not add lines. Escaping could
+    // disguise a secret, so that is removed first.
+    text = format!("{}\n", escape(&crate::redact::scrub_process_inputs(text.trim_end())));
     text += &call_details(call, write.map(|c| c.request_id.as_str()), hint(call.kind()));
     let exit_code = match call.kind() {
         ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,
@@ -233,7 +239,7 @@ pub fn report(error: &BoxError) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let (text, exit_code) = describe(&**error);
-    eprint!("{}", crate::redact::scrub_process_inputs(&text));
+    super::output::eprint(&crate::redact::scrub_process_inputs(&text));
     ExitCode::from(exit_code)
 }
 

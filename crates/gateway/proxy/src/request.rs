@@ -158,7 +158,8 @@ fn is_rpc(head: &Parts) -> bool {
 /// Records an error, and encodes it in the format of the request's service.
 fn fail(record: &mut Record, head: &Parts, error: &Error) -> Response {
     let message = record.error.as_ref().unwrap_or(&error.message);
-    record.error = Some(message.chars().take(LOGGED_MESSAGE_CHARS).collect());
+    let mark = if message.chars().count() > LOGGED_MESSAGE_CHARS { "..." } else { "" };
+    record.error = Some(message.chars().take(LOGGED_MESSAGE_CHARS).chain(mark.chars()).collect());
     record.outcome = match (error.kind, record.outcome) {
         (ErrorKind::Unavailable | ErrorKind::Service(500.., _), _) => Outcome::Failed,
         // An authorized operation can have an error as its result, such as `NoSuchBucketPolicy`.

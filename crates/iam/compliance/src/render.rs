@@ -7,7 +7,7 @@ mod ocsf;
 mod tests;
 
 use prost_types::Timestamp;
-use tidegate_base::UnixMillis;
+use tidegate_base::{UnixMillis, text::escape};
 use tidegate_proto::compliance::v1::{
     ComplianceFinding, ComplianceReport, ControlValues, FindingException, FindingRecord,
     FindingStatus,
@@ -90,7 +90,8 @@ pub fn setting(finding: &ComplianceFinding) -> String {
 
 /// Returns a line for each listed identity, and one for those that are not listed.
 pub fn identities(finding: &ComplianceFinding) -> Vec<String> {
-    let listed = finding.identities.iter().map(|i| format!("{} ({})", i.arn, i.detail));
+    let listed =
+        finding.identities.iter().map(|i| format!("{} ({})", escape(&i.arn), escape(&i.detail)));
     let omitted = (finding.identity_count as usize).saturating_sub(finding.identities.len());
     listed.chain((omitted > 0).then(|| format!("and {omitted} more"))).collect()
 }

@@ -21,9 +21,9 @@ const MAX_QUICK_REFRESHES = 6;
 // Commands
 
 function quoted(text) {
-  // Quoting cannot make these safe. See UNSAFE_VALUE_PLACEHOLDER in command.rs.
-  if (/^-|fileb?:\/\/|[\p{Cc}\\]/u.test(text)) return '"${VALUE:?type it yourself}"';
-  return /^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+  // A stricter form of `argument` in the base crate's shell.rs, for values that are being typed.
+  if (/^-|fileb?:\/\/|[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\\]/u.test(text)) return '"${VALUE:?type it yourself}"';
+  return /^(?!=)[\w@+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 function updateCommands(form) {

@@ -1,6 +1,7 @@
 //! Builds the CLI command that is equivalent to a form.
 
 use askama::{Template, filters::HtmlSafe};
+use tidegate_base::shell;
 
 use crate::humanize::kebab_case;
 
@@ -53,7 +54,7 @@ impl Command {
         self.parts.push(Part {
             prefix: prefix.to_owned(),
             field,
-            value: shell_value(value),
+            value: if value.is_empty() { String::new() } else { shell::argument(value) },
             is_hidden: false,
         });
         self
@@ -77,44 +78,5 @@ pub(crate) fn option(parameter: &str) -> String {
         "Tags.member.1.Key" => "--tags Key=".to_owned(),
         "Tags.member.1.Value" => ",Value=".to_owned(),
         _ => format!("--{} ", kebab_case(parameter.trim_end_matches(".member.1"))),
-    }
-}
-
-/// Replaces a value that quoting cannot make safe: the AWS CLI would treat it as an option or a
-/// file to read, a terminal would interpret its control characters, or fish would let its backslash
-/// escape the quote.
-const UNSAFE_VALUE_PLACEHOLDER: &str = "\"${VALUE:?type it yourself}\"";
-
-fn shell_value(value: &str) -> String {
-    let is_unsafe = value.starts_with('-')
-        || value.contains(|c: char| c.is_control() || c == '\\')
-        || ["file://", "fileb://"].iter().any(|scheme| value.contains(scheme));
-    if is_unsafe { UNSAFE_VALUE_PLACEHOLDER.to_owned() } else { quoted(value) }
-}
-
-fn quoted(value: &str) -> String {
-    if value.chars().all(|c| c.is_ascii_alphanumeric() || "_@%+=:,./-".contains(c)) {
-        return value.to_owned();
-    }
-    format!("'{}'", value.replace('\'', r"'\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_cannot_inject_shell_commands() {
-        assert_eq!(quoted("arn:aws:iam::1:user/a+b"), "arn:aws:iam::1:user/a+b");
-        for value in [
-            "file://~/.aws/credentials",
-            "--endpoint-url=https://evil.example",
-            "x\u{3}id\n",
-            "\\';id #",
-        ] {
-            assert_eq!(shell_value(value), UNSAFE_VALUE_PLACEHOLDER);
-        }
-        assert_eq!(quoted("$(id)"), "'$(id)'");
-        assert_eq!(quoted("a';id"), r"'a'\'';id'");
     }
 }

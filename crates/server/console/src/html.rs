@@ -3,6 +3,7 @@
 use core::fmt;
 
 use askama::{Template, filters::HtmlSafe};
+use tidegate_base::text::{escape, is_unprintable};
 
 /// Returns true for the control characters and noncharacters that HTML cannot contain, even when
 /// they are escaped (HTML Standard, "Preprocessing the input stream").
@@ -12,13 +13,34 @@ fn is_forbidden(c: char) -> bool {
         || matches!(u32::from(c) & 0xffff, 0xfffe | 0xffff)
 }
 
-/// Renders a template, with U+FFFD in place of characters that HTML cannot contain.
+/// Escapes unprintable characters between tags, so that they cannot hide or reorder text. Attribute
+/// values are left alone, because forms send them back.
+fn escape_text(html: String) -> String {
+    let is_escaped = |c: char| is_unprintable(c) && !c.is_ascii_whitespace();
+    if !html.contains(is_escaped) {
+        return html;
+    }
+    let (mut escaped, mut is_in_tag) = (String::with_capacity(html.len()), false);
+    for c in html.chars() {
+        // Templates escape `<` and `>` in all text, so these belong to their own tags.
+        is_in_tag = c == '<' || (is_in_tag && c != '>');
+        if is_escaped(c) && !is_in_tag {
+            escaped.push_str(&escape(c.encode_utf8(&mut [0; 4])));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
+
+/// Renders a template. Unprintable characters in its text are escaped, and U+FFFD replaces any
+/// others that HTML cannot contain.
 ///
 /// # Errors
 ///
 /// Fails if a value in the template cannot be formatted.
 pub fn render(template: &impl Template) -> askama::Result<String> {
-    let html = template.render()?;
+    let html = escape_text(template.render()?);
     Ok(if html.contains(is_forbidden) { html.replace(is_forbidden, "\u{fffd}") } else { html })
 }
 

@@ -1,6 +1,7 @@
 //! The parameters of a `/switchrole` link, and the role that a browser has switched to.
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::text::is_unprintable;
 
 use crate::request::link;
 
@@ -29,10 +30,7 @@ impl RoleLink {
     /// Reads the parameters that AWS defines for the link. `field` returns one by its name.
     pub fn parse<'a>(field: impl Fn(&str) -> &'a str) -> Self {
         // Bidirectional controls could reorder the role and account next to the label.
-        let is_plain = |c: &char| {
-            !c.is_control() && !matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-        };
-        let label = field("displayName").trim().chars().filter(is_plain);
+        let label = field("displayName").trim().chars().filter(|c| !is_unprintable(*c));
         Self {
             account: field("account").trim().to_owned(),
             role: field("roleName").trim().trim_start_matches('/').to_owned(),

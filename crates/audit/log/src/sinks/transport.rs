@@ -16,6 +16,7 @@ use tidegate_audit::{
 use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::Query};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_base::UnixMillis;
+use tidegate_base::text::escape;
 use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_net::egress::Fetcher;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -46,7 +47,7 @@ fn syslog_frame(logged: &LoggedEvent) -> String {
         "<{priority}>1 {} n{} tidegate - - - {}",
         UnixMillis(logged.event.time),
         logged.node,
-        logged.record()
+        escape(&logged.record().to_string())
     );
     format!("{} {line}", line.len())
 }

@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tidegate_audit::files::{DigestFile, format_minute, gunzip, strip_sink_prefix};
 use tidegate_authn::payload_hash;
+use tidegate_base::text::escape;
 use tidegate_client::Retries;
 use tidegate_proto::audit::v1::{Digest, ListDigestsRequest, ListDigestsResponse};
 
@@ -26,7 +27,7 @@ use crate::{
     commands::{
         GlobalOptions,
         backup::location::StorageLocation,
-        output::{escape_control, print_result},
+        output::{notice, print_result},
         report::{UsageError, exit_code},
     },
     profile::{self, Profile},
@@ -144,7 +145,7 @@ async fn collect_digests(
             Ok((digests, _)) => digests,
             Err(error) if all_failed => return Err(error),
             Err(error) => {
-                eprintln!("failed to fetch digests from {node}: {error}");
+                notice!("failed to fetch digests from {node}: {error}");
                 continue;
             }
         };
@@ -330,16 +331,14 @@ pub(crate) async fn find_signed_record(
         }
     }
     for finding in &report.findings {
-        eprintln!("{}", finding.escape_debug());
+        notice!("{finding}");
     }
     Ok(None)
 }
 
 impl VerifyReport {
     fn emit(&self, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-        print_result(globals.output, &serde_json::to_value(self)?, || {
-            escape_control(&self.to_text())
-        })?;
+        print_result(globals.output, &serde_json::to_value(self)?, || self.to_text())?;
         Ok(if self.findings.is_empty() {
             ExitCode::SUCCESS
         } else {
@@ -352,7 +351,7 @@ impl VerifyReport {
         let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
         // Escape newlines so that a crafted file name cannot inject output lines.
         let mut lines: Vec<_> =
-            self.findings.iter().map(|line| line.replace('\n', "\\n")).collect();
+            self.findings.iter().map(|line| escape(line).into_owned()).collect();
         if until.is_empty() {
             return lines.join("\n")
                 + "\nNOT VALID: no digest is signed by any of the given keys\n";

@@ -15,7 +15,7 @@ use tidegate_proto::cluster::v1::{
 
 use crate::{
     BoxError,
-    commands::output::escape_control,
+    commands::output::notice,
     profile::{self, Profile},
 };
 
@@ -100,7 +100,7 @@ impl Fetcher<'_> {
             match stream_part(&client, attempt, self.out).await {
                 Ok(part) if request.groups.first().is_none_or(|g| part.groups.contains(g)) => {
                     if unconfirmed && !part.groups.is_empty() {
-                        eprintln!(
+                        notice!(
                             "warning: no quorum confirmed n{voter}'s copy of Raft groups {:?}; the \
                              latest acknowledged writes, and quarantines since quorum was lost, \
                              may be missing",
@@ -108,7 +108,7 @@ impl Fetcher<'_> {
                         );
                     }
                     for warning in &part.warnings {
-                        eprintln!("warning: {}", escape_control(warning));
+                        notice!("warning: {warning}");
                     }
                     self.is_complete &= !unconfirmed;
                     return Ok(part.groups);

@@ -8,6 +8,7 @@ use std::{
 
 use clap::Subcommand;
 use serde_json::Value;
+use tidegate_base::text::escape;
 use tidegate_compliance::render::control_values;
 use tidegate_proto::{common::v1::Consistency, compliance::v1 as pb};
 
@@ -17,7 +18,7 @@ use crate::commands::{
     compliance::to_json,
     connect,
     human::{new_table, render_table},
-    output::{OutputFormat, escape_control, print, print_structured},
+    output::{OutputFormat, eprint, notice, print, print_structured},
     report::UsageError,
     service::finish_write,
 };
@@ -203,7 +204,7 @@ async fn set_minimum(
     if !force {
         check_lockouts(&preview, ", or add --force")?;
     } else if !preview.locked_out_accounts.is_empty() {
-        eprintln!(
+        notice!(
             "warning: the last administrator of {} has seven days to replace their access key",
             preview.locked_out_accounts.join(", ")
         );
@@ -225,7 +226,7 @@ fn show_preview(preview: &pb::ControlPreview, globals: &GlobalOptions) -> Result
     if matches!(globals.output, OutputFormat::Table) {
         print(&render_preview(preview))?;
     } else {
-        eprint!("{}", render_preview(preview));
+        eprint(&render_preview(preview));
     }
     Ok(())
 }
@@ -251,7 +252,7 @@ fn confirm(args: &UpdateArgs, globals: &GlobalOptions) -> Result<(), BoxError> {
     if !io::stdin().is_terminal() {
         return Err(UsageError("nothing was changed; add --yes to confirm".to_owned()).into());
     }
-    eprint!("Apply this change? [y/N] ");
+    eprint("Apply this change? [y/N] ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     match answer.trim().to_ascii_lowercase().as_str() {
@@ -272,7 +273,7 @@ fn render_preview(preview: &pb::ControlPreview) -> String {
         let mut table = new_table(&["control", "subject", "access key", "effect"]);
         for impact in &preview.impacts {
             let row = [&impact.control, &impact.subject, &impact.access_key_id, &impact.effect];
-            table.add_row(row.map(|cell| escape_control(cell)));
+            table.add_row(row);
         }
         text.push_str(&render_table(&table));
     }
@@ -280,7 +281,7 @@ fn render_preview(preview: &pb::ControlPreview) -> String {
         let _ = writeln!(text, "showing {} of {}", preview.impacts.len(), preview.impact_count);
     }
     for warning in &preview.warnings {
-        let _ = writeln!(text, "warning: {warning}");
+        let _ = writeln!(text, "warning: {}", escape(warning));
     }
     text
 }

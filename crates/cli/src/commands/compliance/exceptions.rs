@@ -13,7 +13,7 @@ use super::{controls::format_time, to_json};
 use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
     human::{new_table, render_table},
-    output::{escape_control, print_result},
+    output::print_result,
     service::finish_write,
 };
 
@@ -118,7 +118,7 @@ fn to_table(exceptions: &[pb::ControlException]) -> String {
     if exceptions.is_empty() {
         return "no exceptions\n".to_owned();
     }
-    let resource = |arn: &str| escape_control(arn.splitn(6, ':').nth(5).unwrap_or("the cluster"));
+    let resource = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or("the cluster").to_owned();
     let mut table = new_table(&["id", "control", "subject", "state", "ends", "approver", "reason"]);
     for exception in exceptions {
         table.add_row([
@@ -128,7 +128,7 @@ fn to_table(exceptions: &[pb::ControlException]) -> String {
             exception.state.to_ascii_lowercase(),
             format_time(exception.revoke_date.or(exception.expire_date)),
             resource(&exception.approver),
-            escape_control(&exception.reason),
+            exception.reason.clone(),
         ]);
     }
     render_table(&table)

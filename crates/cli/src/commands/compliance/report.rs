@@ -2,13 +2,14 @@
 
 use std::process::ExitCode;
 
+use tidegate_base::text::escape;
 use tidegate_compliance::{pci_dss, render};
 use tidegate_proto::compliance::v1::{ComplianceReport, FindingStatus, GetComplianceReportRequest};
 
 use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS, connect,
     human::{new_table, render_table},
-    output::{OutputFormat, escape_control, print, print_result},
+    output::{OutputFormat, notice, print, print_result},
     report::{UsageError, exit_code},
 };
 
@@ -63,7 +64,7 @@ pub(super) async fn run(args: ReportArgs, globals: &GlobalOptions) -> Result<Exi
         }
     }
     if args.format.is_some() {
-        eprintln!("{}", render::totals(report));
+        notice!("{}", render::totals(report));
     }
     Ok(if render::count(report, FindingStatus::Fail) > 0 {
         ExitCode::from(exit_code::CHECK_FAILED)
@@ -82,7 +83,7 @@ fn to_text(report: &ComplianceReport) -> String {
         let (number, status) = (&finding.requirement, render::status(finding));
         let label = render::label(status);
         let setting = render::setting(finding);
-        table.add_row([number.as_str(), label, &finding.title, &setting].map(escape_control));
+        table.add_row([number.as_str(), label, &finding.title, &setting]);
         let needs_attention = matches!(status, FindingStatus::Fail | FindingStatus::Unknown);
         if !needs_attention && finding.exceptions.is_empty() {
             continue;
@@ -103,5 +104,5 @@ fn to_text(report: &ComplianceReport) -> String {
     lines.push(format!("{standard}, account {account_id}: {}", render::totals(report)));
     lines.push("For the reasons and audit records of all findings, add --format html.".to_owned());
     lines.push(render::DISCLAIMER.to_owned());
-    lines.iter().fold(render_table(&table), |text, line| text + &escape_control(line) + "\n")
+    lines.iter().fold(render_table(&table), |text, line| text + &escape(line) + "\n")
 }

@@ -10,6 +10,7 @@ use std::{
 
 use serde_json::{Value as Json, json};
 use tidegate_base::AccountId;
+use tidegate_base::text::escape;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value, catalog::ServiceDefinitions,
 };
@@ -214,7 +215,8 @@ const MAX_LISTED: usize = 6;
 
 /// Joins the first few items, followed by a count of the rest.
 pub(crate) fn truncated_list(list: &[String]) -> String {
-    let listed = list.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>().join(", ");
+    let listed =
+        list.iter().take(MAX_LISTED).map(|item| escape(item)).collect::<Vec<_>>().join(", ");
     match list.len().checked_sub(MAX_LISTED) {
         None | Some(0) => listed,
         Some(more) => format!("{listed} and {more} more"),
@@ -232,9 +234,9 @@ fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
         writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
         writeln!(out, "  by       {}", truncated_list(&callers))?;
-        writeln!(out, "  before   {}", difference.before)?;
-        writeln!(out, "  after    {}", difference.after)?;
-        writeln!(out, "  example  {}", difference.witness)?;
+        writeln!(out, "  before   {}", escape(&difference.before.to_string()))?;
+        writeln!(out, "  after    {}", escape(&difference.after.to_string()))?;
+        writeln!(out, "  example  {}", escape(&difference.witness.to_string()))?;
     }
     if !comparison.differences.is_empty() && !comparison.limits.is_empty() {
         let limits: Vec<&str> = comparison.limits.iter().map(|limit| limit.description()).collect();

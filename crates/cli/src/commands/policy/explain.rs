@@ -13,7 +13,7 @@ use tidegate_policy::{
     catalog::ServiceDefinitions,
     explain,
     explain::{
-        Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Hint, KeySource, Line,
+        Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Hint, KeySource,
         LineStyle, PolicyChange, PolicyGroupResult, RequestChange, SourceRange,
     },
 };
@@ -21,7 +21,7 @@ use tidegate_policy::{
 use super::{
     super::{
         BoxError,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, print_structured, print_styled},
         report::decision_exit_code,
     },
     decision::{decision_json, effect_name, statement_json},
@@ -55,31 +55,24 @@ pub(crate) fn run(
     let explanation = explain(&situation.policies, &request);
     if !print_structured(format, &explanation_json(&explanation, &request))? {
         let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        print(&render(&explanation.lines(), use_color))?;
+        for (index, line) in explanation.lines().iter().enumerate() {
+            print_styled(&line.text, if use_color { color(line.style, index) } else { "" })?;
+        }
     }
     Ok(decision_exit_code(explanation.decision.is_allowed()))
 }
 
-/// Renders the lines, optionally with ANSI colors.
-fn render(lines: &[Line], use_color: bool) -> String {
-    let paint = |(n, line): (usize, &Line)| {
-        // The first line is the decision, so make it bold.
-        let code = match (line.style, n) {
-            (LineStyle::Success, 0) => "1;32",
-            (LineStyle::Failure, 0) => "1;31",
-            (LineStyle::Success, _) => "32",
-            (LineStyle::Failure, _) => "31",
-            (LineStyle::Suggestion, _) => "36",
-            (LineStyle::Dim, _) => "2",
-            (LineStyle::Plain, _) => "",
-        };
-        if use_color && !code.is_empty() {
-            format!("\u{1b}[{code}m{}\u{1b}[0m\n", line.text)
-        } else {
-            format!("{}\n", line.text)
-        }
-    };
-    lines.iter().enumerate().map(paint).collect()
+/// Returns the ANSI color of a line. The first line is the decision, so it is bold.
+fn color(style: LineStyle, index: usize) -> &'static str {
+    match (style, index) {
+        (LineStyle::Success, 0) => "1;32",
+        (LineStyle::Failure, 0) => "1;31",
+        (LineStyle::Success, _) => "32",
+        (LineStyle::Failure, _) => "31",
+        (LineStyle::Suggestion, _) => "36",
+        (LineStyle::Dim, _) => "2",
+        (LineStyle::Plain, _) => "",
+    }
 }
 
 /// Merges the members of two JSON objects.
@@ -232,21 +225,4 @@ fn request_change_json(change_json: &RequestChange) -> Value {
         "value": change_json.value,
         "pattern": change_json.pattern,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn colors_are_optional() {
-        let line = |tone, render: &str| Line { style: tone, text: render.to_owned() };
-        let lines = [
-            line(LineStyle::Failure, "no"),
-            line(LineStyle::Plain, ""),
-            line(LineStyle::Failure, "  NO  x"),
-        ];
-        assert_eq!(render(&lines, false), "no\n\n  NO  x\n");
-        assert_eq!(render(&lines, true), "\u{1b}[1;31mno\u{1b}[0m\n\n\u{1b}[31m  NO  x\u{1b}[0m\n");
-    }
 }

@@ -8,6 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tidegate_base::AccountId;
+use tidegate_base::text::escape;
 use tidegate_policy::{PolicyKind, PolicySource, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
     Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, TrustZone, external_access,
@@ -187,6 +188,7 @@ fn to_json(result: &ExternalAccessReport) -> Value {
 fn to_text(result: &ExternalAccessReport) -> String {
     let unknown = result.unknown.iter().map(|(resource, exposure, reason)| {
         let (access, reason) = (exposure_name(*exposure), reason.description());
+        let resource = escape(resource);
         format!("unknown whether {resource} allows external {access} access: {reason}\n")
     });
     let mut notes: Vec<String> = unknown.collect();

@@ -11,6 +11,8 @@ use std::{
 };
 
 use self::usage::{PrincipalFilter, Usage};
+use tidegate_base::text::escape;
+
 use crate::{
     BoxError,
     commands::{GlobalOptions, audit::parse_time, output},
@@ -63,9 +65,9 @@ pub(super) fn run(args: GenerateArgs, globals: &GlobalOptions) -> Result<ExitCod
     }
     let report = usage.finish();
     for note in &report.notes {
-        eprintln!("note: {}", output::escape_control(note));
+        output::notice!("note: {note}");
     }
-    let document = report.policy.map_err(|message| output::escape_control(&message))?;
+    let document = report.policy.map_err(|message| escape(&message).into_owned())?;
     output::print(&format!("{document}\n"))?;
     Ok(ExitCode::SUCCESS)
 }

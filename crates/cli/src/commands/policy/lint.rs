@@ -20,7 +20,7 @@ use tidegate_policy_analysis::{AppliedFix, Finding, apply_fixes_with, cases, lin
 use super::{
     super::{
         BoxError, GlobalOptions,
-        output::{print, print_structured},
+        output::{notice, print, print_structured},
         report::UsageError,
     },
     PolicyKindArg, files,
@@ -151,7 +151,7 @@ pub(crate) fn run(
         print(&report::to_text(&results))?;
         let mut findings = results.iter().flat_map(|result| &result.findings);
         if catalog.defined().is_empty() && findings.any(|f| f.code == LintCode::UnknownService) {
-            eprintln!("note: to lint policies for your own services, pass --service or --online");
+            notice!("note: to lint policies for your own services, pass --service or --online");
         }
     }
     let fails = |result: &LintResult| {

@@ -13,7 +13,7 @@ use tidegate_proto::{
     sts::v1::GetCallerIdentityRequest,
 };
 
-use super::super::{BoxError, GlobalOptions, connect, report::UsageError};
+use super::super::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
 
 const ACTIVE: &str = "ACTIVE";
 
@@ -97,10 +97,11 @@ fn compile(resource: Resource) -> Result<Registered, BoxError> {
 /// Reports on standard error why a resource's policy gives other accounts no access.
 pub(super) fn note_restriction(resource: &Registered) {
     if resource.is_restricted {
-        eprintln!(
+        notice!(
             "note: the policy of {} is public, but RestrictPublicBuckets denies everyone outside \
              account {}",
-            resource.arn, resource.owner
+            resource.arn,
+            resource.owner
         );
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use serde_json::json;
+use tidegate_base::text::escape;
 use tidegate_policy::{
     Action, Value,
     catalog::{self, ServiceDefinitions},
@@ -19,7 +20,7 @@ use tidegate_policy_analysis::cases;
 use super::{
     super::{
         BoxError, human,
-        output::{OutputFormat, print_result},
+        output::{OutputFormat, notice, print_result},
         report::decision_exit_code,
     },
     files,
@@ -86,7 +87,7 @@ pub(crate) fn run(
     };
     for result in &response.evaluation_results {
         if let Some(note) = unknown_action_warning(&result.eval_action_name, services) {
-            eprintln!("{note}");
+            notice!("{note}");
         }
     }
     print_result(format, &serde_json::to_value(&response)?, || to_table(&response))?;
@@ -242,7 +243,7 @@ pub(crate) fn context_keys(
         }
     }
     print_result(format, &json!({ "ContextKeyNames": all }), || {
-        all.iter().fold(String::new(), |text, key| text + key + "\n")
+        all.iter().fold(String::new(), |text, key| text + &escape(key) + "\n")
     })?;
     Ok(ExitCode::SUCCESS)
 }

@@ -159,14 +159,23 @@ fn to_text(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Result<String, BoxE
     let mut grants = human::new_table(&["actions", "resources", "condition", "granted by"]);
     for grant in &found.grants {
         let granted_by = grant.statement.as_ref().map(ToString::to_string);
-        let action_list =
-            expand.map_or_else(|| grant.action.clone(), |all| action_names(grant, all).join("\n"));
+        let actions =
+            expand.map_or_else(|| vec![grant.action.clone()], |all| action_names(grant, all));
+        let mut actions = actions.into_iter();
         let when = match &grant.when {
             Formula::True => "always".to_owned(),
             when => when.to_string(),
         };
         let granted_by = granted_by.unwrap_or_else(|| "root user privileges".to_owned());
-        grants.add_row([action_list, grant.resource.clone(), when, granted_by]);
+        grants.add_row([
+            actions.next().unwrap_or_default(),
+            grant.resource.clone(),
+            when,
+            granted_by,
+        ]);
+        for action in actions {
+            grants.add_row([action]);
+        }
     }
     let mut services = human::new_table(&["service", "access level", "full", "limited", "total"]);
     for service in found.services.iter().take(SERVICES_MAX) {

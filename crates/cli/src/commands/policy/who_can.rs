@@ -21,7 +21,7 @@ use tidegate_policy_analysis::{
 use super::{
     super::{
         BoxError, human,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, notice, print, print_structured},
         report::{UsageError, exit_code},
     },
     account::{AccountArgs, compile_policy},
@@ -92,7 +92,7 @@ pub(super) async fn run(
         let resource = registry.containing(&args.resource).await?;
         note_restriction(&resource);
         if resource.owner != account.id {
-            eprintln!(
+            notice!(
                 "note: account {} owns the resource; the access that its own policies grant is not \
                  listed",
                 resource.owner

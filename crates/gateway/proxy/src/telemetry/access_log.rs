@@ -11,6 +11,7 @@ use std::{
     },
 };
 
+use tidegate_base::text::escape;
 use tidegate_gateway_protocol::access_log::Record;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -78,8 +79,8 @@ impl AccessLog {
         }
         let reports = self.losses.count.swap(0, Ordering::Relaxed);
         record.lost_records = (reports > 0).then_some(reports);
-        let message = serde_json::to_vec(&record).ok().and_then(|mut text| {
-            text.push(b'\n');
+        let message = serde_json::to_string(&record).ok().and_then(|json| {
+            let text = format!("{}\n", escape(&json)).into_bytes();
             let size = u32::try_from(text.len()).ok()?;
             let permit = Arc::clone(&self.capacity).try_acquire_many_owned(size).ok()?;
             Some(Message::Line { text, reports, permit })

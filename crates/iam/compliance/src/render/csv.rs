@@ -1,5 +1,6 @@
 //! CSV as in RFC 4180, with one row per requirement.
 
+use tidegate_base::text::escape_multiline;
 use tidegate_proto::compliance::v1::ComplianceReport;
 
 use super::{DISCLAIMER, exception, identities, label, record, status, time};
@@ -12,7 +13,7 @@ const HEADER: &str = "standard,account_id,generated,requirement,title,status,sum
 /// because some importers split on those even inside quotes.
 pub fn cell(text: &str) -> String {
     let defuse = |part: &str| {
-        let part = part.replace(|c: char| c.is_control() && c != '\n', " ").replace('"', "\"\"");
+        let part = escape_multiline(&part.replace(['\t', '\r'], " ")).replace('"', "\"\"");
         let start = part.trim_start_matches(|c: char| c == '"' || c.is_whitespace());
         let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
         if is_formula { format!("'{part}") } else { part }

@@ -1,6 +1,7 @@
 //! A printable HTML document without scripts or external resources.
 
 use askama::Template;
+use tidegate_base::text::escape_multiline;
 use tidegate_proto::compliance::v1::{ComplianceFinding, ComplianceReport, FindingStatus};
 
 use super::{
@@ -90,5 +91,5 @@ pub fn html(report: &ComplianceReport) -> askama::Result<String> {
         chapters: chapters.collect(),
     };
     // The document may be printed to a terminal.
-    Ok(document.render()?.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}"))
+    Ok(escape_multiline(&document.render()?).into_owned())
 }

@@ -1,6 +1,7 @@
 //! Compliance Finding events (class 2003) of the Open Cybersecurity Schema Framework, 1.3.0.
 
 use serde_json::{Value, json};
+use tidegate_base::text::escape_multiline;
 use tidegate_proto::compliance::v1::{ComplianceFinding, ComplianceReport, FindingStatus};
 
 use super::{DISCLAIMER, exception, millis, status, time};
@@ -8,7 +9,7 @@ use super::{DISCLAIMER, exception, millis, status, time};
 /// Returns the report as a JSON array with one event per requirement.
 pub fn ocsf(report: &ComplianceReport) -> String {
     let events: Value = report.findings.iter().map(|finding| event(report, finding)).collect();
-    format!("{events:#}\n")
+    escape_multiline(&format!("{events:#}\n")).into_owned()
 }
 
 fn event(report: &ComplianceReport, finding: &ComplianceFinding) -> Value {

@@ -3,6 +3,8 @@
 
 use core::fmt;
 
+use tidegate_base::text::escape;
+
 use crate::{Effect, PolicyType, PrincipalBlock, StatementRef, document::StatementEffect};
 
 use super::{
@@ -141,7 +143,7 @@ impl Explanation {
         };
         text.line(LineStyle::Plain, head);
         for change in &suggestion.changes {
-            let mut content = change.to_string();
+            let mut content = escape(&change.to_string()).into_owned();
             if let Change::Policy(PolicyChange { edit: Edit::AddStatement(statement), .. }) = change
             {
                 content += ":\n";
@@ -420,7 +422,7 @@ struct LineBuffer {
 
 impl LineBuffer {
     fn line(&mut self, style: LineStyle, text: impl Into<String>) {
-        self.lines.push(Line { style, text: text.into() });
+        self.lines.push(Line { style, text: escape(&text.into()).into_owned() });
     }
 
     fn blank(&mut self) {

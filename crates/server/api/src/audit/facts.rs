@@ -2,7 +2,7 @@
 
 use core::fmt::Display;
 
-use tidegate_audit::{Check, Event, Identity, alarms, resource_type, truncate_text};
+use tidegate_audit::{Check, Event, Identity, alarms, elide, resource_type, truncate_text};
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_cluster::ClusterHandle;
 use tidegate_model::{AccountState, EntityKind, TargetResource};
@@ -67,7 +67,7 @@ pub(super) fn unused_days(cluster: &ClusterHandle, caller: &Caller) -> Option<u6
 fn describe_statement(policy: &dyn Display, index: usize, sid: &str) -> String {
     let (number, sid) = (index + 1, sid.trim_end());
     let space = if sid.is_empty() { "" } else { " " };
-    format!("{policy}, statement {number}{space}{sid:.128}")
+    format!("{policy}, statement {number}{space}{}", elide(sid, 128))
 }
 
 pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
@@ -77,6 +77,9 @@ pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
         Effect::ImplicitDeny => "ImplicitDeny",
         Effect::ExplicitDeny => "ExplicitDeny",
     };
+    if decision.statements.len() > STATEMENTS_MAX {
+        event.mark_truncated();
+    }
     let statements = decision.statements.iter().take(STATEMENTS_MAX);
     let statements = statements
         .map(|s| describe_statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));

@@ -142,7 +142,7 @@ async fn admit(
         expires: credentials.expires.min(now.saturating_add(duration)),
         factor: if has_mfa { ASSUME_ROLE_FACTOR.to_owned() } else { String::new() },
         address: req.address.to_string(),
-        user_agent: req.header("user-agent").unwrap_or_default().chars().take(200).collect(),
+        user_agent: tidegate_audit::elide(req.header("user-agent").unwrap_or_default(), 200),
         lineage: QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
             .child_lineage(),
         ..SignInSession::default()

@@ -176,7 +176,7 @@ impl NewSession {
             authenticated: req.now(),
             expires: credentials.expires,
             address: req.address.to_string(),
-            user_agent: req.header("user-agent").unwrap_or_default().chars().take(200).collect(),
+            user_agent: tidegate_audit::elide(req.header("user-agent").unwrap_or_default(), 200),
             ..owner
         };
         // Once the credentials refer to the session, they resolve only after it is committed.

@@ -1,6 +1,9 @@
 //! Logging and tracing. One trace follows a change across nodes, from the write to a decision.
 
-use std::io::IsTerminal;
+use std::{
+    fmt,
+    io::{self, IsTerminal},
+};
 
 use opentelemetry::{
     Context,
@@ -9,10 +12,15 @@ use opentelemetry::{
 };
 use opentelemetry_otlp::WithExportConfig;
 use opentelemetry_sdk::{Resource, propagation::TraceContextPropagator, trace::SdkTracerProvider};
+use tidegate_base::text::{escape, escape_multiline};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, layer::SubscriberExt, util::SubscriberInitExt,
+    EnvFilter, Layer, Registry,
+    field::RecordFields,
+    fmt::format::{DefaultFields, FormatFields, Writer},
+    layer::SubscriberExt,
+    util::SubscriberInitExt,
 };
 
 use super::sampler::BoundedSampler;
@@ -83,6 +91,32 @@ impl Drop for Telemetry {
     }
 }
 
+/// Formats the fields of a text log, so that a value cannot add lines or control a terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape(&text))
+    }
+}
+
+/// Writes to standard error, and escapes the unprintable characters that JSON allows in strings.
+/// Each write is a whole line.
+struct EscapedJson;
+
+impl io::Write for EscapedJson {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(escape_multiline(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
 /// Installs logging to standard error, as JSON lines or plain text, and exports `sample_ratio` of
 /// the traces to `otlp_endpoint` unless it is empty.
 ///
@@ -97,12 +131,12 @@ pub fn install(
     // Spans have their own filter, so that a high log level does not suppress traces.
     let spans = || EnvFilter::new(SPAN_FILTER);
     let filter = || EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
-    let use_color = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(use_color);
+    let use_color = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let log = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(use_color);
     let log: Box<dyn Layer<Registry> + Send + Sync> = if json {
-        log.json().with_filter(filter()).boxed()
+        log.json().with_writer(|| EscapedJson).with_filter(filter()).boxed()
     } else {
-        log.with_target(false).with_filter(filter()).boxed()
+        log.fmt_fields(EscapedFields).with_target(false).with_filter(filter()).boxed()
     };
     let provider = exporter(otlp_endpoint, service, sample_ratio);
     let traces = provider.as_ref().map(|p| {

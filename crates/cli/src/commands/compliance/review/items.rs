@@ -9,7 +9,7 @@ use tidegate_model::compliance::reviews::BATCH_MAX;
 use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 
 use super::render::{self, emit, finish_write};
-use crate::commands::{BoxError, GlobalOptions, connect, report::UsageError};
+use crate::commands::{BoxError, GlobalOptions, connect, output::notice, report::UsageError};
 
 /// Conditions on items, all of which must hold.
 #[derive(Debug, Args)]
@@ -184,7 +184,7 @@ fn skip_items(items: &mut Vec<pb::ReviewItem>, filters: &Filters, action: &Actio
         let count = items.iter().filter(|item| is_skipped(item)).count();
         items.retain(|item| !is_skipped(item));
         if count > 0 {
-            eprintln!("skipped {count}: {reason}");
+            notice!("skipped {count}: {reason}");
         }
     };
     if let Action::Assign(reviewer) = action {
@@ -255,7 +255,7 @@ pub(super) async fn change(
     for batch in items.chunks(BATCH_MAX) {
         let sent = send(&client, review, batch, action, globals.dry_run).await;
         if sent.is_err() && done > 0 && !globals.dry_run {
-            eprintln!("{done} of {} items were recorded before the error", items.len());
+            notice!("{done} of {} items were recorded before the error", items.len());
         }
         metadata = sent?;
         done += batch.len();

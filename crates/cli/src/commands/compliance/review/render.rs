@@ -11,7 +11,7 @@ use crate::commands::{
     BoxError, GlobalOptions, client,
     compliance::to_json,
     human::{new_table, render_table},
-    output::{escape_control, print, print_result, print_structured},
+    output::{print, print_result, print_structured},
 };
 
 /// Prints a message in the requested format. `text` is its human-readable form.
@@ -21,7 +21,7 @@ pub(super) fn emit(
     text: &str,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    print_result(globals.output, &to_json(name, message)?, || escape_control(text))?;
+    print_result(globals.output, &to_json(name, message)?, || text.to_owned())?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -20,7 +20,7 @@ use crate::commands::{
     audit::find_signed_record,
     backup::location::StorageLocation,
     connect,
-    output::{escape_control, print, print_result, print_structured},
+    output::{print, print_result, print_structured},
     report::exit_code,
 };
 
@@ -137,11 +137,11 @@ pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<Exi
         "event_id": text(&record, "/eventID"),
     });
     if !print_structured(globals.output, &report)? {
-        print(&escape_control(&format!(
+        print(&format!(
             "valid: review {review} of account {account}, {keep} kept and {revoke} revoked\n\
              signed off by {signer} at {time}\naudit event {}\n",
             text(&record, "/eventID")
-        )))?;
+        ))?;
     }
     Ok(ExitCode::SUCCESS)
 }

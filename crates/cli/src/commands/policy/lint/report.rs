@@ -32,7 +32,7 @@ pub(super) fn to_text(results: &[LintResult]) -> String {
                 let finding = &amendment.finding;
                 let new_text = match amendment.fix.replacement.trim() {
                     "" => "(removed)".to_owned(),
-                    replacement => replacement.to_owned(),
+                    replacement => replacement.lines().map(str::trim).collect::<Vec<_>>().join(" "),
                 };
                 table.add_row([
                     result.location(finding.line, finding.column),

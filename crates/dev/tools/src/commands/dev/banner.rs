@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tidegate_cli::{commands::environment::shell_quote, profile::Profile};
+use tidegate_base::shell;
+use tidegate_cli::profile::Profile;
 use tidegate_cluster::propagation_delay::PropagationModel;
 
 use crate::cluster::{
@@ -34,7 +35,7 @@ pub(super) fn warning(listen: Option<IpAddr>) -> String {
 fn program() -> String {
     let argv0 = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     match std::env::current_exe() {
-        Ok(path) if argv0.components().count() > 1 => shell_quote(&path.display().to_string()),
+        Ok(path) if argv0.components().count() > 1 => shell::quote(&path.display().to_string()),
         _ => "tidegate".to_owned(),
     }
 }
@@ -84,13 +85,13 @@ pub(super) fn startup_banner(
         );
     }
     let (program, path) = (program(), path.canonicalize().unwrap_or_else(|_| path.to_path_buf()));
-    let path = shell_quote(&path.display().to_string());
+    let export = shell::export("TIDEGATE_PROFILE", &path.display().to_string());
     let _written = write!(
         startup_banner,
         r#"
 Run the first two lines to set up your shell, then try any of the examples:
 
-  export TIDEGATE_PROFILE={path}
+  {export}
   eval "$({program} dev env)"
 
   aws iam create-user --user-name ada                            # AWS CLI

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_base::UnixMillis;
+use tidegate_base::text::escape;
 use tidegate_compliance::render::csv_cell;
 
 use super::filter::{self, Filter};
@@ -78,7 +79,7 @@ impl Export {
         match self.format {
             Format::Json => {
                 self.body.push_str(if self.events == 0 { "\n" } else { ",\n" });
-                self.body.push_str(&event.record.to_string());
+                self.body.push_str(&escape(&event.record.to_string()));
             }
             Format::Csv => self.body.push_str(&csv_row(event)),
         }

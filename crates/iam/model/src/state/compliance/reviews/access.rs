@@ -29,6 +29,8 @@ pub(crate) const CUT_OFF_TRUST_POLICY: &str = concat!(
 const POLICIES_LISTED_MAX: usize = 50;
 const POLICY_LIST_BYTES_MAX: usize = 4_096;
 const TRUST_POLICY_CHARS_MAX: usize = 8_192;
+/// Precedes a trust policy that fits only without the whitespace in its strings.
+const TRUST_POLICY_CUT: &str = "[truncated: whitespace removed from strings] ";
 /// The length of a fingerprint in bytes, before it is hex-encoded.
 const FINGERPRINT_BYTES: usize = 16;
 
@@ -79,6 +81,23 @@ fn list_policies(access: &mut Access, names: &[String], group: Option<&str>) {
         bytes += text.len();
         access.policies.push(text);
     }
+}
+
+/// Returns every statement of a trust policy, without the whitespace between tokens. The quota on
+/// its size counts everything except whitespace, so nothing else ever has to be removed.
+fn summarize_trust_policy(document: &str) -> String {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut compact = document.to_owned();
+    compact.retain(|c| {
+        is_in_string ^= c == '"' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_in_string || !c.is_whitespace()
+    });
+    if compact.chars().count() > TRUST_POLICY_CHARS_MAX {
+        compact.retain(|c| !c.is_whitespace());
+        compact.insert_str(0, TRUST_POLICY_CUT);
+    }
+    compact
 }
 
 /// Inspects the identities of one account. Its indexes and caches keep a pass over all identities
@@ -224,7 +243,7 @@ impl<'a> Inspector<'a> {
             add(&mut hasher, "trusted", &principal.id);
         }
         add(&mut hasher, "duration", role.session_seconds_max.to_be_bytes());
-        access.trust_policy = role.trust_policy.chars().take(TRUST_POLICY_CHARS_MAX).collect();
+        access.trust_policy = summarize_trust_policy(&role.trust_policy);
         access.is_disabled =
             account.inline(EntityKind::Role, &role.name).any(|p| p.document == CUT_OFF_POLICY);
         finish(&role.id, arn, IdentityKind::Role, access, hasher)

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, UnixMillis, text::escape};
 
 use super::{Entry, access::to_hex};
 use crate::record::compliance::reviews::{Change, Counts, Decision, IdentityKind, Review, Usage};
@@ -84,7 +84,7 @@ pub fn result_lines<'a>(
 ) -> impl Iterator<Item = String> + 'a {
     let items = entries.iter().filter_map(|e| Some(item(review, e, e.current_decision()?)));
     let header = header(account, review, entries.iter().collect());
-    core::iter::once(header).chain(items).map(|line| format!("{line}\n"))
+    core::iter::once(header).chain(items).map(|line| format!("{}\n", escape(&line.to_string())))
 }
 
 /// Returns the hex-encoded SHA-256 of [`result_lines`].

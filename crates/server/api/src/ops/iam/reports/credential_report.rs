@@ -125,13 +125,10 @@ fn csv_line(columns: &[String]) -> String {
     columns.iter().map(|column| quoted(column)).collect::<Vec<_>>().join(",")
 }
 
-/// Quotes a CSV field if necessary.
+/// Quotes a CSV field if it needs quotes, or if a spreadsheet would take it for a formula.
 fn quoted(text: &str) -> String {
-    if text.contains([',', '"', '\r', '\n']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
-    } else {
-        text.to_owned()
-    }
+    let cell = tidegate_compliance::render::csv_cell(text);
+    if text.contains([',', '\n']) || cell != format!("\"{text}\"") { cell } else { text.to_owned() }
 }
 
 /// Returns an account's report as CSV.
