@@ -33,7 +33,8 @@ type Request struct {
 	// ResourcePolicy is the resource's policy, as a JSON document.
 	ResourcePolicy string
 	// ResourceOwner is the ID of the account that owns the resource. It defaults to the account in
-	// the ARN, or else to the principal's account.
+	// the ARN, or else to the principal's account. If it is set to that account, another account's
+	// bucket of the same name is ignored.
 	ResourceOwner string
 
 	// IncludeMessage requests the access denied message. [Client.Require] always sets it.

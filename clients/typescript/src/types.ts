@@ -35,7 +35,10 @@ export interface RequestOptions extends Identity {
   readonly context?: Readonly<Record<string, ContextValue | readonly ContextValue[]>> | undefined;
   /** The resource's policy, as JSON text. */
   readonly resourcePolicy?: string | undefined;
-  /** The 12-digit ID of the account that owns the resource. */
+  /**
+   * The 12-digit ID of the account that owns the resource. If it is your own, another account's
+   * bucket of the same name is ignored.
+   */
   readonly resourceOwner?: string | undefined;
   /** Requests the access denied message. `require` does so by default. */
   readonly includeMessage?: boolean | undefined;

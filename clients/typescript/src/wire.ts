@@ -97,9 +97,9 @@ export function toRequest(
   for (const key of ["principal", "webIdentityToken"] as const) {
     if (key in options) request[key] = nonEmpty(key, options[key]);
   }
-  for (const key of ["resourcePolicy", "resourceOwner"] as const) {
-    if (options[key] !== undefined) request[key] = text(key, options[key]);
-  }
+  const { resourcePolicy: policy, resourceOwner: owner } = options;
+  if (policy !== undefined) request.resourcePolicy = text("resourcePolicy", policy);
+  if (owner !== undefined) request.resourceOwner = nonEmpty("resourceOwner", owner);
   request.includeMessage = options.includeMessage === true;
   if ("subject" in options) request.subject = toSubject(options.subject);
   const add = (key: string, values: string[]) =>

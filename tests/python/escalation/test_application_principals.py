@@ -320,7 +320,7 @@ def test_supplied_policy_never_replaces_records(env, app):
     ):
         assert outcome(app, eve.arn, *request, resource_policy=public) == INVALID, request
         assert outcome(app, eve.arn, *request, resource_owner=account) == INVALID, request
-    assert outcome(app, eve.arn, "s3:GetObject", f"{bucket}/k", resource_owner=ACCOUNT) == INVALID
+    assert outcome(app, eve.arn, "s3:GetObject", f"{bucket}/k", resource_owner=ACCOUNT) == DENY
 
 
 def test_audit_log_names_the_subject_but_not_the_token(env, app, issuer):

@@ -175,15 +175,6 @@ def test_a_write_once_policy_prevents_overwrites(gateway, bucket, shared_tenant)
     assert created.status == (403 if gateway.store.kind == "garage" else 200)
 
 
-@pytest.mark.parametrize(
-    ("gateway", "status"), [("garage", 403), ("moto", 200)], indirect=["gateway"]
-)
-def test_ignored_encryption_does_not_satisfy_a_policy(gateway, bucket, shared_tenant, status):
-    header = "x-amz-server-side-encryption"
-    user = shared_tenant.user({"Action": "s3:*", "Condition": {"Null": {f"s3:{header}": False}}})
-    assert gateway.request(user, "PUT", f"/{bucket}/key", {header: "AES256"}).status == status
-
-
 @on_stores("moto")
 @pytest.mark.parametrize("mode", ["GOVERNANCE", "COMPLIANCE"])
 def test_retention_cannot_be_weakened(gateway, s3, shared_tenant, mode):

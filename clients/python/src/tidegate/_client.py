@@ -117,7 +117,8 @@ class Client(_BaseClient):
             tags: The resource's tags. A value of `None` means that the tag is absent.
             context: Other condition keys, each with a value or a list of values.
             resource_policy: The resource's policy document.
-            resource_owner: The ID of the account that owns the resource.
+            resource_owner: The ID of the account that owns the resource. If it is your own, another
+                account's bucket of the same name is ignored.
             include_message: Request the access denied message. `require` does so by default.
             consistency: "eventual", "strong", a maximum age, or `AtLeast(token)`.
             timeout: The deadline in seconds.

@@ -83,7 +83,7 @@ _OMITTED: Any = object()
 
 
 def _identity(name: str, value: object) -> str:
-    # The node treats an empty field as absent, and would decide for another principal.
+    # The node treats an empty field as absent, and would decide for another principal or owner.
     if not isinstance(value, str) or not value:
         raise invalid(f"`{name}` must be a non-empty string; omit it if it does not apply")
     return value
@@ -157,7 +157,7 @@ def to_request(
         if resource_policy is not None:
             request.resource_policy = resource_policy
         if resource_owner is not None:
-            request.resource_owner = resource_owner
+            request.resource_owner = _identity("resource_owner", resource_owner)
     except (TypeError, ValueError) as error:
         raise invalid(f"the request has a field that cannot be encoded: {error}") from error
     return request

@@ -332,6 +332,10 @@ fn build_request(args: AuthorizeArgs) -> Result<AuthorizationRequest, BoxError> 
             }
         }
     }
+    // A node would treat an empty field as absent.
+    if args.resource_owner.as_deref() == Some("") {
+        return Err(UsageError("--resource-owner needs a 12-digit account ID".to_owned()).into());
+    }
     Ok(AuthorizationRequest {
         include_message: true,
         subject: build_subject(&args)?,

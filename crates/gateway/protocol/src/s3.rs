@@ -33,6 +33,7 @@ pub mod bucket;
 mod copy;
 mod cors;
 mod document;
+mod encryption;
 mod error;
 mod fields;
 mod forward;

@@ -232,7 +232,7 @@ async fn stream_copy(
         return Ok(written);
     }
     let headers = written.into_parts().0.headers;
-    StreamedCopy::response(&source.headers, headers, now()).map(body::buffered)
+    copy.response(&source.headers, headers, now()).map(body::buffered)
 }
 
 /// Replaces the `Location` element of a response, if it has one.

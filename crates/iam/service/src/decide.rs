@@ -15,7 +15,7 @@ mod web_identity;
 
 use std::sync::{Arc, LazyLock};
 
-use tidegate_base::UnixMillis;
+use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
     node_local::{Quarantine, QuarantineSubject},
@@ -106,7 +106,8 @@ pub struct AuthorizationRequest<'a> {
     pub web_identity: Option<WebIdentity<'a>>,
     /// The resource's policy as JSON; empty if there is none.
     pub resource_policy: &'a str,
-    /// The ID of the account that owns the resource; empty for the default.
+    /// The ID of the account that owns the resource; empty for the default. If it is the caller's
+    /// account, another account's registration of the same name is ignored.
     pub resource_owner: &'a str,
     /// Leave out the message of a deny, unless the principal's status caused it.
     pub omit_message: bool,
@@ -116,6 +117,29 @@ impl AuthorizationRequest<'_> {
     /// Returns true if the caller or an identity provider describes the principal.
     fn has_external_subject(&self) -> bool {
         self.subject.is_some() || self.web_identity.is_some()
+    }
+
+    /// Returns the owner that the request states, in `resource_owner` or as `aws:ResourceAccount`.
+    ///
+    /// # Errors
+    /// `ValidationError` if either is not an account ID, or if they differ.
+    pub(crate) fn stated_owner(&self) -> Result<Option<AccountId>, ServiceError> {
+        let parse = |text: &str| {
+            text.parse::<AccountId>().map_err(|_| {
+                invalid(format!("the resource owner `{text:.64}` is not a 12-digit account ID"))
+            })
+        };
+        let field = Some(self.resource_owner).filter(|text| !text.is_empty()).map(parse);
+        let key = self.context.get("aws:ResourceAccount").map(|value| match value.as_slice() {
+            [text] => parse(text),
+            _ => Err(invalid("the condition key aws:ResourceAccount takes one value".to_owned())),
+        });
+        match (field.transpose()?, key.transpose()?) {
+            (Some(field), Some(key)) if field != key => Err(invalid(format!(
+                "the resource owner is {field}, but aws:ResourceAccount is {key}"
+            ))),
+            (field, key) => Ok(field.or(key)),
+        }
     }
 }
 
@@ -298,7 +322,7 @@ pub fn explain_request(
     let subject = if request.principal == ANONYMOUS && !request.has_external_subject() {
         let required = RequiredPermission::new(permission, TargetResource::from_trusted_arn("*"));
         check_permissions_within(caller, &[required], budget)?;
-        let subject = registered::anonymous_subject(view, request.action, request.resource)?;
+        let subject = registered::anonymous_subject(view, caller, request)?;
         Subject { resolved: Arc::new(subject), group: caller.group, veto: None, is_caller: false }
     } else {
         subject(view, caller, request, permission, now, budget)?
@@ -351,8 +375,9 @@ fn evaluation<'a>(
             "{action} in another account cannot be decided for a subject or a web identity token"
         )));
     }
-    let resource_owner = supplied::owner(view, caller, &action, request)?;
-    let resource_policy = supplied::policy(view, &action, request, budget)?;
+    let registered = registered::find(view, caller, request)?;
+    let resource_owner = supplied::owner(caller, &action, request, registered)?;
+    let resource_policy = supplied::policy(&action, request, registered, budget)?;
     let own_credentials = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
     Ok(Evaluation {
         view,
@@ -361,6 +386,8 @@ fn evaluation<'a>(
         credentials: request.token_caller.as_ref().or(own_credentials),
         action,
         resource: request.resource,
+        registered,
+        stated_owner: request.stated_owner()?,
         resource_owner,
         resource_policy,
         context: &request.context,

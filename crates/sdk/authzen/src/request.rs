@@ -13,11 +13,12 @@ use crate::{
     quote,
 };
 
-/// The global condition keys that a context may set. They describe the request, never the
-/// principal or the resource.
-const GLOBAL_KEYS: [&str; 6] = [
+/// The global condition keys that a context may set. They describe the request or name the owner
+/// of a resource whose ARN has no account. None describes the principal.
+const GLOBAL_KEYS: [&str; 7] = [
     "aws:Referer",
     "aws:RequestedRegion",
+    "aws:ResourceAccount",
     "aws:SecureTransport",
     "aws:SourceIp",
     "aws:TagKeys",

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use super::{
+    encryption,
     error::{acls_disabled, bad_request, malformed_xml, not_implemented},
     fields::{check_tags, is_timestamp},
     head::Head,
@@ -94,6 +95,7 @@ fn require(is_valid: bool) -> Result<(), Error> {
 fn validate(head: &Head, root: &Element) -> Result<(), Error> {
     match head.operation {
         Operation::DeleteObjects => validate_delete(head, root),
+        Operation::PutBucketEncryption => encryption::check_configuration(head.profile, root),
         Operation::PutBucketLifecycleConfiguration => require(has_valid_days(root)),
         Operation::PutObjectTagging | Operation::PutBucketTagging => tags(root).map(drop),
         // Terraform recognizes this code, and then sets the tags in a separate request.

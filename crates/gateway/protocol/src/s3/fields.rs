@@ -270,6 +270,7 @@ pub(super) fn header_value(
             return Err(invalid_value(name, value));
         }
         "server-side-encryption" => one_of(name, value, &["AES256", "aws:kms", "aws:kms:dsse"])?,
+        "server-side-encryption-bucket-key-enabled" => return boolean(name, value).map(Some),
         "server-side-encryption-customer-algorithm" => one_of(name, value, &["AES256"])?,
         "storage-class" if !value.bytes().all(|b| b.is_ascii_uppercase() || b == b'_') => {
             return Err(bad_request("InvalidStorageClass", "The storage class is not valid"));

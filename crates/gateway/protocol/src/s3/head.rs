@@ -3,6 +3,7 @@
 use http::{Method, request::Parts};
 
 use super::{
+    encryption,
     error::{bad_request, invalid_argument, not_implemented},
     fields::{self, Treatment},
     operation::{BodyKind, Operation, Target, browser_upload},
@@ -80,6 +81,7 @@ impl Head {
         head.confine_markers()?;
         head.add_headers(headers)?;
         head.check_lock()?;
+        encryption::check_headers(&head)?;
         profile.require(operation.definition().feature, operation.name())?;
         Ok(head)
     }
@@ -168,6 +170,15 @@ impl Head {
                 || self.headers.keys().any(|name| name.starts_with("x-amz-object-lock-"));
         if locks && self.profile == Profile::Minio && self.key().is_some_and(|k| k.ends_with('/')) {
             return Err(not_implemented("MinIO cannot lock a key that ends with a slash"));
+        }
+        if locks && self.profile == Profile::Moto {
+            if self.operation == Operation::CreateMultipartUpload {
+                return Err(self.profile.unsupported("Object Lock for a multipart upload"));
+            }
+            let has = |name: &str| self.headers.contains_key(name);
+            if has("x-amz-object-lock-mode") != has("x-amz-object-lock-retain-until-date") {
+                return Err(invalid_argument("Object Lock needs both a mode and a date"));
+            }
         }
         let is_null_version = self.value("versionId") == Some("null");
         if locks && self.profile == Profile::SeaweedFs && is_null_version {

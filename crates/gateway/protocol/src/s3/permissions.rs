@@ -177,7 +177,7 @@ impl Mapper<'_> {
             ["prefix", "delimiter", "max-keys"].into_iter().filter(|_| op.lists_objects());
         let preconditions = ["if-match", "if-none-match"].into_iter().filter(|_| !is_read);
         for name in CONDITION_HEADERS.into_iter().chain(listing).chain(preconditions) {
-            set(name, head.value(name).filter(|_| !head.profile.ignores_header(op, name)));
+            set(name, head.value(name).filter(|value| !head.profile.ignores(op, name, value)));
         }
         for (key, element, owner) in [
             ("object-lock-mode", "Mode", Op::PutObjectRetention),

@@ -78,11 +78,11 @@ impl Profile {
     }
 
     pub(super) fn require(self, feature: Feature, name: &str) -> Result<(), Error> {
-        if self.has(feature) {
-            return Ok(());
-        }
-        let store = self.description();
-        Err(not_implemented(format!("{name} is not supported in front of {store}")))
+        if self.has(feature) { Ok(()) } else { Err(self.unsupported(name)) }
+    }
+
+    pub(super) fn unsupported(self, name: &str) -> Error {
+        not_implemented(format!("{name} is not supported in front of {}", self.description()))
     }
 
     pub(super) fn may_be_minio(self) -> bool {
@@ -145,24 +145,32 @@ impl Profile {
         matches!(self, Self::Moto | Self::SeaweedFs)
     }
 
-    /// Returns whether the upstream accepts a precondition or encryption header of a write, but
-    /// does not apply it. Such a header must not satisfy a policy that requires it.
-    pub(super) fn ignores_header(self, operation: Operation, name: &str) -> bool {
-        use Operation::{CompleteMultipartUpload, CopyObject, DeleteObject};
-        let is_precondition = matches!(name, "if-match" | "if-none-match");
-        match self {
-            Self::SeaweedFs => false,
-            Self::Minio => is_precondition && matches!(operation, CopyObject | DeleteObject),
-            Self::Moto => {
-                (is_precondition && operation == CopyObject)
-                    || (name == "if-match" && operation == CompleteMultipartUpload)
-            }
-            Self::Conservative | Self::Garage | Self::Rclone => {
-                let encryption = name.strip_prefix("x-amz-server-side-encryption");
-                is_precondition
-                    || matches!(encryption, Some("" | "-aws-kms-key-id"))
-                    || (encryption.is_some() && self != Self::Garage)
-            }
+    /// Returns whether the upstream accepts a header or parameter that is a condition key, but does
+    /// not apply it. It must not satisfy a policy that requires it. Encryption and locks that would
+    /// be ignored are rejected instead.
+    pub(super) fn ignores(self, operation: Operation, name: &str, value: &str) -> bool {
+        use Operation::{CompleteMultipartUpload, CopyObject, DeleteObject, ListObjectVersions};
+        use Profile::{Conservative, Garage, Minio, Moto, Rclone, SeaweedFs};
+        match name {
+            "if-match" | "if-none-match" => match self {
+                SeaweedFs => false,
+                Minio => matches!(operation, CopyObject | DeleteObject),
+                Moto => {
+                    operation == CopyObject
+                        || (name == "if-match" && operation == CompleteMultipartUpload)
+                }
+                Conservative | Garage | Rclone => true,
+            },
+            // They return a full page.
+            "max-keys" if value == "0" => matches!(
+                (self, operation),
+                (Conservative | Rclone, _) | (SeaweedFs, ListObjectVersions)
+            ),
+            "x-amz-metadata-directive" => self == Rclone,
+            "x-amz-server-side-encryption-customer-algorithm" => self == Conservative,
+            "x-amz-storage-class" => matches!(self, Garage | Rclone) && value != "STANDARD",
+            "x-amz-website-redirect-location" => matches!(self, Minio | SeaweedFs),
+            _ => false,
         }
     }
 

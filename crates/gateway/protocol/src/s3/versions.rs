@@ -1,10 +1,7 @@
-//! Protects object versions in moto and `SeaweedFS`.
+//! Protects object versions in moto.
 //!
 //! moto accepts any change to a retention period. While versioning is suspended, it also discards
 //! all versions of a key that is written or deleted, including locked ones.
-//!
-//! While versioning is suspended, `SeaweedFS` copies a part from the `null` version of its source,
-//! even if that has been replaced or deleted.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +31,6 @@ pub enum VersionCheck {
     Suspension,
     /// If versioning [`is_suspended`], see [`Forward::discarded_versions`].
     Replacement,
-    /// See [`Forward::pin_source`].
-    Source,
 }
 
 /// Interprets the response to `GetBucketVersioning`.
@@ -64,13 +59,6 @@ impl Forward {
     pub fn version_check(&self) -> Result<Option<(VersionCheck, Request<Bytes>)>, Error> {
         use Operation as Op;
         let head = &self.head;
-        if let (Profile::SeaweedFs, Op::UploadPartCopy, Some(source)) =
-            (head.profile, head.operation, &head.source)
-        {
-            let mut read = self.source_request(source)?;
-            *read.method_mut() = Method::HEAD;
-            return Ok(Some((VersionCheck::Source, read)));
-        }
         if head.profile != Profile::Moto {
             return Ok(None);
         }
@@ -90,34 +78,6 @@ impl Forward {
             | Op::DeleteObjects => (VersionCheck::Replacement, get("versioning")?),
             _ => return Ok(None),
         }))
-    }
-
-    /// Restricts a copy to the version of its source that `HeadObject` returned. Fails if the
-    /// source cannot be read.
-    pub fn pin_source(&mut self, status: StatusCode, object: &HeaderMap) -> Result<(), Error> {
-        let (kind, message) = match status.as_u16() {
-            200 => {
-                let version = object.get("x-amz-version-id").and_then(|id| id.to_str().ok());
-                if let (Some(source), Some(version)) = (&mut self.head.source, version) {
-                    source.version.get_or_insert_with(|| version.into());
-                }
-                return Ok(());
-            }
-            404 if !self.hides_missing_key => {
-                (ErrorKind::Service(404, "NoSuchKey"), "The specified key does not exist.")
-            }
-            403 | 404 => (ErrorKind::AccessDenied, "Access Denied"),
-            304 | 412 => (
-                ErrorKind::Service(412, "PreconditionFailed"),
-                "At least one of the pre-conditions you specified did not hold",
-            ),
-            400 | 405 => (
-                ErrorKind::InvalidRequest,
-                "The copy source is a delete marker, or its encryption key is missing or invalid",
-            ),
-            _ => return Err(unexpected_response()),
-        };
-        Err(Error::new(kind, message))
     }
 
     fn enables_versioning(&self) -> bool {

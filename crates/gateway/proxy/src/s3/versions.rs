@@ -1,4 +1,4 @@
-//! Makes the checks that protect object versions in moto and `SeaweedFS`.
+//! Makes the checks that protect object versions in moto.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{
     state::{RequestContext, now},
 };
 
-/// Keeps a request from reading or removing a version, or its protection, without permission. The
+/// Keeps a request from removing a version, or its protection, without permission. The
 /// caller must hold the returned lock until the upstream has responded.
 pub(super) async fn check(
     cx: &mut RequestContext,
@@ -33,10 +33,6 @@ pub(super) async fn check(
             let object = upstream.send(request, upstream.s3()).await?;
             forward.check_retention(object.status(), object.headers(), now())?;
             return Ok(Some(guard));
-        }
-        VersionCheck::Source => {
-            let object = upstream.send(request, upstream.s3()).await?;
-            forward.pin_source(object.status(), object.headers())?;
         }
         VersionCheck::Suspension => {
             require_unlocked(&upstream.fetch(request, upstream.s3()).await?)?;

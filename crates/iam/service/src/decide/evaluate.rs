@@ -9,7 +9,9 @@
 use std::{borrow::Cow, sync::Arc};
 
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::{CallerRef, RequiredPermission, ResolvedCaller, TargetResource};
+use tidegate_model::{
+    CallerRef, RegisteredResource, RequiredPermission, ResolvedCaller, TargetResource,
+};
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
     Principal, Request, SessionContext, authorize,
@@ -48,6 +50,10 @@ pub(super) struct Evaluation<'a> {
     pub(super) credentials: Option<&'a CallerRef>,
     pub(super) action: Action,
     pub(super) resource: &'a str,
+    /// The registration that the resource falls under.
+    pub(super) registered: Option<&'a RegisteredResource>,
+    /// The owner in the request's field or context. It counts only if the ARN has no account.
+    pub(super) stated_owner: Option<AccountId>,
     /// The owner that the caller supplied for an external resource.
     pub(super) resource_owner: Option<AccountId>,
     /// The policy that the caller supplied for an external resource.
@@ -148,7 +154,8 @@ impl Evaluation<'_> {
             self.on_owned_resource()
         } else if self.action.lower() == "sts:assumeroot" {
             self.on_root_user()
-        } else if let Some(found) = registered::find(self.view, &self.action, self.resource) {
+        } else if let Some(found) = self.registered.filter(|r| registered::affects(r, &self.action))
+        {
             self.on_registered_resource(found)
         } else {
             self.on_external_resource()
@@ -275,9 +282,8 @@ impl Evaluation<'_> {
         evaluate: impl FnOnce(Option<&PolicySet>, &Request<'_>) -> T,
     ) -> T {
         // The caller may name the owner of a resource whose ARN has no account, such as a bucket.
-        let claimed = || self.context.get("aws:ResourceAccount")?.as_slice().first()?.parse().ok();
         let owner =
-            self.resource_owner.or_else(|| AccountId::in_arn(self.resource)).or_else(claimed);
+            self.resource_owner.or_else(|| AccountId::in_arn(self.resource)).or(self.stated_owner);
         let other = owner.filter(|owner| *owner != self.caller.account);
         let is_member = other.is_some_and(|other| self.view.directory.account(other).is_some());
         let organization = self.caller.organization.as_deref();

@@ -11,7 +11,7 @@ use tidegate_policy::{
 
 use super::{
     AuthorizationRequest, AuthorizationResponse, evaluate::implicit_deny, evaluation, invalid,
-    principal::subject, supplied,
+    principal::subject, registered, supplied,
 };
 use crate::{Caller, Reason, ServiceError, View, authenticate::check_principal};
 
@@ -50,7 +50,7 @@ pub fn plan_resources(
     if subject.is_caller {
         check_principal(caller, permission, &resolved, budget)?;
     }
-    check_request(view, request)?;
+    check_request(view, caller, request)?;
     let evaluation = evaluation(view, caller, &resolved, request, now, budget)?;
     let outcome = AuthorizationResponse::new(subject, (implicit_deny(None), false, None));
     if outcome.is_vetoed {
@@ -75,7 +75,11 @@ fn to_service_error(error: &PlanError) -> ServiceError {
 
 /// Rejects a request unless every resource with its prefix has the same owner, and is decided from
 /// the request alone.
-fn check_request(view: &View, request: &AuthorizationRequest<'_>) -> Result<(), ServiceError> {
+fn check_request(
+    view: &View,
+    caller: &Caller,
+    request: &AuthorizationRequest<'_>,
+) -> Result<(), ServiceError> {
     let action = Action::parse(request.action).map_err(|error| invalid(error.to_string()))?;
     let prefix = request.resource;
     let reject = |problem: &str| Err(invalid(format!("the prefix `{prefix:.200}` {problem}")));
@@ -99,7 +103,7 @@ fn check_request(view: &View, request: &AuthorizationRequest<'_>) -> Result<(), 
         )));
     }
     // The registry is not searched by prefix, which would reveal other accounts' resource names.
-    if ResourceArn::can_differ_after(prefix) || supplied::registered(view, prefix).is_some() {
+    if ResourceArn::can_differ_after(prefix) || registered::find(view, caller, request)?.is_some() {
         return reject(
             "can cover resources that are registered with their own owner and policy: use \
              BatchAuthorize",

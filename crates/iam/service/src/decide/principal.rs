@@ -60,8 +60,10 @@ pub(super) fn subject(
         from_caller_token(view, caller, request.token_caller.as_ref(), permission, now, budget)?
     } else if is_caller {
         // A policy that allows everything would reveal the caller's explicit denies, and the error
-        // for an owner would reveal which resources other accounts have registered.
-        if !request.resource_policy.is_empty() || !request.resource_owner.is_empty() {
+        // for another owner would reveal which resources other accounts have registered.
+        let owner = request.resource_owner;
+        let has_other_owner = !owner.is_empty() && owner != caller.account.as_str();
+        if !request.resource_policy.is_empty() || has_other_owner {
             check_principal(caller, permission, &caller.resolved, budget)?;
         }
         (Arc::clone(&caller.resolved), None)

@@ -4,6 +4,7 @@
 //! That policy is therefore not evaluated, and an allow in the principal's own policies leaves the
 //! result unknown.
 
+use tidegate_base::AccountId;
 use tidegate_model::{RegisteredResource, ResolvedCaller};
 use tidegate_policy::{
     Action, PolicySet, PolicyType, Principal, Request, ResourceFacts,
@@ -11,35 +12,48 @@ use tidegate_policy::{
 };
 
 use super::{
+    AuthorizationRequest,
     evaluate::{Evaluation, Verdict, implicit_deny},
     gateway::{applicable_policy, resource_tags, set_account_keys},
     invalid,
 };
-use crate::{Reason, ServiceError, View, quarantine::is_operator};
+use crate::{Caller, Reason, ServiceError, View, quarantine::is_operator};
 
 /// The principal of an explanation about a request without a signature.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// Returns the active registered resource whose owner and policy affect `action` on `resource`.
+/// Returns the active registered resource that the request's resource is, or is part of.
+///
+/// A bucket's ARN has no account, so any account could register the name of a bucket that the
+/// caller keeps elsewhere. That registration is ignored if the request states that the caller's
+/// account is the owner. A gateway's decisions never use this function.
 pub(super) fn find<'v>(
     view: &'v View,
-    action: &Action,
-    resource: &str,
-) -> Option<&'v RegisteredResource> {
-    let found = view.directory.registered_resource(resource)?;
-    let is_of_service = resource.split(':').nth(2) == Some(action.service());
+    caller: &Caller,
+    request: &AuthorizationRequest<'_>,
+) -> Result<Option<&'v RegisteredResource>, ServiceError> {
+    let is_own = request.stated_owner()? == Some(caller.account)
+        && AccountId::in_arn(request.resource).is_none();
+    let found = view.directory.registered_resource(request.resource);
+    Ok(found.filter(|found| found.is_active() && (!is_own || found.owner() == caller.account)))
+}
+
+/// Returns true if the resource's owner and policy affect `action`.
+pub(super) fn affects(resource: &RegisteredResource, action: &Action) -> bool {
+    let is_of_service = resource.record().arn.split(':').nth(2) == Some(action.service());
     // Anyone may try to create a bucket whose name is taken.
-    (found.is_active() && is_of_service && action.lower() != "s3:createbucket").then_some(found)
+    is_of_service && action.lower() != "s3:createbucket"
 }
 
 /// Returns the subject of an explanation about an anonymous request.
 pub(super) fn anonymous_subject(
     view: &View,
-    action: &str,
-    resource: &str,
+    caller: &Caller,
+    request: &AuthorizationRequest<'_>,
 ) -> Result<ResolvedCaller, ServiceError> {
-    let action = Action::parse(action).map_err(|error| invalid(error.to_string()))?;
-    if find(view, &action, resource).is_none() {
+    let action = Action::parse(request.action).map_err(|error| invalid(error.to_string()))?;
+    if !find(view, caller, request)?.is_some_and(|found| affects(found, &action)) {
+        let resource = request.resource;
         return Err(invalid(format!(
             "an anonymous request can be allowed only by the policy of a registered resource, and \
              none applies to {action} on {resource:.200}"
@@ -111,9 +125,16 @@ impl Evaluation<'_> {
         if verdict.decision.is_allowed() || self.subject.principal.account.is_none() {
             verdict.is_unknown = true;
             verdict.decision = implicit_deny(None);
+            let hint = match AccountId::in_arn(self.resource) {
+                Some(_) => "",
+                None => {
+                    ". If you mean your own bucket of that name, state your account as the \
+                     resource owner"
+                }
+            };
             verdict.message = Some(format!(
                 "The result is unknown: {} belongs to another account, whose resource policy must \
-                 allow the request",
+                 allow the request{hint}",
                 self.resource
             ));
         }

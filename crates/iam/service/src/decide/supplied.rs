@@ -12,7 +12,7 @@ use tidegate_policy::{
 };
 
 use super::{AuthorizationRequest, invalid};
-use crate::{Caller, Reason, ServiceError, View};
+use crate::{Caller, Reason, ServiceError};
 
 /// Maximum size of a supplied policy, as for a bucket policy.
 const POLICY_BYTES_MAX: usize = 20 * 1024;
@@ -26,10 +26,6 @@ pub(super) fn is_iam_request(action: &Action, resource: &str) -> bool {
     is_own(action.service()) || resource.split(':').nth(2).is_some_and(is_own)
 }
 
-pub(super) fn registered<'v>(view: &'v View, resource: &str) -> Option<&'v RegisteredResource> {
-    view.directory.registered_resource(resource).filter(|found| found.is_active())
-}
-
 fn has_records(field: &str, request: &AuthorizationRequest<'_>) -> ServiceError {
     invalid(format!(
         "Tidegate's own records decide {} on {:.200}: remove `{field}` from the request",
@@ -37,49 +33,46 @@ fn has_records(field: &str, request: &AuthorizationRequest<'_>) -> ServiceError 
     ))
 }
 
-/// Parses the request's `resource_owner`.
+/// Validates the request's `resource_owner`. Returns `None` if it is empty or redundant.
 pub(super) fn owner(
-    view: &View,
     caller: &Caller,
     action: &Action,
     request: &AuthorizationRequest<'_>,
+    registered: Option<&RegisteredResource>,
 ) -> Result<Option<AccountId>, ServiceError> {
-    let AuthorizationRequest { resource, resource_owner: text, .. } = *request;
-    if text.is_empty() {
+    let Some(owner) = request.stated_owner()?.filter(|_| !request.resource_owner.is_empty()) else {
         return Ok(None);
-    }
-    let owner: AccountId = text.parse().map_err(|_| {
-        invalid(format!("the resource owner `{text:.64}` is not a 12-digit account ID"))
-    })?;
-    let in_arn = AccountId::in_arn(resource);
-    let recorded = registered(view, resource)
-        .map(RegisteredResource::owner)
-        .or_else(|| is_iam_request(action, resource).then(|| in_arn.unwrap_or(caller.account)));
-    if let Some(recorded) = recorded {
-        // Confirming another account's ID would let the caller search for a bucket's owner.
-        let is_redundant = owner == recorded && owner == caller.account;
-        return if is_redundant { Ok(None) } else { Err(has_records("resource_owner", request)) };
-    }
-    match in_arn {
-        Some(named) if named != owner && named != caller.account => Err(invalid(format!(
+    };
+    let in_arn = AccountId::in_arn(request.resource);
+    // This comes first, so that the error does not reveal whether the resource is registered.
+    if let Some(named) = in_arn.filter(|named| *named != owner && *named != caller.account) {
+        return Err(invalid(format!(
             "the resource's ARN is in account {named}, so its owner cannot be {owner}"
-        ))),
-        _ => Ok(Some(owner)),
+        )));
+    }
+    let recorded = registered.map(RegisteredResource::owner).or_else(|| {
+        is_iam_request(action, request.resource).then(|| in_arn.unwrap_or(caller.account))
+    });
+    match recorded {
+        None => Ok(Some(owner)),
+        // Confirming another account's ID would let the caller search for a bucket's owner.
+        Some(recorded) if owner == recorded && owner == caller.account => Ok(None),
+        Some(_) => Err(has_records("resource_owner", request)),
     }
 }
 
 /// Validates and compiles the request's `resource_policy`.
 pub(super) fn policy(
-    view: &View,
     action: &Action,
     request: &AuthorizationRequest<'_>,
+    registered: Option<&RegisteredResource>,
     budget: Budget<'_>,
 ) -> Result<Option<Arc<CompiledPolicy>>, ServiceError> {
     let AuthorizationRequest { resource, resource_policy: text, .. } = *request;
     if text.is_empty() {
         return Ok(None);
     }
-    if is_iam_request(action, resource) || registered(view, resource).is_some() {
+    if is_iam_request(action, resource) || registered.is_some() {
         return Err(has_records("resource_policy", request));
     }
     if text.len() > POLICY_BYTES_MAX {

@@ -136,12 +136,13 @@ impl Replica {
             return Some(NeedsNode::Sts);
         }
         let account = self.state.id();
-        let claimed = request.context.get("aws:ResourceAccount").and_then(|v| v.as_slice().first());
-        let is_other = |owner: &str| !owner.is_empty() && owner != account.as_str();
         let involves_other_account = names_other_account(request.resource, account)
-            || is_other(request.resource_owner)
-            || claimed.is_some_and(|owner| is_other(owner))
-            || self.may_be_foreign_bucket(request.resource);
+            || match request.stated_owner() {
+                Ok(Some(owner)) => owner != account,
+                Ok(None) => self.may_be_foreign_bucket(request.resource),
+                // The request is rejected in the same way on any state.
+                Err(_) => false,
+            };
         involves_other_account.then_some(NeedsNode::OtherAccount)
     }
 

@@ -148,6 +148,21 @@ fn ambiguous_requests_are_rejected() {
 }
 
 #[test]
+fn an_unrecognized_store_reads_but_does_not_write_with_encryption() {
+    let customer = "x-amz-server-side-encryption-customer";
+    let key = format!("{customer}-algorithm: AES256|{customer}-key: a|{customer}-key-md5: b");
+    check(
+        Conservative,
+        &format!(
+            "PUT /bucket/k|x-amz-server-side-encryption: AES256 => NotImplemented
+            PUT /bucket/k|{key} => NotImplemented
+            GET /bucket/k|{key} => GetObject
+            HEAD /bucket/k|{key} => HeadObject"
+        ),
+    );
+}
+
+#[test]
 fn markers_cannot_leave_the_prefix() {
     check(
         SeaweedFs,

@@ -34,6 +34,7 @@ const STATEMENTS: [(&str, &str, &str); 8] = [
     ("Deny", "*", r#""StringEquals":{"aws:ResourceTag/team":"blue"}"#),
     ("Deny", "*", r#""DateLessThan":{"aws:CurrentTime":"2000-01-01T00:00:00Z"}"#),
 ];
+const OWN: &str = "123456789012";
 const PRINCIPALS: [&str; 6] = [
     "",
     "arn:aws:iam::123456789012:root",
@@ -42,8 +43,10 @@ const PRINCIPALS: [&str; 6] = [
     "arn:aws:iam::123456789012:user/Nobody",
     "arn:aws:iam::210987654321:root",
 ];
-/// An action, a resource and a condition key that has the other account's ID as its value.
-const REQUESTS: [(&str, &str, &str); 14] = [
+/// An action, a resource and a condition key that has the other account's ID as its value. With
+/// [`OWN`] in place of the key, the request states that the follower's account is the owner.
+const REQUESTS: [(&str, &str, &str); 15] = [
+    ("s3:GetObject", "arn:aws:s3:::photos/cat.jpg", OWN),
     ("s3:GetObject", "arn:aws:s3:::photos/cat.jpg", ""),
     ("s3:GetObject", "arn:aws:s3:::unregistered/cat.jpg", ""),
     ("sqs:SendMessage", "arn:aws:sqs:eu-central-1:123456789012:jobs", ""),
@@ -249,7 +252,9 @@ fn compare(world: &World, stream: &mut Stream) -> Result<(), TestCaseError> {
     for principal in PRINCIPALS {
         for (action, resource, key) in REQUESTS {
             let mut context = Context::default().with_fallback(Arc::new(default_context_keys(NOW)));
-            if !key.is_empty() {
+            if key == OWN {
+                context.insert("aws:ResourceAccount", OWN);
+            } else if !key.is_empty() {
                 context.insert(key, OTHER.to_string());
             }
             let request =
