@@ -47,7 +47,7 @@ pub struct GlobalOptions {
     /// `tidegate init` and `tidegate dev` write one.
     #[arg(long, global = true, env = "TIDEGATE_PROFILE", default_value = "data/profile.toml")]
     pub profile: PathBuf,
-    /// Node or region to connect to; any node if empty
+    /// Nodes or regions to connect to, separated by commas; any voter or standby if empty
     #[arg(long, global = true, env = "TIDEGATE_AT", default_value = "")]
     pub at: String,
     /// Output format

@@ -93,10 +93,10 @@ fn partition_links(
 }
 
 impl FaultInjector {
-    /// Connects to every node of a profile.
+    /// Connects to every trusted node of a profile.
     pub async fn connect(profile: &Profile) -> Result<Self, FaultError> {
         let mut clients = Vec::new();
-        for endpoint in &profile.endpoints {
+        for endpoint in profile::endpoints(profile, "")? {
             let client = profile::connect(profile, &endpoint.node).await?;
             clients.push(NodeClient { endpoint: endpoint.clone(), client });
         }

@@ -1,9 +1,13 @@
 //! The client profile: node endpoints and credentials.
+//!
+//! A read replica can act as the credentials that it has verified, so it receives them only if the
+//! user selects it. The profile alone says which nodes are read replicas, because a node could lie.
 
 use std::{
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
+    sync::Once,
 };
 
 use futures::future::BoxFuture;
@@ -78,6 +82,9 @@ pub struct Endpoint {
     pub node: String,
     /// The gRPC URL, `https://host:port`.
     pub address: String,
+    /// True for a read replica, which receives credentials only if `--at` selects it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub untrusted: bool,
     /// The AWS-compatible API's URL, or empty if the node does not serve it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub aws: String,
@@ -103,6 +110,8 @@ pub enum ProfileError {
     Write { path: PathBuf, source: io::Error },
     #[error("no node or region `{target}` in the profile; available: {known}")]
     NoSuchNode { target: String, known: String },
+    #[error("no voter or standby is available; to use a read replica, pass `--at {replicas}`")]
+    NoTrustedNode { replicas: String, source: Option<ClientError> },
     #[error("the profile has no valid credentials; run `tidegate login`")]
     Login(#[source] crate::BoxError),
     #[error(transparent)]
@@ -154,19 +163,90 @@ pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileErr
     options.open(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)
 }
 
-/// Returns the endpoints that match a node or region name, or all of them if it is empty.
+/// Returns the endpoints that match a list of node and region names, or all of them if it is
+/// empty. They include read replicas, so use [`endpoints`] to send credentials.
+pub(crate) fn matching<'a>(
+    profile: &'a Profile,
+    targets: &str,
+) -> Result<Vec<&'a Endpoint>, ProfileError> {
+    let mut all = Vec::new();
+    for target in targets.split(',') {
+        let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;
+        let known = all.len();
+        all.extend(profile.endpoints.iter().filter(is_match));
+        if all.len() == known {
+            let known = profile.endpoints.iter().map(|e| format!("{} in {}", e.node, e.region));
+            let known = known.collect::<Vec<_>>().join(", ");
+            return Err(ProfileError::NoSuchNode { target: target.to_owned(), known });
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the endpoints that may receive the profile's credentials, in order of preference.
+///
+/// `targets` is a comma-separated list of node and region names, or empty for any node. An
+/// untrusted endpoint is included, with a warning, only if a name selects no trusted one.
 pub fn endpoints<'a>(
     profile: &'a Profile,
-    target: &str,
+    targets: &str,
 ) -> Result<Vec<&'a Endpoint>, ProfileError> {
-    let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;
-    let found: Vec<&Endpoint> = profile.endpoints.iter().filter(is_match).collect();
-    if found.is_empty() {
-        let known = profile.endpoints.iter().map(|e| format!("{} in {}", e.node, e.region));
-        let known = known.collect::<Vec<_>>().join(", ");
-        return Err(ProfileError::NoSuchNode { target: target.to_owned(), known });
+    let mut all = Vec::new();
+    for target in targets.split(',') {
+        let mut found = matching(profile, target)?;
+        if found.iter().any(|e| !e.untrusted) {
+            found.retain(|e| !e.untrusted);
+        } else if target.is_empty() {
+            return Err(ProfileError::NoTrustedNode { replicas: replicas(found), source: None });
+        }
+        all.extend(found);
+    }
+    warn_about_replicas(&all);
+    Ok(all)
+}
+
+/// Like [`endpoints`], for [`connect_for_status`]. With an access key, read replicas are included.
+pub(crate) fn status_endpoints<'a>(
+    profile: &'a Profile,
+    targets: &str,
+) -> Result<Vec<&'a Endpoint>, ProfileError> {
+    // Every node can read the secret in a session token, whatever the signature's scope is.
+    if profile.login.is_some() || profile.session_token.is_some() {
+        return endpoints(profile, targets);
+    }
+    let found = matching(profile, targets)?;
+    if !targets.is_empty() {
+        warn_about_replicas(&found);
     }
     Ok(found)
+}
+
+/// Returns the profile without the untrusted endpoints that `targets` does not select. Use it
+/// before connecting to nodes that the user has not named.
+pub(crate) fn restrict(profile: &Profile, targets: &str) -> Result<Profile, ProfileError> {
+    let selected = endpoints(profile, targets)?;
+    let mut restricted = profile.clone();
+    restricted.endpoints.retain(|e| !e.untrusted || selected.iter().any(|s| s.node == e.node));
+    Ok(restricted)
+}
+
+/// Returns the names of the untrusted endpoints, in the syntax of `--at`.
+fn replicas<'a>(endpoints: impl IntoIterator<Item = &'a Endpoint>) -> String {
+    let names = endpoints.into_iter().filter(|e| e.untrusted).map(|e| e.node.as_str());
+    names.collect::<Vec<_>>().join(",")
+}
+
+fn warn_about_replicas(selected: &[&Endpoint]) {
+    static WARNING: Once = Once::new();
+    let names = replicas(selected.iter().copied());
+    if !names.is_empty() {
+        WARNING.call_once(|| {
+            eprintln!(
+                "warning: using read replica {names}. A compromised replica can reuse the \
+                 credentials that it receives."
+            );
+        });
+    }
 }
 
 /// Returns the CAs in the file `ca`, or else the system's, as PEM.
@@ -175,30 +255,74 @@ pub fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
     fs::read_to_string(path).map_err(|source| ProfileError::Read { path: path.into(), source })
 }
 
-/// Connects to the endpoints that match a node or region name, or to any if it is empty.
+async fn credentials(profile: &Profile) -> Result<Credentials, ProfileError> {
+    match &profile.login {
+        Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login),
+        None => profile
+            .access_key()
+            .ok_or_else(|| ProfileError::Login("access_key_id is not set".into())),
+    }
+}
+
+/// Connects to the [`endpoints`] that `targets` selects.
 pub fn connect<'a>(
     profile: &'a Profile,
-    target: &'a str,
+    targets: &'a str,
 ) -> BoxFuture<'a, Result<Client, ProfileError>> {
     Box::pin(async move {
-        let credentials = match &profile.login {
-            Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login)?,
-            None => profile
-                .access_key()
-                .ok_or_else(|| ProfileError::Login("access_key_id is not set".into()))?,
-        };
-        connect_with(profile, target, credentials).await
+        let credentials = credentials(profile).await?;
+        let replicas = replicas(&profile.endpoints);
+        match connect_with(profile, &endpoints(profile, targets)?, credentials).await {
+            Err(ProfileError::Client(source)) if targets.is_empty() && !replicas.is_empty() => {
+                Err(ProfileError::NoTrustedNode { replicas, source: Some(source) })
+            }
+            result => result,
+        }
     })
 }
 
-/// Like [`connect`], but ignores the profile's own credentials.
+/// Connects to one of the [`status_endpoints`], with a client that can only read status.
+pub(crate) async fn connect_for_status(
+    profile: &Profile,
+    endpoint: &Endpoint,
+) -> Result<Client, ProfileError> {
+    Ok(connect_with(profile, &[endpoint], credentials(profile).await?).await?.status_only())
+}
+
+/// Connects to `endpoints`, whether or not they are trusted, and ignores the profile's credentials.
 pub(crate) async fn connect_with(
     profile: &Profile,
-    target: &str,
+    endpoints: &[&Endpoint],
     credentials: Credentials,
 ) -> Result<Client, ProfileError> {
-    let addresses: Vec<String> =
-        endpoints(profile, target)?.into_iter().map(|e| e.address.clone()).collect();
+    let addresses: Vec<String> = endpoints.iter().map(|e| e.address.clone()).collect();
     let ca = read_ca(profile.ca.as_deref())?;
     Ok(Client::connect(&addresses, &ca, credentials).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_are_used_only_if_selected() {
+        let endpoint = |(node, region, untrusted): (&str, &str, bool)| Endpoint {
+            node: node.to_owned(),
+            region: region.to_owned(),
+            untrusted,
+            ..Endpoint::default()
+        };
+        let nodes = [("n1", "eu", true), ("n2", "eu", false), ("n3", "ap", true)];
+        let mut profile = Profile { endpoints: nodes.map(endpoint).into(), ..Profile::default() };
+        for (targets, expected) in
+            [("", "n2"), ("eu", "n2"), ("n1", "n1"), ("ap,eu", "n3 n2"), ("n2,", "n2 n2")]
+        {
+            let found = endpoints(&profile, targets).unwrap();
+            let found: Vec<&str> = found.iter().map(|e| e.node.as_str()).collect();
+            assert_eq!(found.join(" "), expected, "--at {targets}");
+        }
+        assert_eq!(replicas(&restrict(&profile, "n3").unwrap().endpoints), "n3");
+        profile.endpoints.retain(|e| e.untrusted);
+        assert!(matches!(endpoints(&profile, ""), Err(ProfileError::NoTrustedNode { .. })));
+    }
 }

@@ -104,7 +104,7 @@ gateway:
   tlsSecret: ""
   # Further names for the certificate from cert-manager.
   dnsNames: []
-  # The region or node that decides. Defaults to any node.
+  # The region or node that decides. Defaults to any voter or standby.
   at: ""
   # Further flags of `tidegate gateway`, such as --max-staleness=30s.
   args: []

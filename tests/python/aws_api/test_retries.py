@@ -6,10 +6,11 @@ import json
 import uuid
 from unittest import mock
 
+import grpc
 import pytest
 
 from support.aws import TRUST
-from support.callers import Caller, Connection, Response, resolve
+from support.callers import Caller, Connection, Key, Response, encode_request, resolve
 from support.cluster import dev_cluster
 from support.permission_matrix.entities import PASSWORD, Device, numbered
 from support.permission_matrix.matrix import golden_rows, is_read, permission_matrix
@@ -168,3 +169,83 @@ def test_retry_does_not_reveal_the_seed_of_an_enabled_mfa_device(matrix, sdk):
         **device.codes(),
     )
     assert sdk.send("n1", *request, is_retry=True).code == "EntityAlreadyExists"
+
+
+SECRET_WRITES = [
+    "iam CreateAccessKey",
+    "iam CreateServiceSpecificCredential",
+    "iam CreateVirtualMFADevice",
+    "iam ResetServiceSpecificCredential",
+]
+
+
+def secret_request(matrix, operation: str) -> tuple[str, dict, str]:
+    return operation, resolve(matrix.parameters(operation)), str(uuid.uuid4())
+
+
+def assert_withheld(response: Response) -> None:
+    assert response.code == "EntityAlreadyExists" and "same credentials" in response.message
+
+
+@pytest.fixture(scope="module")
+def sessions(matrix, connections, sdk) -> list[Sdk]:
+    """Two sessions of one role with the same name."""
+    statement = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": sdk.user.arn}}
+    trust, name = json.dumps({"Version": "2012-10-17", "Statement": [statement]}), numbered("Job")
+    role = matrix.operator.call_ok("iam CreateRole", RoleName=name, AssumeRolePolicyDocument=trust)
+    matrix.operator.call_ok(
+        "iam AttachRolePolicy", RoleName=name, PolicyArn="arn:aws:iam::aws:policy/IAMFullAccess"
+    )
+
+    def assume() -> Sdk:
+        arn = role["Role"]["Arn"]
+        issued = sdk.user.call_ok("sts AssumeRole", RoleArn=arn, RoleSessionName="job")
+        return Sdk(matrix.connection.caller(Key.of(issued["Credentials"])), connections)
+
+    return [assume(), assume()]
+
+
+@pytest.mark.parametrize("operation", SECRET_WRITES)
+def test_retry_returns_a_secret_only_to_the_same_credentials(matrix, sessions, operation):
+    (owner, other), request = sessions, secret_request(matrix, operation)
+    first = owner.send("n1", *request)
+    assert first.ok, first
+    for node in ("n1", "n5"):
+        assert_withheld(other.send(node, *request, is_retry=True))
+        assert result(owner.send(node, *request, is_retry=True)) == result(first)
+
+
+def test_retry_without_a_secret_survives_a_refresh_of_credentials(sessions):
+    request = ("iam CreateUser", {"UserName": numbered("New")}, str(uuid.uuid4()))
+    first, retry = (result(session.send("n1", *request)) for session in sessions)
+    assert first["code"] == "ok" and retry == first
+
+
+def test_grpc_retry_returns_a_secret_only_to_the_same_credentials(matrix, sessions):
+    """Without a `request_id`, the invocation ID identifies a gRPC request too."""
+    operation, header = "IamService/CreateAccessKey", (INVOCATION_ID, str(uuid.uuid4()))
+    request = encode_request(operation, {"user_name": matrix.entities.user()})
+
+    def send(session: Sdk) -> str:
+        metadata = [*session.user.metadata(operation, request), header]
+        return matrix.connection.start_rpc(
+            operation, request, metadata
+        ).access_key.secret_access_key
+
+    owner, other = sessions
+    secret = send(owner)
+    assert secret and send(owner) == secret
+    with pytest.raises(grpc.RpcError, match="same credentials"):
+        send(other)
+
+
+def test_retry_returns_a_secret_after_a_leader_change_but_only_briefly(matrix, sdk):
+    requests = [secret_request(matrix, operation) for operation in SECRET_WRITES]
+    results = [result(sdk.send("n1", *request)) for request in requests]
+    cluster = matrix.connection.cluster
+    for leader in (3, 2):
+        matrix.operator.call_ok("MembershipService/TransferLeader", id=leader)
+        assert [result(sdk.send("n2", *request, is_retry=True)) for request in requests] == results
+    cluster.tidegate("cluster", "set-clock", "--advance", "3m", "--wait")
+    for request in requests:
+        assert_withheld(sdk.send("n1", *request, is_retry=True))

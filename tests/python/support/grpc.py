@@ -40,6 +40,8 @@ def generate_stubs(protos: pathlib.Path) -> None:
 class Signer:
     """Signature Version 4 in gRPC metadata, written from docs/reference/signing.md."""
 
+    service = "tidegate"
+
     def __init__(
         self,
         access_key_id: str,
@@ -68,12 +70,12 @@ class Signer:
         canonical = (
             f"POST\n{path}\n\n" + "".join(f"{n}:{v}\n" for n, v in headers) + f"\n{names}\n{digest}"
         )
-        scope = f"{date}/{self.region}/tidegate/aws4_request"
+        scope = f"{date}/{self.region}/{self.service}/aws4_request"
         to_sign = (
             f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
         )
         key = f"AWS4{self.secret}".encode()
-        for part in (date, self.region, "tidegate", "aws4_request"):
+        for part in (date, self.region, self.service, "aws4_request"):
             key = hmac.digest(key, part.encode(), "sha256")
         signature = hmac.digest(key, to_sign.encode(), "sha256").hex()
         credential = f"Credential={self.access_key_id}/{scope}"

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tidegate_client::Client;
-use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
+use tidegate_doctor::{Finding, Level, NodeInfo, Sample, check_profile, diagnose};
 use tidegate_proto::{
     cluster::v1::{
         DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, ListLinksRequest,
@@ -20,7 +20,7 @@ use super::{
     output::{print, print_structured},
     report::exit_code,
 };
-use crate::profile;
+use crate::profile::{self, Endpoint, Profile};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between the two samples that show whether log positions advance.
@@ -46,13 +46,17 @@ fn now_millis() -> i64 {
 /// Fetches a node's description of itself and of the cluster.
 async fn sample_node(
     client: &Client,
-    name: &str,
+    endpoint: &Endpoint,
 ) -> Result<(Sample, DescribeClusterResponse), BoxError> {
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let status = client.send(&GetReplicationStatusRequest {}).await?;
     let (started, sent_ms) = (Instant::now(), now_millis());
     let node = client.send(&DescribeNodeRequest {}).await?;
     let round_trip = started.elapsed();
+    // It would otherwise count towards a quorum as the voter that it claims to be.
+    if endpoint.untrusted && node.node != endpoint.node {
+        return Err(format!("it claims to be {}", node.node.escape_debug()).into());
+    }
     let half_trip_ms = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
     let links = client.send(&ListLinksRequest {}).await.map(|a| a.links).unwrap_or_default();
     let info = NodeInfo {
@@ -64,7 +68,7 @@ async fn sample_node(
         links: links.iter().map(|l| format!("{} to {}", l.from_region, l.to_region)).collect(),
         node,
     };
-    let sample = Sample { name: name.to_owned(), info, status };
+    let sample = Sample { name: endpoint.node.clone(), info, status };
     Ok((sample, cluster))
 }
 
@@ -85,6 +89,17 @@ fn to_json(findings: &[Finding]) -> serde_json::Value {
     })
 }
 
+/// Explains why read replicas were left out, in place of the finding that the profile lacks them.
+fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
+    let is_replica = |name: &str| profile.endpoints.iter().any(|e| e.untrusted && e.node == name);
+    for finding in findings.iter_mut().filter(|f| f.check == "directory" && is_replica(&f.subject))
+    {
+        "not checked, because a read replica could reuse this session"
+            .clone_into(&mut finding.message);
+        finding.advice = "use a profile with an access key, which signs only for reading status";
+    }
+}
+
 /// Runs the checks. Exits with 5 if any check fails.
 pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let profile = profile::read(&globals.profile)?;
@@ -92,10 +107,13 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     let mut clients = Vec::new();
     // Query concurrently so that the timeouts of unreachable nodes do not add up.
     let profile = &profile;
-    let query = profile::endpoints(profile, &globals.at)?.into_iter().map(|endpoint| async move {
+    let mut endpoints = profile::status_endpoints(profile, &globals.at)?;
+    // The first node that responds describes the cluster.
+    endpoints.sort_by_key(|endpoint| endpoint.untrusted);
+    let query = endpoints.into_iter().map(|endpoint| async move {
         let query = async {
-            let client = profile::connect(profile, &endpoint.node).await?;
-            let (sample, description) = sample_node(&client, &endpoint.node).await?;
+            let client = profile::connect_for_status(profile, endpoint).await?;
+            let (sample, description) = sample_node(&client, endpoint).await?;
             Ok::<_, BoxError>((client, sample, description))
         };
         let result = tokio::time::timeout(RESPONSE_TIMEOUT, query).await;
@@ -125,7 +143,17 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             later_samples.push((endpoint.node.clone(), status));
         }
     }
-    let findings = diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
+    let mut findings =
+        diagnose(cluster.as_ref(), &samples, &later_samples, &unreachable, now_millis());
+    if globals.at.is_empty() {
+        explain_skipped(&mut findings, profile);
+    }
+    if let Some(cluster) = cluster.filter(|_| clients.iter().any(|(e, _)| !e.untrusted)) {
+        let marks = clients.iter().map(|(endpoint, _)| endpoint.untrusted);
+        findings
+            .extend(samples.iter().zip(marks).filter_map(|(s, m)| check_profile(&cluster, s, m)));
+        findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
+    }
     let failed = findings.iter().any(|f| f.level == Level::Fail);
     if !print_structured(globals.output, &to_json(&findings))? {
         let mut findings_table = new_table(&["", "check", "subject", "details", "suggested fix"]);

@@ -97,7 +97,8 @@ async fn delay_model(profile: &Profile, endpoint: &Endpoint) -> Option<String> {
 /// default is the delayed node, because tests would never see a delay in the home region.
 pub fn print<'a>(args: &'a EnvArgs, globals: &'a GlobalOptions) -> CommandFuture<'a> {
     Box::pin(async move {
-        let profile = profile::read(&globals.profile)?;
+        // The client libraries fail over to every endpoint that they are given.
+        let profile = profile::restrict(&profile::read(&globals.profile)?, &globals.at)?;
         let mut chosen = profile::endpoints(&profile, &globals.at)?
             .into_iter()
             .find(|e| !e.aws.is_empty())

@@ -159,8 +159,10 @@ async fn recover_with_key(
         session_token: None,
     };
     let timeout = REQUEST_TIMEOUT_MIN.max(*globals.timeout);
+    // Any node may see these requests, because each is valid once and only on that node.
+    let endpoints = profile::matching(profile, &globals.at)?;
     let client =
-        profile::connect_with(profile, &globals.at, credentials).await?.with_retries(Retries {
+        profile::connect_with(profile, &endpoints, credentials).await?.with_retries(Retries {
             max_attempts: 1,
             attempt_timeout: timeout,
             total_timeout: timeout,

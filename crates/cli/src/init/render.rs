@@ -106,6 +106,7 @@ pub(super) fn endpoint(topology: &Topology, node: &Node) -> Endpoint {
         region: node.region.clone(),
         node: format!("n{}", node.id),
         address: format!("https://{}", node.address(node.ports.grpc)),
+        untrusted: node.role == Role::Replica,
         aws: format!("https://{}", node.address(node.ports.aws)),
         console: topology.console_url(node),
         ..Endpoint::default()

@@ -42,6 +42,9 @@ pub const SKEW_MAX_MILLIS: u64 = 15 * 60_000;
 pub const PRESIGNED_MILLIS_MAX: u64 = 7 * 24 * 3_600_000;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const GRPC_SERVICE: &str = "tidegate";
+/// The signing name for gRPC requests that only read status. A read replica that verifies one gets
+/// signing keys for this name, which are useless for any other request.
+const STATUS_SERVICE: &str = "tidegate-status";
 /// Maximum number of signed headers in a request to a node.
 const SIGNED_HEADERS_MAX: usize = 64;
 /// Maximum number of cached signing keys. The oldest is evicted first.

@@ -52,6 +52,9 @@ pub const REQUESTS_MAX: usize = 10_000;
 pub const REQUESTS_PER_GROUP_MAX: usize = 200_000;
 /// Retention of an idempotency record in milliseconds, measured by log entry timestamps.
 pub const REQUEST_RETENTION_MILLIS: u64 = 24 * 3_600_000;
+/// How long a retry can obtain the secret that its first attempt created, in milliseconds. This
+/// covers an AWS SDK's timeout of one minute and its backoff.
+pub const SECRET_RETRY_MILLIS: u64 = 2 * 60_000;
 
 /// An adjustable quota, from the AWS page "IAM and AWS STS quotas" (2026).
 ///

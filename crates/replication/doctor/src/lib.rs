@@ -13,6 +13,8 @@ use tidegate_proto::{
     propagation::v1::GetReplicationStatusResponse,
 };
 
+pub use self::reachability::check_profile;
+
 /// Warn about certificates that expire within this time.
 const CERTIFICATE_WARN_MS: i64 = 30 * 24 * 3_600 * 1_000;
 /// Fail certificates that expire within this time.

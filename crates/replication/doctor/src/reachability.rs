@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
 
-use super::{Findings, Level, Sample, level};
+use super::{Finding, Findings, Level, Sample, level};
 
 /// Returns whether an error means that the node's store is empty or rolled back.
 fn is_store_lost(error: &str) -> bool {
@@ -63,6 +63,37 @@ fn check_quorum(
     findings.add(level, "quorum", &subject, message, advice);
 }
 
+/// Returns a warning if the profile's `untrusted` setting for a node does not fit the node's role.
+/// `cluster` must come from a trusted node.
+pub fn check_profile(
+    cluster: &DescribeClusterResponse,
+    sample: &Sample,
+    is_untrusted: bool,
+) -> Option<Finding> {
+    let node = cluster.nodes.iter().find(|node| format!("n{}", node.id) == sample.name)?;
+    let is_voter = cluster.groups.iter().any(|group| group.voters.contains(&node.id));
+    // A node that is about to become a voter already has the sealing key.
+    let has_secrets = is_voter
+        || cluster.development
+        || cluster.standbys.contains(&node.id)
+        || !sample.info.node.sealing_keys.is_empty();
+    let (message, advice) = if is_untrusted && is_voter {
+        (
+            "a voter, but untrusted in the profile, so commands and backups do not use it",
+            "if you made it a voter, remove `untrusted` from its endpoint in every profile",
+        )
+    } else if !is_untrusted && !has_secrets {
+        (
+            "a read replica, but trusted in the profile, so commands may send it credentials",
+            "add `untrusted = true` to its endpoint in every profile",
+        )
+    } else {
+        return None;
+    };
+    let (subject, message) = (sample.name.clone(), message.to_owned());
+    Some(Finding { level: Level::Warn, check: "profile", subject, message, advice })
+}
+
 /// Checks that every node in the directory is in the profile and responds.
 pub(super) fn check_reachability(
     cluster: Option<&DescribeClusterResponse>,
@@ -118,7 +149,8 @@ pub(super) fn check_reachability(
                 "directory",
                 &name,
                 message,
-                "add it to the profile, or remove it with `tidegate cluster remove-node`",
+                "add it to the profile, with `untrusted = true` if it is a read replica, or \
+                 remove it with `tidegate cluster remove-node`",
             );
         }
     }

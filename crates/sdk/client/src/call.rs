@@ -140,8 +140,7 @@ impl Client {
         let method = PathAndQuery::try_from(path).map_err(|e| ClientError::Sign(e.to_string()))?;
         let sent = self.tokens.lock().to_send();
         let input = SigningInput { authority: &node.authority, path, hash };
-        let request =
-            sign::request(&self.identity, &self.region, input, (self.clock.0)(), message)?;
+        let request = sign::request(&self.identity, self.scope, input, (self.clock.0)(), message)?;
         let mut request = Self::with_tokens(request, sent.as_deref())?;
         let timeout = self
             .retries

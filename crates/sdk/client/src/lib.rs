@@ -72,7 +72,7 @@ use tonic::{
 
 use crate::{
     retries::Jitter,
-    sign::{Clock, Identity, SigningInput},
+    sign::{Clock, Identity, Scope, SigningInput},
     tokens::TokenSet,
 };
 
@@ -116,7 +116,7 @@ pub struct Client {
     jitter: Jitter,
     clock: Clock,
     identity: Identity,
-    region: String,
+    scope: Scope,
     tokens: Arc<Mutex<TokenSet>>,
 }
 
@@ -163,7 +163,7 @@ fn node(address: &str, ca_pem: &str) -> Result<(Node, Endpoint), ClientError> {
 
 impl Client {
     /// Connects to the first reachable address (`https://host:port`). The others are used for
-    /// failover.
+    /// failover, so list a read replica only if it may act as `credentials`.
     pub async fn connect(
         addresses: &[String],
         ca_pem: &str,
@@ -236,7 +236,7 @@ impl Client {
             jitter: Jitter(Arc::new(|| rand::rng().random())),
             clock: Clock(Arc::new(SystemTime::now)),
             identity,
-            region: "us-east-1".to_owned(),
+            scope: Scope::ALL,
             tokens: Arc::default(),
         }
     }
@@ -287,6 +287,16 @@ impl Client {
     #[must_use]
     pub fn with_credentials(&self, credentials: Credentials) -> Self {
         Self { identity: Identity::Aws(credentials), ..self.clone() }
+    }
+
+    /// Returns a client whose signatures are valid only for reading status: `DescribeCluster`,
+    /// `DescribeNode`, `GetReplicationStatus`, `ListLinks` and `ListDigests`.
+    ///
+    /// A compromised read replica can use such a signature for nothing else. This protects only an
+    /// access key, because every node can read the secret in a session token.
+    #[must_use]
+    pub fn status_only(&self) -> Self {
+        Self { scope: Scope::STATUS, ..self.clone() }
     }
 
     /// Returns an independent session that starts with a copy of this session's tokens.
@@ -341,8 +351,7 @@ impl Client {
         message: M,
     ) -> Result<Request<M>, ClientError> {
         let input = SigningInput { authority: &node.authority, path, hash };
-        let request =
-            sign::request(&self.identity, &self.region, input, (self.clock.0)(), message)?;
+        let request = sign::request(&self.identity, self.scope, input, (self.clock.0)(), message)?;
         let tokens = self.tokens.lock().to_send();
         Self::with_tokens(request, tokens.as_deref())
     }

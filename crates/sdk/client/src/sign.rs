@@ -18,6 +18,21 @@ use tonic::{
 
 use crate::ClientError;
 
+/// The region and service of a signature. A read replica that verifies a signature can make others
+/// with the same scope for up to three days.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope {
+    region: &'static str,
+    service: &'static str,
+}
+
+impl Scope {
+    /// Accepted for every method.
+    pub(crate) const ALL: Self = Self { region: "us-east-1", service: "tidegate" };
+    /// Accepted only for methods that read status.
+    pub(crate) const STATUS: Self = Self { service: "tidegate-status", ..Self::ALL };
+}
+
 /// Credentials for signing requests.
 #[derive(Clone)]
 pub struct Credentials {
@@ -70,7 +85,7 @@ pub(crate) struct SigningInput<'a> {
 /// Builds a request whose metadata contains a signature dated `now`, or an agent's token.
 pub(crate) fn request<M>(
     identity: &Identity,
-    region: &str,
+    scope: Scope,
     input: SigningInput<'_>,
     now: SystemTime,
     message: M,
@@ -99,8 +114,8 @@ pub(crate) fn request<M>(
     settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
     let params = v4::SigningParams::builder()
         .identity(&identity)
-        .region(region)
-        .name("tidegate")
+        .region(scope.region)
+        .name(scope.service)
         .time(now)
         .settings(settings)
         .build()

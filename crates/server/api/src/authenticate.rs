@@ -97,7 +97,14 @@ pub async fn verify_signature(
             check_scope(cluster, head, &signature)?;
             signature
         }
-        Protocol::Grpc => RequestSignature::parse(&grpc_header)?,
+        Protocol::Grpc => {
+            let signature = RequestSignature::parse(&grpc_header)?;
+            if signature.is_status_only() && !head.operation.has(Flag::Status) {
+                let message = "this method must be signed for the service `tidegate`";
+                return Err(AuthnError::IncompleteSignature(message).into());
+            }
+            signature
+        }
         Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
     let is_aws = head.protocol == Protocol::Aws;

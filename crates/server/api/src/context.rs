@@ -86,6 +86,8 @@ struct State {
     is_authorized: bool,
     /// True once a command may have reached a Raft log.
     has_proposed: bool,
+    /// See [`Context::check_secret_retry`].
+    withholds_secrets: bool,
     /// See [`Context::skip_visibility_wait`].
     skips_visibility_wait: bool,
     forward: Option<Target>,

@@ -91,6 +91,9 @@ pub enum Flag {
     UnsignedPayload,
     /// A bearer token for the `AuthZEN` API may replace the signature. Only for decisions.
     Bearer,
+    /// The request may be signed for the service `tidegate-status`. Only for reads that reveal
+    /// nothing that a read replica does not already have.
+    Status,
     /// The request is a stream of messages.
     StreamingInput,
     /// A gateway makes the request for a client. The handler applies the limit on concurrent

@@ -61,10 +61,8 @@ fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower,
         return Err(UsageError(message.to_owned()).into());
     }
     let profile = profile::read(&globals.profile)?;
-    let mut addresses = Vec::new();
-    for target in globals.at.split(',') {
-        addresses.extend(profile::endpoints(&profile, target)?.iter().map(|e| e.address.clone()));
-    }
+    let endpoints = profile::endpoints(&profile, &globals.at)?;
+    let addresses: Vec<String> = endpoints.iter().map(|e| e.address.clone()).collect();
     let ca = profile::read_ca(profile.ca.as_deref())?;
     let client = Client::connect_lazy(&addresses, &ca, credentials(&profile)?)?;
     let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };

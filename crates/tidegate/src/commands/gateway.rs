@@ -204,10 +204,7 @@ fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let credentials =
         profile.access_key().ok_or("the gateway needs a profile with an access key")?;
-    let mut endpoints = Vec::new();
-    for target in globals.at.split(',') {
-        endpoints.extend(profile::endpoints(&profile, target)?);
-    }
+    let endpoints = profile::endpoints(&profile, &globals.at)?;
     let with_aws = endpoints.iter().filter(|endpoint| !endpoint.aws.is_empty());
     Ok(ClusterConfig {
         aws_endpoints: with_aws.map(|node| (node.address.clone(), node.aws.clone())).collect(),

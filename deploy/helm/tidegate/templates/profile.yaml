@@ -14,5 +14,8 @@ data:
     node = "n{{ .id }}"
     address = "https://{{ .host }}:7401"
     aws = "https://{{ .host }}:7701"
+    {{- if eq $set.role "replica" }}
+    untrusted = true
+    {{- end }}
     {{- end }}
     {{- end }}

@@ -91,10 +91,10 @@ struct VerifyReport {
 /// Returns one node's digests and the start of its retention period.
 async fn fetch_digests(
     profile: &Profile,
-    node: &str,
+    endpoint: &profile::Endpoint,
     args: &VerifyArgs,
 ) -> Result<(Vec<Digest>, SystemTime), BoxError> {
-    let client = profile::connect(profile, node)
+    let client = profile::connect_for_status(profile, endpoint)
         .await?
         .with_retries(Retries { total_timeout: PAGE_TIMEOUT, ..Retries::default() });
     let mut request =
@@ -129,11 +129,10 @@ async fn collect_digests(
     report: &mut VerifyReport,
 ) -> Result<Vec<Digest>, BoxError> {
     let profile = profile::read(&globals.profile)?;
-    let nodes: Vec<String> =
-        profile::endpoints(&profile, &globals.at)?.iter().map(|e| e.node.clone()).collect();
+    let endpoints = profile::status_endpoints(&profile, &globals.at)?;
+    let nodes: Vec<String> = endpoints.iter().map(|e| e.node.clone()).collect();
     let results =
-        futures::future::join_all(nodes.iter().map(|node| fetch_digests(&profile, node, args)))
-            .await;
+        futures::future::join_all(endpoints.iter().map(|e| fetch_digests(&profile, e, args))).await;
     let all_failed = results.iter().all(Result::is_err);
     let retained_since = results.iter().flatten().map(|(_, since)| *since).min();
     args.since = args.since.max(retained_since.unwrap_or(UNIX_EPOCH));

@@ -87,7 +87,8 @@ impl Fetcher<'_> {
         voters: &[u64],
         request: CreateBackupRequest,
     ) -> Result<Vec<u32>, BoxError> {
-        let mut last_error = "none of its voters is both in the profile and reachable".to_owned();
+        let mut last_error =
+            "none of its voters is both trusted in the profile and reachable".to_owned();
         // Fall back to an unconfirmed copy only if no voter can confirm that it is up to date.
         let attempts =
             [false, true].map(|unconfirmed| voters.iter().map(move |v| (v, unconfirmed)));

@@ -3,7 +3,8 @@
 use tidegate_base::UnixMillis;
 
 use super::{
-    AuthnError, GRPC_SERVICE, Malformed, Query, RequestSignature, SIGNED_HEADERS_MAX, SigningKey,
+    AuthnError, GRPC_SERVICE, Malformed, Query, RequestSignature, SIGNED_HEADERS_MAX,
+    STATUS_SERVICE, SigningKey,
 };
 
 /// Maximum clock skew of a client: five minutes, as in AWS.
@@ -34,12 +35,18 @@ impl RequestSignature {
             header("authorization").ok_or(AuthnError::MissingAuthenticationToken)?;
         let (time, token) = (header("x-amz-date"), header("x-amz-security-token"));
         let parsed = Self::from_header(authorization, time, token).map_err(malformed)?;
-        if parsed.service != GRPC_SERVICE {
+        if parsed.service != GRPC_SERVICE && !parsed.is_status_only() {
             return Err(malformed(Malformed::Credential));
         }
         let hash = header("x-amz-content-sha256");
         let hash = hash.ok_or(INCOMPLETE("`x-amz-content-sha256` is missing"))?;
         Ok(Self { content_sha256: hash.to_owned(), ..parsed })
+    }
+
+    /// Returns true if the signature is scoped to reading status. The caller must reject it for
+    /// every other operation.
+    pub fn is_status_only(&self) -> bool {
+        self.service == STATUS_SERVICE
     }
 
     /// Verifies the time and the signature. The caller must check that the payload matches its

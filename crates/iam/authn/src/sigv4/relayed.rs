@@ -7,7 +7,7 @@ use tidegate_base::UnixMillis;
 
 use super::{
     ALGORITHM, AuthnError, NotCurrent, PRESIGNED_MILLIS_MAX, RequestSignature, SKEW_MAX_MILLIS,
-    SigningKey, amz_date,
+    STATUS_SERVICE, SigningKey, amz_date,
 };
 
 /// How long after a request was signed the chunks of its body are accepted.
@@ -20,8 +20,8 @@ const NAME_MAX: usize = 64;
 const BODY_ALGORITHMS: [(&str, usize); 2] =
     [("AWS4-HMAC-SHA256-PAYLOAD", 3), ("AWS4-HMAC-SHA256-TRAILER", 2)];
 /// The services that Tidegate serves itself.
-const OWN_SERVICES: [&str; 6] =
-    ["iam", "sts", "cloudtrail", "access-analyzer", "tidegate", "signin"];
+const OWN_SERVICES: [&str; 7] =
+    ["iam", "sts", "cloudtrail", "access-analyzer", "tidegate", STATUS_SERVICE, "signin"];
 
 /// Returns true if Tidegate itself serves `service`, a lowercase signing name or action prefix.
 pub fn is_own_service(service: &str) -> bool {

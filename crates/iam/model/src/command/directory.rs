@@ -71,7 +71,7 @@ impl DirectoryState {
     ///
     /// The proposer must already have authorized it with a fresh read of the caller's Raft group.
     pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
-        if let Some(outcome) = stored_outcome(&self.requests, envelope) {
+        if let Some(outcome) = stored_outcome(&self.requests, envelope, time) {
             return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
         let before = self.clone();

@@ -121,7 +121,7 @@ impl GroupState {
             let outcome = Outcome::new(Err(rejection));
             return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
-        if let Some(outcome) = stored_outcome(&self.requests, envelope) {
+        if let Some(outcome) = stored_outcome(&self.requests, envelope, time) {
             return ApplyOutput { records: Vec::new(), local: Vec::new(), outcome };
         }
         let result =

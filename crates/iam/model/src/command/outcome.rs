@@ -66,6 +66,9 @@ messages! {
         result: Option<OutcomeResult> = (oneof = "OutcomeResult", tags = "1, 2");
         /// `true` if this is the stored outcome of an earlier command with the same request ID.
         is_replay: bool = (bool, tag = "3");
+        /// `true` for a replay that must not reveal a secret that the earlier command created,
+        /// because it has other credentials or is late.
+        withholds_secrets: bool = (bool, tag = "4");
     }
 
     /// A successful reply and its revision.
@@ -97,7 +100,7 @@ impl Outcome {
             Ok(reply) => OutcomeResult::Reply(reply),
             Err(rejection) => OutcomeResult::Rejection(rejection),
         };
-        Self { result: Some(result), is_replay: false }
+        Self { result: Some(result), is_replay: false, withholds_secrets: false }
     }
 
     /// Converts the outcome into a `Result`. An empty outcome becomes a rejection.

@@ -4,8 +4,9 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    CallerRef, Envelope, LocalRow, Outcome, Rejection, RejectionKind, record::caller::caller_kind,
-    state::idempotency::IdempotencyStore,
+    CallerRef, Envelope, LocalRow, Outcome, Rejection, RejectionKind, SECRET_RETRY_MILLIS,
+    record::caller::caller_kind,
+    state::idempotency::{Entry, IdempotencyStore},
 };
 
 /// Identifies a role session by its role and name, because an SDK may refresh its credentials
@@ -38,17 +39,29 @@ pub(crate) fn fingerprint(envelope: &Envelope) -> [u8; 32] {
     Sha256::digest(normalized.encode_to_vec()).into()
 }
 
+/// Returns the ID of the access key or session that signed a request.
+fn access_key(envelope: &Envelope) -> &str {
+    envelope.caller.as_ref().map_or("", |caller| &caller.access_key)
+}
+
 /// Returns the stored outcome if the request ID was used before, or an `IdempotencyMismatch`
-/// rejection if it was used for a different request.
-pub(crate) fn stored_outcome(requests: &IdempotencyStore, envelope: &Envelope) -> Option<Outcome> {
+/// rejection if it was used for a different request. `time` is that of the log entry.
+pub(crate) fn stored_outcome(
+    requests: &IdempotencyStore,
+    envelope: &Envelope,
+    time: u64,
+) -> Option<Outcome> {
     if envelope.request_id.is_empty() {
         return None;
     }
-    let (original, outcome) = requests.get(envelope.account, &envelope.request_id)?;
-    if *original == fingerprint(envelope)
-        && let Ok(outcome) = Outcome::decode(outcome)
+    let original = requests.get(envelope.account, &envelope.request_id)?;
+    if original.fingerprint == fingerprint(envelope)
+        && let Ok(outcome) = Outcome::decode(&*original.outcome)
     {
-        return Some(Outcome { is_replay: true, ..outcome });
+        // The group's time moves backward if an operator resets it.
+        let withholds_secrets = *original.access_key != *access_key(envelope)
+            || time.abs_diff(original.time) > SECRET_RETRY_MILLIS;
+        return Some(Outcome { is_replay: true, withholds_secrets, ..outcome });
     }
     let message = format!(
         "The request ID `{}` was already used for a different request.",
@@ -67,6 +80,12 @@ pub(crate) fn store_outcome(
     if envelope.request_id.is_empty() {
         return Vec::new();
     }
-    let request = (envelope.account, envelope.request_id.as_str());
-    requests.record(request, time, fingerprint(envelope), outcome.encode_to_vec())
+    let entry = Entry {
+        time,
+        request_id: envelope.request_id.as_str().into(),
+        access_key: access_key(envelope).into(),
+        fingerprint: fingerprint(envelope),
+        outcome: outcome.encode_to_vec().into(),
+    };
+    requests.record(envelope.account, entry)
 }

@@ -24,16 +24,20 @@ pub(crate) struct IdempotencyRecord {
     /// An encoded `Outcome`.
     #[prost(bytes = "vec", tag = "5")]
     outcome: Vec<u8>,
+    #[prost(string, tag = "6")]
+    access_key: String,
 }
 
 /// A record in memory. The outcome stays encoded, since few requests are ever retried. Records are
 /// ordered by age.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry {
-    time: u64,
-    request_id: Box<str>,
-    fingerprint: [u8; 32],
-    outcome: Box<[u8]>,
+pub(crate) struct Entry {
+    pub(crate) time: u64,
+    pub(crate) request_id: Box<str>,
+    /// The ID of the credentials that signed the request.
+    pub(crate) access_key: Box<str>,
+    pub(crate) fingerprint: [u8; 32],
+    pub(crate) outcome: Box<[u8]>,
 }
 
 impl Entry {
@@ -43,6 +47,7 @@ impl Entry {
         let entry = Self {
             time: row.time,
             request_id: row.request_id.into(),
+            access_key: row.access_key.into(),
             fingerprint: row.fingerprint.try_into().map_err(|_| invalid_row())?,
             outcome: row.outcome.into(),
         };
@@ -56,6 +61,7 @@ impl Entry {
             time: self.time,
             fingerprint: self.fingerprint.to_vec(),
             outcome: self.outcome.to_vec(),
+            access_key: self.access_key.to_string(),
         };
         row.encode_to_vec()
     }
@@ -132,22 +138,15 @@ fn invalid_row() -> BadRecord {
 }
 
 impl IdempotencyStore {
-    /// Returns the fingerprint and the encoded outcome of a request.
-    pub(crate) fn get(&self, account: u64, request_id: &str) -> Option<(&[u8; 32], &[u8])> {
+    /// Returns the record of a request.
+    pub(crate) fn get(&self, account: u64, request_id: &str) -> Option<&Entry> {
         let ById(entry) = self.accounts.get(&account)?.by_id.get(request_id)?;
-        Some((&entry.fingerprint, &entry.outcome))
+        Some(entry)
     }
 
-    /// Stores an encoded outcome and evicts expired or excess records. Returns the rows to write.
-    pub(crate) fn record(
-        &mut self,
-        (account, request_id): (u64, &str),
-        time: u64,
-        fingerprint: [u8; 32],
-        outcome: Vec<u8>,
-    ) -> Vec<LocalRow> {
-        let entry =
-            Entry { time, request_id: request_id.into(), fingerprint, outcome: outcome.into() };
+    /// Stores a record and evicts expired or excess records. Returns the rows to write.
+    pub(crate) fn record(&mut self, account: u64, entry: Entry) -> Vec<LocalRow> {
+        let time = entry.time;
         let mut rows = vec![entry.to_row(account)];
         self.insert(account, entry);
         while let Some((account, entry)) = self.next_eviction(account, time) {

@@ -268,6 +268,7 @@ impl Context {
         if outcome.is_replay {
             self.audit.note("replayed", true);
         }
+        self.state.lock().withholds_secrets |= outcome.withholds_secrets;
         let reply = outcome.into_result()?;
         self.audit.note_applied(envelope);
         self.audit.note("revision", reply.revision);
@@ -356,6 +357,23 @@ impl Context {
     pub(crate) fn is_retryable(&self) -> bool {
         let state = self.state.lock();
         state.retry_key.is_some() || !state.options.idempotency_key.is_empty()
+    }
+
+    /// Checks that this retry may return the secret that an earlier attempt created for `owner`.
+    /// Call it after the commit, before recovering such a secret.
+    ///
+    /// # Errors
+    /// `EntityAlreadyExists` if the earlier attempt had other credentials or is not recent.
+    pub(crate) fn check_secret_retry(&self, owner: &str) -> Result<(), ServiceError> {
+        if !self.state.lock().withholds_secrets {
+            return Ok(());
+        }
+        let message = format!(
+            "An earlier attempt of this request created the secret of {owner}. A retry returns it \
+             only to the same credentials and within {} minutes. Replace the secret.",
+            tidegate_model::SECRET_RETRY_MILLIS / 60_000
+        );
+        Err(ServiceError::new(Reason::EntityAlreadyExists, message))
     }
 
     /// Like [`Self::next_idempotency_key`], but leaves the key for the next command to use.

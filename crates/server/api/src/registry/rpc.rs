@@ -151,7 +151,7 @@ operations! {
     audit.AuditService {
         CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;
         Tidegate FollowEvents => streaming audit::follow_events, Read, CustomAuthorization;
-        Tidegate ListDigests => unary audit::list_digests, Read, CustomAuthorization;
+        Tidegate ListDigests => unary audit::list_digests, Read, CustomAuthorization, Status;
         Tidegate ListSinks => unary audit::list_sinks, Read, CustomAuthorization;
         Tidegate CreateSink => unary audit::create_sink, Write;
         Tidegate DeleteSink => unary audit::delete_sink, Write;
@@ -160,7 +160,7 @@ operations! {
     propagation.PropagationService {
         Tidegate WaitForPropagation => streaming propagation::wait, Read;
         Tidegate WatchPropagation => streaming propagation::watch, Read;
-        Tidegate GetReplicationStatus => unary propagation::get_replication_status, Read;
+        Tidegate GetReplicationStatus => unary propagation::get_replication_status, Read, Status;
         Tidegate ListFollowers => unary propagation::list_followers, Read;
     }
     region.QuarantineService {
@@ -246,8 +246,8 @@ operations! {
             unary recovery::recover_cluster_with_key, Write, Unsigned;
     }
     cluster.ClusterService {
-        Tidegate DescribeCluster => unary cluster::describe, Read;
-        Tidegate DescribeNode => unary node::describe, Read;
+        Tidegate DescribeCluster => unary cluster::describe, Read, Status;
+        Tidegate DescribeNode => unary node::describe, Read, Status;
         Tidegate RegisterNode => unary cluster::register_node, Write;
         Tidegate ChangeVoters => unary cluster::change_voters, Write;
         Tidegate RemoveNode => unary cluster::remove_node, Write;
@@ -256,7 +256,7 @@ operations! {
         Tidegate RecordBackup => unary backup::record, Write;
         Tidegate SetClock => unary development::set_clock, Write;
         Tidegate SetLink => unary development::set_link, Write;
-        Tidegate ListLinks => unary development::list_links, Read;
+        Tidegate ListLinks => unary development::list_links, Read, Status;
         Tidegate ClearLinks => unary development::clear_links, Write;
         Tidegate SetPropagationModel => unary development::set_propagation_model, Write;
         Tidegate FreezePropagation => unary development::freeze_propagation, Write;

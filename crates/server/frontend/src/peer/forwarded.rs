@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http_body_util::Full;
 use tidegate_api::{
-    Api, Operation, Service,
+    Api, Flag, Operation, Service,
     authenticate::verify_signature,
     forward::{ForwardedRequest, decode_request, encode_response, signing_keys},
     request::{Protocol, RequestHead},
@@ -87,7 +87,11 @@ impl ForwardedRequests {
         let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let operation = match protocol {
             Protocol::Aws => aws::signed_service(&parts, &body),
-            Protocol::Grpc => Operation::unsupported(Service::Tidegate, None),
+            // Either signing name is accepted, because the keys are derived for that name only.
+            Protocol::Grpc => Operation {
+                flags: &[Flag::Status],
+                ..Operation::unsupported(Service::Tidegate, None)
+            },
             Protocol::Browser => {
                 return Err(Status::invalid_argument("sign-in requests are not signed"));
             }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    CallerRef, Command, Envelope, Outcome, Reply,
+    CallerRef, Command, Envelope, Outcome, Reply, SECRET_RETRY_MILLIS,
     command::{
         Delete, VersionedReply,
         retry::{fingerprint, store_outcome, stored_outcome},
@@ -31,13 +31,38 @@ fn busy_account_evicts_only_its_own_records() {
     for n in 0..REQUESTS_MAX + 10 {
         store_outcome(&mut requests, &request(2, &n.to_string()), n as u64, &success());
     }
-    assert_eq!(stored_outcome(&requests, &quiet), Some(Outcome { is_replay: true, ..success() }));
-    assert_eq!(stored_outcome(&requests, &request(2, "9")), None);
-    assert_eq!(stored_outcome(&requests, &request(2, "10010")), None, "never recorded");
-    assert!(stored_outcome(&requests, &request(2, "10009")).is_some());
+    assert_eq!(
+        stored_outcome(&requests, &quiet, 0),
+        Some(Outcome { is_replay: true, ..success() })
+    );
+    assert_eq!(stored_outcome(&requests, &request(2, "9"), 0), None);
+    assert_eq!(stored_outcome(&requests, &request(2, "10010"), 0), None, "never recorded");
+    assert!(stored_outcome(&requests, &request(2, "10009"), 0).is_some());
     assert_eq!(requests.len, REQUESTS_MAX + 1);
     assert!(requests.accounts.values().all(|e| e.by_age.len() == e.by_id.len()));
     assert_eq!(requests.counts.iter().map(|(n, _)| n).sum::<usize>(), requests.len);
+}
+
+#[test]
+fn replay_withholds_secrets_from_other_credentials_and_late_retries() {
+    const FIRST: u64 = 10 * SECRET_RETRY_MILLIS;
+    let signed_by = |key: &str| {
+        let (kind, access_key) = (caller_kind::SESSION, key.to_owned());
+        let caller = CallerRef { kind, access_key, ..CallerRef::default() };
+        Envelope { caller: Some(caller), ..request(1, "id") }
+    };
+    let rows = store_outcome(&mut IdempotencyStore::default(), &signed_by("A"), FIRST, &success());
+    let mut requests = IdempotencyStore::default();
+    requests.apply_row(&rows[0].key, rows[0].value.as_deref()).unwrap();
+    for (key, time, withholds_secrets) in [
+        ("A", FIRST + SECRET_RETRY_MILLIS, false),
+        ("A", FIRST + SECRET_RETRY_MILLIS + 1, true),
+        ("A", 0, true),
+        ("B", FIRST, true),
+    ] {
+        let expected = Outcome { is_replay: true, withholds_secrets, ..success() };
+        assert_eq!(stored_outcome(&requests, &signed_by(key), time), Some(expected));
+    }
 }
 
 #[test]
@@ -50,7 +75,7 @@ fn records_expire_after_one_day() {
     let rows =
         store_outcome(&mut requests, &request(2, "b"), 6 + REQUEST_RETENTION_MILLIS, &success());
     assert_eq!(rows.iter().filter(|r| r.value.is_none()).count(), 1);
-    assert_eq!(stored_outcome(&requests, &request(1, "old")), None);
+    assert_eq!(stored_outcome(&requests, &request(1, "old"), 0), None);
 }
 
 #[test]
@@ -65,7 +90,7 @@ fn full_group_evicts_from_largest_account() {
     }
     assert_eq!(requests.len, REQUESTS_PER_GROUP_MAX);
     assert!(
-        stored_outcome(&requests, &request(999, "mine")).is_some(),
+        stored_outcome(&requests, &request(999, "mine"), 0).is_some(),
         "the smallest account keeps its record"
     );
 }
@@ -107,7 +132,7 @@ fn records_from_before_a_time_reset_are_evicted_first() {
         );
     }
     store_outcome(&mut requests, &request(1, "new"), 5, &success());
-    assert!(stored_outcome(&requests, &request(1, "new")).is_some());
+    assert!(stored_outcome(&requests, &request(1, "new"), 0).is_some());
     assert_eq!(requests.len, REQUESTS_MAX);
 }
 

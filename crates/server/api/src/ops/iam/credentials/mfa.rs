@@ -105,6 +105,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
                 let message = "MFA device already exists.";
                 return Err(ApiError::new(Code::EntityAlreadyExists, message));
             }
+            cx.check_secret_retry(&serial)?;
             mfa_codes::open_seed(cx, authorized, &serial, stored)?
         }
         _ => seed,

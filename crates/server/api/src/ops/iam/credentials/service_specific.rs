@@ -107,13 +107,15 @@ impl Password {
         Ok(Self { idempotency_key, secret, hash })
     }
 
-    /// Returns the password that `stored_hash` was made from, which is an earlier attempt's if the
-    /// commit was a replay.
-    async fn committed_secret(self, cx: &Context, stored_hash: &str) -> Result<String, ApiError> {
+    /// Returns the password of the `stored` credential, which is an earlier attempt's if the commit
+    /// was a replay.
+    async fn committed_secret(self, cx: &Context, stored: &Resource) -> Result<String, ApiError> {
+        let stored_hash = body(stored).hash;
         if self.hash == stored_hash {
             return Ok(self.secret);
         }
-        if let Some(salt) = salt_of(stored_hash) {
+        cx.check_secret_retry(split_owned_name(&stored.name).1)?;
+        if let Some(salt) = salt_of(&stored_hash) {
             let earlier = Self::derive(cx, self.idempotency_key, salt).await?;
             if earlier.hash == stored_hash {
                 return Ok(earlier.secret);
@@ -186,7 +188,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     };
     let committed = cx.commit_as(&caller, command(credential)).await?;
     let created = reply!(committed, Resource)?;
-    let secret = password.committed_secret(cx, &body(&created).hash).await?;
+    let secret = password.committed_secret(cx, &created).await?;
     let user = owned::canonical_user_name(&committed.account, &user);
     Ok(with_secret(now, &user, &created, &secret))
 }
@@ -204,7 +206,7 @@ pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiErr
     let password = Password::generate(cx, authorized).await?;
     let committed = cx.commit(command(password.hash.clone())).await?;
     let created = reply!(committed, Resource)?;
-    let secret = password.committed_secret(cx, &body(&created).hash).await?;
+    let secret = password.committed_secret(cx, &created).await?;
     let user = owned::canonical_user_name(&committed.account, &user);
     Ok(with_secret(cx.now().0, &user, &created, &secret))
 }
