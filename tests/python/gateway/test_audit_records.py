@@ -75,3 +75,70 @@ def test_audit_only_mode_is_marked_for_the_caller_and_the_owner(gateways, tenant
     assert "auditOnly" not in event["requestParameters"]
     table = gateway.cluster.tidegate("audit", "search", "--account", other_tenant.id, "--denied")
     assert table.stdout.count("AccessDenied (audit only)") == 1
+
+
+def test_configuration_changes_are_management_events_of_the_caller(gateway, tenant):
+    user = tenant.user({"Action": ["s3:*", "sqs:*"]})
+    bucket, s3 = gateway.create_bucket(user), gateway.client("s3", user)
+    name, arn = {"Bucket": bucket}, f"arn:aws:s3:::{bucket}"
+    public = policy({"Principal": "*", "Action": "s3:GetObject", "Resource": f"{arn}/*"})
+    assert gateway.request(user, "PUT", f"/{bucket}?policy", body=public.encode()).status == 403
+    s3.delete_public_access_block(**name)
+    s3.put_bucket_policy(**name, Policy=public)
+    rule = {"ID": "wipe", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+    s3.put_bucket_lifecycle_configuration(**name, LifecycleConfiguration={"Rules": [rule]})
+    s3.put_bucket_tagging(**name, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    s3.get_bucket_tagging(**name)
+    s3.put_object(**name, Key="key", Body=b"")
+    s3.delete_objects(**name, Delete={"Objects": [{"Key": "key"}]})
+    s3.put_bucket_versioning(**name, VersioningConfiguration={"Status": "Enabled"})
+    sqs = gateway.client("sqs", user)
+    url = sqs.create_queue(QueueName="jobs")["QueueUrl"]
+    sqs.send_message(QueueUrl=url, MessageBody="data")
+    sqs.purge_queue(QueueUrl=url)
+    s3.delete_bucket(**name)
+
+    upstream = ["CreateBucket", "PutBucketLifecycleConfiguration", "PutBucketTagging"]
+    upstream += ["PutBucketVersioning", "CreateQueue", "PurgeQueue", "DeleteBucket"]
+    registry = ["ClaimResource", "ConfirmResourceClaim", "ActivateResource", "ReleaseResource"]
+    registry += ["DeletePublicAccessBlock", "PutBucketPolicy", "PutBucketPolicy"]
+
+    def find():
+        found = events(tenant, AccessKeyId=user.key_id)
+        return found if len(found) >= len(upstream + registry) else None
+
+    found = wait_until(find, "the records of the changes")
+    assert sorted(event["eventName"] for event in found) == sorted(upstream + registry)
+    for event in found:
+        assert (event["eventCategory"], event["readOnly"]) == ("Management", False)
+        assert event["userIdentity"]["arn"] == user.arn
+        outcome = event["additionalEventData"].get("outcome")
+        assert outcome == ("unknown" if event["eventName"] in upstream else None)
+        assert gateway.user.name not in json.dumps(event)
+    puts = [event for event in found if event["eventName"] == "PutBucketPolicy"]
+    [stored] = [event for event in puts if "errorCode" not in event]
+    assert (stored["eventSource"], stored["resources"][0]["ARN"]) == ("s3.amazonaws.com", arn)
+    assert stored["requestParameters"]["policy"] == public
+    [expiry] = [event for event in found if "Lifecycle" in event["eventName"]]
+    assert expiry["requestParameters"]["bucketName"] == bucket
+    assert "<ID>wipe</ID>" in expiry["requestParameters"]["document"]
+    search = ["audit", "search", "--account", tenant.id, "--principal", user.name]
+    assert gateway.cluster.tidegate(*search).stdout.count("outcome unknown") == len(upstream)
+
+
+def test_a_change_from_another_account_is_recorded_once_in_both(gateway, tenant, other_tenant):
+    bucket = gateway.create_bucket(tenant.root)
+    arn = f"arn:aws:s3:::{bucket}"
+    document = policy({"Principal": {"AWS": other_tenant.id}, "Action": "s3:*", "Resource": arn})
+    gateway.client("s3", tenant.root).put_bucket_policy(Bucket=bucket, Policy=document)
+    assert gateway.request(other_tenant.root, "DELETE", f"/{bucket}").status == 204
+    for account in (tenant, other_tenant):
+
+        def releases():
+            found = events(account, EventName="ReleaseResource")
+            return [e for e in found if e["userIdentity"]["accountId"] == other_tenant.id]
+
+        wait_until(releases, "the record of the release")
+        [event] = wait_until(lambda: events(account, EventName="DeleteBucket"), "the record")
+        assert event["userIdentity"]["accountId"] == other_tenant.id
+        assert event["resources"][0]["ARN"] == arn

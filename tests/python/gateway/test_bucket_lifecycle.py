@@ -103,7 +103,7 @@ def test_bucket_that_the_upstream_lost_can_be_created_or_deleted(gateway, tenant
 
     assert send(gateway, owner, "PUT", bucket) == 200
     assert is_stored(gateway, bucket)
-    assert send(gateway, owner, "GET", f"{bucket}?policy") == "NoSuchBucketPolicy"
+    assert send(gateway, owner, "GET", f"{bucket}?policy") == 200
 
     assert store.request(store.admin, "DELETE", f"/{bucket}", account).status == 204
     assert send(gateway, owner, "DELETE", bucket) == 204
@@ -224,6 +224,15 @@ def test_delayed_request_does_not_affect_the_next_owner(
     assert send(proxied, tenant.root, method, bucket) == expected
     assert registration(operator, bucket) == (other_tenant.id, "ACTIVE")
     assert is_stored(gateway, bucket)
+
+
+def test_delayed_deletion_does_not_affect_a_bucket_that_was_created_again(
+    gateway, proxy, proxied, operator, tenant
+):
+    bucket = gateway.create_bucket(tenant.root)
+    proxy.once("after", "DELETE", bucket, lambda: send(gateway, tenant.root, "PUT", bucket))
+    assert send(proxied, tenant.root, "DELETE", bucket) == 204
+    assert registration(operator, bucket) == (tenant.id, "ACTIVE") and is_stored(gateway, bucket)
 
 
 def test_exactly_one_account_wins_a_race(gateway, proxied, operator, tenant, other_tenant):

@@ -126,7 +126,7 @@ def test_anonymous_client_never_owns_or_manages_a_bucket(gateway, s3, bucket):
     s3.put_bucket_policy(Bucket=bucket, Policy=policy(statement(bucket, "*")))
     for method, target in [("GET", "/"), ("PUT", f"/{bucket}"), ("PUT", f"/{unique('anonymous')}")]:
         assert gateway.request(None, method, target).code == "AccessDenied"
-    assert gateway.request(None, "DELETE", f"/{bucket}?policy").code == "MethodNotAllowed"
+    assert gateway.request(None, "DELETE", f"/{bucket}?policy").code == "AccessDenied"
 
 
 def test_acls_are_disabled(s3, bucket, shared_tenant):

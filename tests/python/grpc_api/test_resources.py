@@ -34,8 +34,7 @@ def policy(resource: str, **statement) -> str:
 
 def test_claim_is_exclusive_and_audited_for_the_owner(env):
     (owner, account), arn = env.member_account(), "arn:aws:s3:::claimed"
-    user = f"arn:aws:iam::{account}:user/ada"
-    claim = register(env.root, "ClaimResource", arn, account, on_behalf_of=user)
+    claim = register(env.root, "ClaimResource", arn, account)
     # A read replica forwards the request.
     replica = env.connection.at("n4").operator
     assert register(replica, "ClaimResource", arn, account) == claim
@@ -51,7 +50,7 @@ def test_claim_is_exclusive_and_audited_for_the_owner(env):
     attribute = {"attribute_key": "EventName", "attribute_value": "ClaimResource"}
     wait_until(
         lambda: (
-            user in str(owner.call_ok("AuditService/LookupEvents", lookup_attributes=[attribute]))
+            arn in str(owner.call_ok("AuditService/LookupEvents", lookup_attributes=[attribute]))
         ),
         "the owner's audit log has the claim",
     )

@@ -370,7 +370,7 @@ class Gateway(Server):
         }
 
     def start(self, args=(), tls=False) -> None:
-        self._create_user()
+        self._create_user(args)
         if tls:
             args = [*args, *self._create_certificate()]
         self.spawn(
@@ -396,10 +396,12 @@ class Gateway(Server):
 
         return wait_until(find, f"the access log record of {request_id}")
 
-    def _create_user(self) -> None:
+    def _create_user(self, args=()) -> None:
         iam, name = self.cluster.client("iam"), unique("gateway")
         iam.create_user(UserName=name)
-        document = self.cluster.tidegate("gateway", "policy").stdout
+        options = [f"--domain={b}" for a, b in itertools.pairwise(args) if a == "--domain"]
+        options += [option for option in args if option == "--audit-only"]
+        document = self.cluster.tidegate("gateway", "policy", *options).stdout
         iam.put_user_policy(UserName=name, PolicyName="Gateway", PolicyDocument=document)
         key = iam.create_access_key(UserName=name)["AccessKey"]
         self.user = Identity.of(key, f"arn:aws:iam::{ACCOUNT}:user/{name}")

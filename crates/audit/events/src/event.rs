@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidegate_authn::merkle;
+use tidegate_authn::{is_own_service, merkle};
 
 /// The fact that names the rule of an alarm.
 pub const RULE: &str = "rule";
+/// The fact that is `unknown` if a request was recorded before another service executed it.
+pub const OUTCOME: &str = "outcome";
 /// Maximum number of events per block, so that an event's index fits in a byte.
 pub(crate) const EVENTS_PER_BLOCK: usize = 256;
 /// Maximum number of resources, and of permission checks, per event.
@@ -277,15 +279,17 @@ impl Event {
         copy.checks.clear();
         // Error messages and non-STS responses can name the caller.
         copy.error_message.clear();
-        // A data event's parameters name only the action and the other account's own resource.
-        if !self.error_code.is_empty() && !self.is_data {
+        // The event of a decision, or of a gateway's client, names only the other account's own
+        // resources.
+        let is_about_owner = self.is_data || !is_own_service(&self.service);
+        if !self.error_code.is_empty() && !is_about_owner {
             copy.request.clear();
         }
         if self.service != "sts" {
             copy.response.clear();
         }
         let account_marker = format!(":{account:012}:");
-        copy.resources.retain(|arn| self.is_data || arn.contains(&account_marker));
+        copy.resources.retain(|arn| is_about_owner || arn.contains(&account_marker));
         if let Ok(serde_json::Value::Object(mut request)) = serde_json::from_str(&copy.request) {
             request.remove("serialNumber");
             copy.request = serde_json::Value::Object(request).to_string();

@@ -40,7 +40,9 @@ pub use block::{
     UnsealedEvents,
 };
 pub use codec::InvalidBlock;
-pub use event::{Check, Event, Identity, PermissionChange, resource_type, truncate_text, uuid};
+pub use event::{
+    Check, Event, Identity, OUTCOME, PermissionChange, resource_type, truncate_text, uuid,
+};
 pub use failures::{AuthenticationFailure, FailureCounts};
 pub use filter::{Attribute, BlockIndex, Filter, id_term};
 pub use outbox::{OutboxEvent, OutboxRow, OutboxRowBuilder};

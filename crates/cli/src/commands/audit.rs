@@ -193,6 +193,9 @@ fn row(record: &Value) -> [String; 7] {
         .map(|resource| short(text_at(resource, "/ARN")))
         .collect();
     let mut outcome = first_text(record, &["/errorCode", "/additionalEventData/rule"]);
+    if outcome.is_empty() && record.pointer("/additionalEventData/outcome").is_some() {
+        outcome.push_str("allowed (outcome unknown)");
+    }
     if record.pointer("/requestParameters/auditOnly").is_some() {
         outcome.push_str(" (audit only)");
     }

@@ -9,6 +9,7 @@
 //! | [`access_log`] | describe a request and the decisions on it |
 //! | [`condition_keys`] | tell absent condition keys from unknown ones, and look those up |
 //! | [`own_services`] | recognize a request that a node serves itself, such as one for IAM |
+//! | [`registry`] | check that a signed request asks for a change to the resource registry |
 //! | [`least_privilege`] | write the policy that allows a set of permissions |
 //!
 //! Nothing here does I/O. If a mapping needs more information, it returns a value that asks for it.
@@ -57,6 +58,7 @@ pub mod least_privilege;
 pub mod own_services;
 pub mod payload;
 mod permission;
+pub mod registry;
 pub mod s3;
 pub mod services;
 pub mod signature;
@@ -69,6 +71,6 @@ mod tests;
 mod upstream_body;
 
 pub use error::{Error, ErrorKind};
-pub use permission::{Permission, Scope};
+pub use permission::{Permission, Scope, changes_configuration};
 pub use signed_string::SignedString;
 pub use upstream_body::UpstreamBody;

@@ -2,6 +2,33 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_policy::catalog::{self, AccessLevel};
+
+/// The services whose writes are told apart, each with the prefixes of its actions on data.
+const DATA_ACTIONS: [(&str, &[&str]); 7] = [
+    ("dynamodb", &["BatchWriteItem", "DeleteItem", "PutItem", "UpdateItem"]),
+    ("kms", &["Decrypt", "Derive", "Encrypt", "Generate", "ReEncrypt", "Sign", "Verify"]),
+    ("lambda", &["Invoke"]),
+    ("secretsmanager", &[]),
+    ("sns", &["Publish"]),
+    ("sqs", &["ChangeMessageVisibility", "DeleteMessage", "SendMessage"]),
+    ("ssm", &[]),
+];
+
+/// Returns true if an action changes a resource's configuration, and not just its data. In other
+/// services than S3 and the default ones, only changes to permissions and tags are recognized.
+pub fn changes_configuration(action: &str, resource: &str) -> bool {
+    let Some(action) = catalog::action(action) else { return false };
+    match action.access_level {
+        AccessLevel::List | AccessLevel::Read => false,
+        _ if action.service == "s3" => !resource.contains('/'),
+        AccessLevel::PermissionsManagement | AccessLevel::Tagging => true,
+        AccessLevel::Write => DATA_ACTIONS.iter().any(|(service, prefixes)| {
+            *service == action.service && !prefixes.iter().any(|p| action.name.starts_with(p))
+        }),
+    }
+}
+
 /// An action on a resource that the caller must be allowed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission {

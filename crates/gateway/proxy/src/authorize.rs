@@ -132,6 +132,10 @@ pub(crate) async fn decide(
         tags::supply(&cx.gateway, &permissions, &mut keys, &response.missing_keys).await?;
         response = call(cx, signature, to_wire(&keys), false).await?;
     }
+    if let Some(signed) = cx.signed.take() {
+        let (client_request, permissions) = (Some(client_request(cx)), to_wire(&keys));
+        cx.signed = Some(pb::SignedRequest { client_request, permissions, ..signed });
+    }
     let pb::AuthorizeSignedRequestResponse { signer, decisions, .. } = response;
     let mut verdicts = BTreeMap::new();
     let (mut is_denied, mut is_overridden, mut is_missing) = (false, false, false);
@@ -169,15 +173,21 @@ pub(crate) async fn decide(
     if let Some(error) = failure {
         return Err(error);
     }
+    if !required.is_empty() {
+        note_outcome(cx, is_denied, is_missing, is_overridden);
+    }
+    Ok(Decisions { signer, verdicts })
+}
+
+fn note_outcome(cx: &mut RequestContext, is_denied: bool, is_missing: bool, is_overridden: bool) {
+    cx.is_allowed |= !(is_denied || is_missing);
     cx.record.outcome = match cx.record.outcome {
-        unchanged if required.is_empty() => unchanged,
         _ if is_denied => Outcome::Denied,
         _ if is_missing => Outcome::Rejected,
         _ if is_overridden => Outcome::AuditOnly,
         Outcome::AuditOnly => Outcome::AuditOnly,
         _ => Outcome::Forwarded,
     };
-    Ok(Decisions { signer, verdicts })
 }
 
 /// Checks that the credentials of a request in progress have not been revoked or quarantined, and
@@ -231,15 +241,7 @@ async fn call(
         signed: signature.map(|signature| to_wire_signed(signature.signed.clone())),
         anonymous: signature.is_none(),
         permissions,
-        client_request: Some(pb::ClientRequest {
-            operation: cx.record.operation.clone(),
-            source_ip: cx.record.source_ip.clone(),
-            secure_transport: cx.peer.tls_version().is_some(),
-            user_agent: cx.user_agent.clone(),
-            referer: cx.referer.clone(),
-            request_id: cx.record.request_id.clone(),
-            audit_only: gateway.config.audit_only,
-        }),
+        client_request: Some(client_request(cx)),
         provisional,
         consistency: consistency(gateway),
     };
@@ -278,6 +280,20 @@ async fn call(
         }
     }
     Ok(response)
+}
+
+fn client_request(cx: &RequestContext) -> pb::ClientRequest {
+    pb::ClientRequest {
+        operation: cx.record.operation.clone(),
+        source_ip: cx.record.source_ip.clone(),
+        secure_transport: cx.peer.tls_version().is_some(),
+        user_agent: cx.user_agent.clone(),
+        referer: cx.referer.clone(),
+        request_id: cx.record.request_id.clone(),
+        audit_only: cx.gateway.config.audit_only,
+        document: cx.document.clone(),
+        already_allowed: cx.is_allowed,
+    }
 }
 
 /// Returns the consistency that decisions require.

@@ -41,7 +41,7 @@ pub(crate) async fn forward(
     let response = match forward.head().operation() {
         Operation::CreateBucket => {
             let region = region(&cx.gateway, signature);
-            lifecycle::create(&cx.gateway, &forward, signer(decisions)?, region).await?
+            lifecycle::create(cx, &forward, signer(decisions)?, region).await?
         }
         Operation::DeleteBucket => {
             let resource = resource_to_change(cx, forward.head(), signature, decisions).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn local(
     } else {
         resource_to_change(cx, &head, signature, decisions).await?
     };
-    let claim = Claim::new(&cx.gateway, &resource, decisions.signer.as_ref());
+    let claim = Claim::new(cx, &resource, decisions.signer.as_ref());
     let region = region(&cx.gateway, signature);
     settings::execute(&claim, &head, &body, region).await.map(body::buffered)
 }
@@ -108,7 +108,7 @@ async fn delete(
     resource: &Resource,
     signer: Option<&Signer>,
 ) -> Result<http::Response<Bytes>, Error> {
-    let response = lifecycle::delete(&Claim::new(&cx.gateway, resource, signer)).await?;
+    let response = lifecycle::delete(&Claim::new(cx, resource, signer)).await?;
     if response.status().is_success() {
         reservation::release_later(&cx.gateway, &resource.account_id, &resource.arn);
     }

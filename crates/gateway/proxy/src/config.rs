@@ -11,16 +11,16 @@ use http::{
 use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_client::Credentials;
+pub(crate) use tidegate_gateway_protocol::registry::PARTITION;
+use tidegate_gateway_protocol::registry::domain_arn;
 use tidegate_gateway_protocol::{
     access_log::Record, s3::Profile, services::Services, signature::UpstreamKey,
 };
 use tidegate_net::proxy_protocol::TrustedProxies;
 
-/// The partition of all ARNs. Signers from other partitions are rejected.
-pub(crate) const PARTITION: &str = "aws";
-
-/// The actions that the gateway's own user needs. `tidegate:AdoptResource` must not be among them.
-pub(crate) const REQUIRED_ACTIONS: [&str; 13] = [
+/// The actions that every gateway's own user needs. `tidegate:AdoptResource` and
+/// `tidegate:BypassClientSignature` must not be among them.
+const REQUIRED_ACTIONS: [&str; 13] = [
     "tidegate:ActivateResource",
     "tidegate:AuthorizeSignedRequest",
     "tidegate:ClaimResource",
@@ -36,11 +36,25 @@ pub(crate) const REQUIRED_ACTIONS: [&str; 13] = [
     "tidegate:WaitForPropagation",
 ];
 
-/// Returns the IAM policy for the gateway's own user, as indented JSON.
-pub fn required_policy() -> String {
-    let statement =
-        json!({"Sid": "Gateway", "Effect": "Allow", "Action": REQUIRED_ACTIONS, "Resource": "*"});
-    format!("{:#}", json!({"Version": "2012-10-17", "Statement": [statement]}))
+/// Returns the actions that a gateway with these settings needs, grouped by resource.
+pub(crate) fn required_permissions(
+    domains: &[String],
+    is_audit_only: bool,
+) -> Vec<(Vec<&'static str>, String)> {
+    let mut actions = REQUIRED_ACTIONS.to_vec();
+    actions.extend(is_audit_only.then_some("tidegate:OverrideDenials"));
+    let domains = domains.iter().map(|name| (vec!["tidegate:ServeDomain"], domain_arn(name)));
+    std::iter::once((actions, "*".to_owned())).chain(domains).collect()
+}
+
+/// Returns the IAM policy, as indented JSON, for the user of a gateway that has these
+/// [`Config::domains`] and this [`Config::audit_only`].
+pub fn required_policy(domains: &[String], is_audit_only: bool) -> String {
+    let allow =
+        |(actions, resource)| json!({"Effect": "Allow", "Action": actions, "Resource": resource});
+    let statements: Vec<_> =
+        required_permissions(domains, is_audit_only).into_iter().map(allow).collect();
+    format!("{:#}", json!({"Version": "2012-10-17", "Statement": statements}))
 }
 
 /// The settings of a gateway.
@@ -261,7 +275,8 @@ pub enum StartError {
     /// The cluster rejects the gateway's key, or the key lacks a permission.
     #[error(
         "the gateway's access key cannot be used: {0}. Use the key of a user in the operator \
-         account that has the policy from `tidegate gateway policy`"
+         account that has the policy from `tidegate gateway policy`, with the same --domain and \
+         --audit-only options"
     )]
     Credentials(String),
     /// The upstream is unreachable or rejects the gateway's key.

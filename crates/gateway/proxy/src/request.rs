@@ -109,7 +109,8 @@ fn new_context(
         ..Record::default()
     };
     let (user_agent, referer) = (header(USER_AGENT), header(REFERER));
-    RequestContext { gateway, peer, user_agent, referer, record }
+    let (document, is_allowed, signed) = (String::new(), false, None);
+    RequestContext { gateway, peer, user_agent, referer, record, document, is_allowed, signed }
 }
 
 async fn route(
@@ -135,14 +136,14 @@ async fn route(
         Authentication::Anonymous if is_rpc(&head) => {
             Err(Error::new(ErrorKind::MissingAuthentication, "Missing Authentication Token"))
         }
-        Authentication::Anonymous => Box::pin(s3::handle(cx, &head, None, body)).await,
+        Authentication::Anonymous => Box::pin(s3::handle(cx, raw, &head, None, body)).await,
         Authentication::S3(signature) => {
             S3.clone_into(&mut cx.record.service);
-            Box::pin(s3::handle(cx, &head, Some(&signature), body)).await
+            Box::pin(s3::handle(cx, raw, &head, Some(&signature), body)).await
         }
         Authentication::NeedsBody(signature) => {
             cx.record.service = format!("{:.64}", signature.credential().service);
-            Box::pin(services::handle(cx, &head, signature, body)).await
+            Box::pin(services::handle(cx, raw, &head, signature, body)).await
         }
     }
 }

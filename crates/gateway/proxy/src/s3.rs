@@ -8,7 +8,8 @@ use http::{HeaderMap, HeaderValue, StatusCode, header::CONTENT_TYPE, request::Pa
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission,
     access_log::{Effect, Outcome as Logged},
-    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Preflight, StreamedCopy},
+    registry,
+    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Preflight, Request, StreamedCopy},
     signature::Signature,
 };
 use tidegate_net::connection::PeerIdentity;
@@ -27,9 +28,11 @@ use crate::{
 };
 pub(crate) use payload::Payload;
 
-/// Serves a request with a normalized head. `signature` is `None` if the client is anonymous.
+/// Serves a request. `parts` is the normalized form of the head `raw`, and `signature` is `None` if
+/// the client is anonymous.
 pub(crate) async fn handle(
     cx: &mut RequestContext,
+    raw: &Parts,
     parts: &Parts,
     signature: Option<&Signature>,
     body: &mut ClientBody,
@@ -45,13 +48,8 @@ pub(crate) async fn handle(
         head.check_anonymous()?;
     }
     let mut payload = Payload::new(&gateway, parts, signature, body)?;
-    let document = match head.body_kind() {
-        BodyKind::Stream => Bytes::new(),
-        BodyKind::Empty => payload.collect(0).await?,
-        BodyKind::Document { limit } => payload.collect(limit).await?,
-    };
     let expected_owners = expected_owners(&head);
-    let request = head.into_request(&document, PARTITION, now())?;
+    let request = read_request(cx, raw, head, &mut payload).await?;
     let permissions: Vec<_> = request.permissions().cloned().collect();
     let existence = request.existence_permission().cloned();
     let decisions = authorize::decide(cx, signature, &permissions, existence.as_ref()).await?;
@@ -62,6 +60,10 @@ pub(crate) async fn handle(
     let outcome = request.authorize(|permission| decisions.permits(permission));
     if !matches!(outcome, Outcome::Denied(_)) {
         check_owners(&gateway, &expected_owners).await?;
+        if cx.signed.is_some() {
+            // A node would reject the write, but only after the upstream had been changed.
+            registry::check_signature(signature, now())?;
+        }
     }
     let mut forward = match outcome {
         Outcome::Denied(permission) => return Err(denial(&decisions, &permission)),
@@ -103,6 +105,26 @@ pub(crate) async fn handle(
         Some(permission) => report_missing_key(cx, &decisions, &permission, result),
         None => result,
     }
+}
+
+/// Reads the request's document, if it has one, and keeps what a node needs to record a change.
+async fn read_request(
+    cx: &mut RequestContext,
+    raw: &Parts,
+    head: Head,
+    payload: &mut Payload<'_>,
+) -> Result<Request, Error> {
+    let (document, received) = match head.body_kind() {
+        BodyKind::Stream => (Bytes::new(), Bytes::new()),
+        BodyKind::Empty => payload.collect(0).await?,
+        BodyKind::Document { limit } => payload.collect(limit).await?,
+    };
+    if head.operation().changes_registry() {
+        cx.keep(raw, received);
+    }
+    let request = head.into_request(&document, PARTITION, now())?;
+    cx.document = request.configuration().unwrap_or_default();
+    Ok(request)
 }
 
 /// Returns each bucket for which the request names an expected owner, with that owner.

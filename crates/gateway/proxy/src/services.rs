@@ -9,10 +9,12 @@ use bytes::Bytes;
 use http::request::Parts;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
+    registry::check_signature,
     s3::Profile,
     services::{BODY_BYTES_MAX, ErrorFormat, Plan, Probe, Request, Step, placeholder_role},
     signature::{PendingSignature, Signature},
 };
+use tidegate_proto::gateway::v1::SignedRequest;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::{
@@ -34,11 +36,15 @@ struct Call<'a> {
     region: &'a str,
     /// The account of the request's resources.
     account: String,
+    /// The request as it was received and decided, if it can change the registry.
+    signed: Option<SignedRequest>,
 }
 
-/// Serves a request with a normalized head. The caller encodes an error in the service's format.
+/// Serves a request. `head` is the normalized form of `raw`. The caller encodes an error in the
+/// service's format.
 pub(crate) async fn handle(
     cx: &mut RequestContext,
+    raw: &Parts,
     head: &Parts,
     signature: PendingSignature,
     body: &mut ClientBody,
@@ -52,7 +58,7 @@ pub(crate) async fn handle(
         request.adapt_to_moto();
     }
     request.operation().clone_into(&mut cx.record.operation);
-    let call = Call {
+    let mut call = Call {
         gateway: &gateway,
         signer: &signer,
         request_id: cx.record.request_id.clone(),
@@ -60,6 +66,7 @@ pub(crate) async fn handle(
         service: &credential.service,
         region: &credential.region,
         account: request.account(&signer.account_id)?,
+        signed: None,
     };
     gateway.namespace.check(&call.account, call.region)?;
 
@@ -78,7 +85,12 @@ pub(crate) async fn handle(
             }
             Step::Ready(plan) => {
                 let _turn = call.wait_for_policy_changes(&plan).await;
+                if plan.policy_operations.iter().any(|operation| operation.action.writes()) {
+                    check_signature(Some(&signature), now())?;
+                    cx.keep(raw, body);
+                }
                 call.authorize(cx, &signature, &plan.permissions, format).await?;
+                call.signed = cx.signed.take();
                 call.create_placeholder_roles(&plan.permissions).await?;
                 return call.execute(*plan).await;
             }

@@ -2,10 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use http::{Uri, uri::Authority};
+use bytes::Bytes;
+use http::{Uri, request::Parts, uri::Authority};
 use tidegate_gateway_protocol::{Error, access_log::Record, condition_keys::ConditionKeys};
 use tidegate_net::connection::PeerIdentity;
-use tidegate_proto::resource::v1::Resource;
+use tidegate_proto::{
+    gateway::v1::{Header, SignedRequest},
+    resource::v1::Resource,
+};
 
 pub(crate) use crate::clock::now;
 use crate::{
@@ -76,4 +80,29 @@ pub(crate) struct RequestContext {
     /// asks for a decision, and [`decide`](crate::authorize::decide) adds the principal, the
     /// permissions and the outcome.
     pub(crate) record: Record,
+    /// The body of a change to a bucket's configuration, for the audit log.
+    pub(crate) document: String,
+    /// True once a node has allowed the request.
+    pub(crate) is_allowed: bool,
+    /// The request as it was received, if it can change the registry. Each decision updates it.
+    pub(crate) signed: Option<SignedRequest>,
+}
+
+impl RequestContext {
+    /// Keeps the request, which a node needs before it changes the registry. Call it before the
+    /// request is decided.
+    pub(crate) fn keep(&mut self, raw: &Parts, body: Bytes) {
+        let headers = raw.headers.iter().map(|(name, value)| Header {
+            name: name.to_string(),
+            value: Bytes::copy_from_slice(value.as_bytes()),
+        });
+        self.signed = Some(SignedRequest {
+            method: raw.method.to_string(),
+            target: raw.uri.to_string(),
+            headers: headers.collect(),
+            body,
+            domains: self.gateway.config.domains.clone(),
+            ..SignedRequest::default()
+        });
+    }
 }

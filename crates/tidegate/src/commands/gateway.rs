@@ -159,7 +159,14 @@ impl UpstreamArgs {
 #[derive(Debug, Subcommand)]
 enum GatewayCommand {
     /// Print the IAM policy that the gateway's own user needs
-    Policy,
+    Policy {
+        /// The gateway's --domain (repeatable)
+        #[arg(long, value_name = "HOST", value_delimiter = ',')]
+        domain: Vec<String>,
+        /// The gateway runs with --audit-only
+        #[arg(long)]
+        audit_only: bool,
+    },
     /// Assign buckets that already exist in the upstream to an account
     Adopt(Box<adopt::AdoptArgs>),
 }
@@ -167,8 +174,9 @@ enum GatewayCommand {
 /// Runs `tidegate gateway` or one of its subcommands.
 pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     match args.command {
-        Some(GatewayCommand::Policy) => {
-            output::print(&format!("{}\n", tidegate_gateway::required_policy()))?;
+        Some(GatewayCommand::Policy { ref domain, audit_only }) => {
+            let policy = tidegate_gateway::required_policy(domain, audit_only);
+            output::print(&format!("{policy}\n"))?;
             Ok(ExitCode::SUCCESS)
         }
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,

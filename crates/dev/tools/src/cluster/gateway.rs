@@ -88,7 +88,8 @@ impl DevGateways {
     /// Starts the gateways, and returns once all of them can decide requests.
     pub(super) async fn start(&mut self, nodes: &[Node]) -> Result<(), BoxError> {
         let first = nodes.first().ok_or("the cluster has no nodes")?;
-        let session = first.service_session(IDENTITY, &required_policy()).await?;
+        let policy = required_policy(&self.options.domains, self.options.audit_only);
+        let session = first.service_session(IDENTITY, &policy).await?;
         for node in nodes {
             // The directory has the resource registry. As on AWS, a new bucket is usable at once.
             node.exempt_directory_from_delay();

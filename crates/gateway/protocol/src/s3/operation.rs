@@ -208,6 +208,22 @@ impl Operation {
         self.definition().method.is_safe()
     }
 
+    /// Returns whether the operation can write to the resource registry.
+    pub fn changes_registry(self) -> bool {
+        self.handling() == Handling::ChangesOwnership || self.changes_only_registry()
+    }
+
+    /// Returns whether one write to the resource registry is the operation's whole effect.
+    pub fn changes_only_registry(self) -> bool {
+        matches!(
+            self,
+            Self::PutBucketPolicy
+                | Self::DeleteBucketPolicy
+                | Self::PutPublicAccessBlock
+                | Self::DeletePublicAccessBlock
+        )
+    }
+
     /// Returns the component that executes the operation.
     pub fn handling(self) -> Handling {
         match self {

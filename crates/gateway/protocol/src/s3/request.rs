@@ -7,7 +7,7 @@ use super::{
     document::Document,
     forward::{Forward, UploadCheck},
     head::Head,
-    operation::Handling,
+    operation::{Handling, Operation, Target},
     permissions::Mapper,
     xml::Element,
 };
@@ -70,6 +70,15 @@ impl Request {
     /// Returns the permissions that the request needs to succeed completely. There is at least one.
     pub fn permissions(&self) -> impl Iterator<Item = &Permission> {
         self.required.iter().chain(self.per_object.iter().flatten())
+    }
+
+    /// Returns the XML body of a request that changes a bucket's configuration, without padding.
+    pub fn configuration(&self) -> Option<String> {
+        let operation = self.head.operation;
+        let is_for_bucket = operation.definition().target == Target::Bucket
+            && operation != Operation::DeleteObjects;
+        let root = self.document.root().filter(|_| is_for_bucket)?;
+        Some(String::from_utf8_lossy(&root.to_document()).into_owned())
     }
 
     /// Returns the optional `s3:ListBucket` permission. Without it, a missing object is reported as

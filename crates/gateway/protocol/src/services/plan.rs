@@ -103,6 +103,24 @@ impl<'a> Lookup<'a> {
         self.found.push((self.subject, found));
         step(self.request, self.scope, self.found)
     }
+
+    /// Continues without an upstream, as if the secret in the request had the ARN `arn`.
+    ///
+    /// # Errors
+    /// The look-up is not for a secret, or the request's name or partial ARN does not fit `arn`.
+    pub(crate) fn assume_secret(mut self, arn: &str) -> Result<Step<'a>, Error> {
+        let stem = arn.rsplit_once('-').filter(|(_, suffix)| suffix.len() == 6);
+        let stem = stem.map_or(arn, |(stem, _)| stem);
+        let is_spelling = |id: &str| {
+            let name_of = |arn: &str| arn.split_once(":secret:").is_some_and(|(_, n)| n == id);
+            [arn, stem].into_iter().any(|known| known == id || name_of(known))
+        };
+        if !matches!(&self.subject, Subject::Secret(id) if is_spelling(id)) {
+            return Err(unmapped("the request names another resource"));
+        }
+        self.found.push((self.subject, Ok([(String::new(), arn.to_owned())].into())));
+        step(self.request, self.scope, self.found)
+    }
 }
 
 fn step(

@@ -46,6 +46,13 @@ pub enum PolicyAction {
     DeleteResource,
 }
 
+impl PolicyAction {
+    /// Returns whether the action can write to the registry.
+    pub fn writes(&self) -> bool {
+        !matches!(self, Self::Get | Self::GetAttributes | Self::ScheduleDeletion)
+    }
+}
+
 impl PolicyOperation {
     /// Returns the registry record whose policy the operation can replace or edit.
     pub fn edited_record(&self) -> Option<&str> {

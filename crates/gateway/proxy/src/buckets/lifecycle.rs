@@ -18,7 +18,7 @@ use crate::{
     config::PARTITION,
     moto,
     namespace::Namespace,
-    state::Gateway,
+    state::RequestContext,
 };
 
 /// Maximum number of times that `CreateBucket` starts, if other requests keep changing its claim.
@@ -28,26 +28,27 @@ const CREATE_ATTEMPTS_MAX: usize = 4;
 type Attempt = Result<Option<Response<Bytes>>, Error>;
 
 pub(super) async fn create(
-    gateway: &Gateway,
+    cx: &RequestContext,
     forward: &Forward,
     signer: &Signer,
     region: &str,
 ) -> Result<Response<Bytes>, Error> {
+    let gateway = &*cx.gateway;
     let request = ClaimResourceRequest {
         arn: bucket_arn(forward.head()),
         account_id: signer.account_id.clone(),
-        on_behalf_of: signer.arn.clone(),
+        signed_request: cx.signed.clone(),
         request_id: String::new(),
     };
     for _ in 0..CREATE_ATTEMPTS_MAX {
         let response = match gateway.nodes.write(request.clone()).await {
             Ok(claimed) => {
                 let resource = claimed.resource.ok_or_else(invalid_response)?;
-                finish(&Claim::new(gateway, &resource, Some(signer)), forward, region).await?
+                finish(&Claim::new(cx, &resource, Some(signer)), forward, region).await?
             }
             Err(error) => match error.kind() {
                 ErrorReason::UnmodifiableEntity => {
-                    create_again(gateway, &request.arn, signer, region).await?
+                    create_again(cx, forward, signer, region).await?
                 }
                 ErrorReason::EntityAlreadyExists => {
                     match reservation::release_now(gateway, &request.arn, signer).await? {
@@ -125,17 +126,23 @@ async fn route(claim: &Claim<'_>, request: Request<Bytes>) -> Result<Request<Byt
 }
 
 /// Handles a name that is already active in the caller's account. If the upstream has lost the
-/// bucket, the old registration is dropped together with its policy.
-async fn create_again(gateway: &Gateway, arn: &str, signer: &Signer, region: &str) -> Attempt {
-    let resource = gateway.nodes.resource(arn, true).await?;
+/// bucket, it is created again and keeps its policy: only `DeleteBucket` can release a bucket.
+async fn create_again(
+    cx: &RequestContext,
+    forward: &Forward,
+    signer: &Signer,
+    region: &str,
+) -> Attempt {
+    let resource = cx.gateway.nodes.resource(&bucket_arn(forward.head()), true).await?;
     let resource = resource.filter(|r| is_active(r) && r.account_id == signer.account_id);
     let Some(resource) = resource else { return Ok(None) };
-    let claim = Claim::new(gateway, &resource, Some(signer));
+    let claim = Claim::new(cx, &resource, Some(signer));
     if claim.exists().await? {
         return bucket::created_again(claim.bucket(), region).map(Some);
     }
-    claim.release().await?;
-    Ok(None)
+    // A `DeleteBucket` request may be about to release the claim.
+    let Some(renewed) = claim.renew().await? else { return Ok(None) };
+    finish(&Claim::new(cx, &renewed, Some(signer)), forward, region).await
 }
 
 /// Deletes a bucket in any state. The claim is given up only when the upstream no longer has it.

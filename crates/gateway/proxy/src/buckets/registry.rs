@@ -6,10 +6,15 @@ use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::{Error, s3::bucket};
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason},
+    gateway::v1::SignedRequest,
     resource::v1::{self as pb, Resource},
 };
 
-use crate::{authorize::Signer, nodes::Nodes, state::Gateway};
+use crate::{
+    authorize::Signer,
+    nodes::Nodes,
+    state::{Gateway, RequestContext},
+};
 
 /// The number of registrations that one call reads.
 const PAGE_SIZE: u32 = 500;
@@ -67,6 +72,8 @@ pub(super) struct Claim<'a> {
     pub(super) resource: &'a Resource,
     /// `None` if the client is anonymous.
     pub(super) signer: Option<&'a Signer>,
+    /// The client's request, which a node needs for each change.
+    pub(super) signed: Option<&'a SignedRequest>,
 }
 
 /// Builds a request that presents a [`Claim`], with any further fields.
@@ -76,7 +83,7 @@ macro_rules! claim_request {
             arn: $claim.resource.arn.clone(),
             account_id: $claim.resource.account_id.clone(),
             claim_id: $claim.resource.claim_id.clone(),
-            on_behalf_of: $claim.principal().to_owned(),
+            signed_request: $claim.signed.cloned(),
             request_id: String::new(),
             $($fields)*
         }
@@ -86,11 +93,11 @@ pub(super) use claim_request;
 
 impl<'a> Claim<'a> {
     pub(super) fn new(
-        gateway: &'a Gateway,
+        cx: &'a RequestContext,
         resource: &'a Resource,
         signer: Option<&'a Signer>,
     ) -> Self {
-        Self { gateway, resource, signer }
+        Self { gateway: &cx.gateway, resource, signer, signed: cx.signed.as_ref() }
     }
 
     pub(super) fn bucket(&self) -> &str {
@@ -120,7 +127,13 @@ impl<'a> Claim<'a> {
 
     /// Moves the claim to `CREATING`. Returns false if it has been released.
     pub(super) async fn confirm(&self) -> Result<bool, Error> {
-        self.transition(claim_request!(self, ConfirmResourceClaimRequest {})).await
+        self.transition(claim_request!(self, ConfirmResourceClaimRequest { renew: false })).await
+    }
+
+    /// Gives an active claim a new ID. Returns `None` if it has been released.
+    pub(super) async fn renew(&self) -> Result<Option<Resource>, Error> {
+        let request = claim_request!(self, ConfirmResourceClaimRequest { renew: true });
+        Ok(self.write(request).await?.and_then(|response| response.resource))
     }
 
     /// Moves the claim to `ACTIVE`. Returns false if it has been released.
@@ -153,12 +166,16 @@ impl<'a> Claim<'a> {
     }
 
     async fn transition(&self, request: impl Operation) -> Result<bool, Error> {
+        Ok(self.write(request).await?.is_some())
+    }
+
+    /// Returns `None` if another request has changed the claim.
+    async fn write<O: Operation>(&self, request: O) -> Result<Option<O::Response>, Error> {
         let nodes = &self.gateway.nodes;
-        let Err(error) = nodes.write(request).await else { return Ok(true) };
-        match error.kind() {
-            ErrorReason::NoSuchEntity | ErrorReason::ConcurrentModification => Ok(false),
+        nodes.write(request).await.map(Some).or_else(|error| match error.kind() {
+            ErrorReason::NoSuchEntity | ErrorReason::ConcurrentModification => Ok(None),
             _ => Err(nodes.unavailable(&error)),
-        }
+        })
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) fn release_later(gateway: &Arc<Gateway>, account: &str, arn: &str) {
     let lock = format!("deleted bucket {account}");
     tokio::spawn(async move {
         // After a failure, the name stays reserved until a `CreateBucket` request needs it.
-        let attempt = release(&gateway, &arn, None, BACKGROUND_WAIT);
+        let attempt = release(&gateway, &arn, BACKGROUND_WAIT);
         gateway.locks.run(&lock, BACKGROUND_WAIT, attempt).await;
     });
 }
@@ -48,7 +48,7 @@ pub(super) async fn release_now(
     signer: &Signer,
 ) -> Result<Name, Error> {
     let lock = format!("reserved name {}", signer.account_id);
-    let attempt = release(gateway, arn, Some(signer), CREATE_WAIT);
+    let attempt = release(gateway, arn, CREATE_WAIT);
     gateway.locks.run(&lock, CREATE_WAIT, attempt).await.ok_or_else(bucket::conflict)?
 }
 
@@ -61,12 +61,7 @@ pub(super) async fn make_room(gateway: &Gateway, signer: &Signer) -> Result<bool
     Ok(release_now(gateway, &s3_arn(name), signer).await? == Name::Released)
 }
 
-async fn release(
-    gateway: &Gateway,
-    arn: &str,
-    signer: Option<&Signer>,
-    wait: Duration,
-) -> Result<Name, Error> {
+async fn release(gateway: &Gateway, arn: &str, wait: Duration) -> Result<Name, Error> {
     let nodes = &gateway.nodes;
     let consistency = Some(Consistency { mode: Some(Mode::Strong(true)) });
     let found = match nodes.read(&GetResourceRequest { arn: arn.to_owned(), consistency }).await {
@@ -79,8 +74,6 @@ async fn release(
     if token.is_empty() || !nodes.has_propagated(&token, wait).await {
         return Ok(Name::Reserved);
     }
-    // The former owner's audit log must not name a principal of another account.
-    let signer = signer.filter(|signer| signer.account_id == resource.account_id);
-    Claim::new(gateway, &resource, signer).release_propagated().await?;
+    Claim { gateway, resource: &resource, signer: None, signed: None }.release_propagated().await?;
     Ok(Name::Released)
 }

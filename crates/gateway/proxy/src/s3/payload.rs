@@ -47,9 +47,11 @@ impl<'a> Payload<'a> {
         Ok(Self { gateway, signature, body, decoder, input: Bytes::new() })
     }
 
-    /// Returns the decoded and verified body, which may have at most `limit` bytes.
-    pub(crate) async fn collect(&mut self, limit: usize) -> Result<Bytes, Error> {
-        self.input = self.body.read_all(limit + FRAMING_BYTES).await?;
+    /// Returns the decoded and verified body, which may have at most `limit` bytes, and the body as
+    /// it was received.
+    pub(crate) async fn collect(&mut self, limit: usize) -> Result<(Bytes, Bytes), Error> {
+        let received = self.body.read_all(limit + FRAMING_BYTES).await?;
+        self.input = received.clone();
         let mut decoded = BytesMut::new();
         loop {
             match self.next().await? {
@@ -58,7 +60,7 @@ impl<'a> Payload<'a> {
                     return Err(Error::new(ErrorKind::TooLarge, message));
                 }
                 Step::Data(data) => decoded.extend_from_slice(&data),
-                Step::Done(_) => return Ok(decoded.freeze()),
+                Step::Done(_) => return Ok((decoded.freeze(), received)),
                 _ => {}
             }
         }

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{authorize, config::REQUIRED_ACTIONS, state::Gateway};
+use crate::{authorize, config::required_permissions, state::Gateway};
 
 const STARTUP_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,10 +88,15 @@ fn is_rejection(error: &CallError) -> bool {
 async fn missing_actions(gateway: &Gateway) -> Result<Vec<&'static str>, CallError> {
     probe(gateway).await?;
     let mut missing = Vec::new();
-    for action in REQUIRED_ACTIONS {
+    let required = required_permissions(&gateway.config.domains, gateway.config.audit_only);
+    let mut permissions = Vec::new();
+    for (actions, resource) in &required {
+        permissions.extend(actions.iter().map(|action| (*action, resource.clone())));
+    }
+    for (action, resource) in permissions {
         let request = Some(AuthorizationRequest {
             action: action.to_owned(),
-            resource: "*".to_owned(),
+            resource,
             ..AuthorizationRequest::default()
         });
         let request = AuthorizeRequest { request, ..AuthorizeRequest::default() };

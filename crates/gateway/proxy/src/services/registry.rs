@@ -28,12 +28,12 @@ impl Entry<'_> {
 
 /// Builds a request that changes a registration.
 macro_rules! change {
-    ($message:ident, $call:expr, $found:expr $(, $field:ident: $value:expr)*) => {
+    ($message:ident, $signed:expr, $found:expr $(, $field:ident: $value:expr)*) => {
         pb::$message {
             arn: $found.arn.clone(),
             account_id: $found.account_id.clone(),
             claim_id: $found.claim_id.clone(),
-            on_behalf_of: $call.signer.arn.clone(),
+            signed_request: $signed,
             $($field: $value,)*
             request_id: String::new(),
         }
@@ -67,7 +67,7 @@ impl Call<'_> {
         let Some(policy) = policy else {
             if let Some(found) = entry.registration.take() {
                 let request = change!(
-                    ReleaseResourceRequest, self, found,
+                    ReleaseResourceRequest, self.signed.clone(), found,
                     only_if_pending: false, keep_reserved: false
                 );
                 nodes.write(request).await.map_err(|error| self.write_failed(&error))?;
@@ -79,7 +79,8 @@ impl Call<'_> {
             None => self.claim(entry.arn).await?,
         };
         self.activate(&found).await?;
-        let request = change!(PutResourcePolicyRequest, self, found, policy: policy.clone());
+        let request =
+            change!(PutResourcePolicyRequest, self.signed.clone(), found, policy: policy.clone());
         nodes.write(request).await.map_err(|error| self.write_failed(&error))?;
         entry.registration = Some(pb::Resource { policy, state: "ACTIVE".to_owned(), ..found });
         Ok(())
@@ -109,7 +110,7 @@ impl Call<'_> {
         let request = pb::ClaimResourceRequest {
             arn: arn.to_owned(),
             account_id: self.account.clone(),
-            on_behalf_of: self.signer.arn.clone(),
+            signed_request: self.signed.clone(),
             request_id: String::new(),
         };
         let response = self.gateway.nodes.write(request).await;
@@ -119,8 +120,9 @@ impl Call<'_> {
     async fn activate(&self, found: &pb::Resource) -> Result<(), Error> {
         let (nodes, failed) = (&self.gateway.nodes, |error| self.write_failed(&error));
         if found.state != "ACTIVE" {
-            nodes.write(change!(ConfirmResourceClaimRequest, self, found)).await.map_err(failed)?;
-            nodes.write(change!(ActivateResourceRequest, self, found)).await.map_err(failed)?;
+            let confirm = change!(ConfirmResourceClaimRequest, None, found, renew: false);
+            nodes.write(confirm).await.map_err(failed)?;
+            nodes.write(change!(ActivateResourceRequest, None, found)).await.map_err(failed)?;
         }
         Ok(())
     }

@@ -85,6 +85,51 @@ pub struct ClientRequest {
     /// True if the gateway forwards a signed request that only a policy denies.
     #[prost(bool, tag = "7")]
     pub audit_only: bool,
+    /// The XML body of a request that changes a bucket's configuration.
+    #[prost(string, tag = "8")]
+    pub document: ::prost::alloc::string::String,
+    /// True if an earlier call has allowed this request, and so has recorded it if it changes a
+    /// resource's configuration.
+    #[prost(bool, tag = "9")]
+    pub already_allowed: bool,
+}
+/// A header of an HTTP request.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Header {
+    /// The name, in lowercase.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The value.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// A client's request as the gateway received it. It entitles the gateway to make the changes to the
+/// resource registry that the request asks for, for up to 15 minutes after it was signed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignedRequest {
+    /// The HTTP method.
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// The request target: the path and query, or an absolute URI.
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    /// All headers.
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// The body, still in any `aws-chunked` encoding.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub body: ::prost::bytes::Bytes,
+    /// The host names whose subdomains are buckets. Unless the caller has `tidegate:ServeDomain` on
+    /// `*`, the node uses the domains in the caller's policies instead.
+    #[prost(string, repeated, tag = "5")]
+    pub domains: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The client's connection and request ID.
+    #[prost(message, optional, tag = "6")]
+    pub client_request: ::core::option::Option<ClientRequest>,
+    /// The permissions that were decided for the request. The node derives them again, and takes from
+    /// here only the condition keys that the request does not determine, such as the resource's tags.
+    #[prost(message, repeated, tag = "7")]
+    pub permissions: ::prost::alloc::vec::Vec<Permission>,
 }
 /// Request message for `AuthorizeSignedRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]

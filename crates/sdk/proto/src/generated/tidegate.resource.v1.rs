@@ -45,7 +45,7 @@ pub struct PublicAccessBlock {
     pub restrict_public_buckets: bool,
 }
 /// Request message for `ClaimResource`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimResourceRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -53,9 +53,9 @@ pub struct ClaimResourceRequest {
     /// The 12-digit ID of the owner, whose audit log also gets the event.
     #[prost(string, tag = "2")]
     pub account_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "3")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "3")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
@@ -71,7 +71,7 @@ pub struct ClaimResourceResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `ConfirmResourceClaim`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmResourceClaimRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -83,12 +83,16 @@ pub struct ConfirmResourceClaimRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
+    /// Give an active resource a new claim ID instead, before it is created again in an upstream that
+    /// has lost it. A release that is still on its way then has no effect.
+    #[prost(bool, tag = "6")]
+    pub renew: bool,
 }
 /// Response message for `ConfirmResourceClaim`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -101,7 +105,7 @@ pub struct ConfirmResourceClaimResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `ActivateResource`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivateResourceRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -113,9 +117,9 @@ pub struct ActivateResourceRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
@@ -131,7 +135,7 @@ pub struct ActivateResourceResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `ReleaseResource`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReleaseResourceRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -143,9 +147,9 @@ pub struct ReleaseResourceRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
@@ -173,11 +177,8 @@ pub struct AdoptResourceRequest {
     /// The 12-digit ID of the owner, whose audit log also gets the event.
     #[prost(string, tag = "2")]
     pub account_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "3")]
-    pub on_behalf_of: ::prost::alloc::string::String,
     /// Idempotency key. Retries with the same key take effect only once.
-    #[prost(string, tag = "4")]
+    #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
 }
 /// Response message for `AdoptResource`.
@@ -191,7 +192,7 @@ pub struct AdoptResourceResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `PutResourcePolicy`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutResourcePolicyRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -203,9 +204,9 @@ pub struct PutResourcePolicyRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
@@ -224,7 +225,7 @@ pub struct PutResourcePolicyResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `DeleteResourcePolicy`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteResourcePolicyRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -236,9 +237,9 @@ pub struct DeleteResourcePolicyRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
@@ -254,7 +255,7 @@ pub struct DeleteResourcePolicyResponse {
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
 /// Request message for `PutPublicAccessBlock`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutPublicAccessBlockRequest {
     /// ARN of the resource, such as `arn:aws:s3:::photos`.
     #[prost(string, tag = "1")]
@@ -266,9 +267,9 @@ pub struct PutPublicAccessBlockRequest {
     /// fails with `NO_SUCH_ENTITY`.
     #[prost(string, tag = "3")]
     pub claim_id: ::prost::alloc::string::String,
-    /// ARN of the principal whose request caused this call. Optional, and used only for the audit log.
-    #[prost(string, tag = "4")]
-    pub on_behalf_of: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
@@ -357,6 +358,12 @@ pub mod resource_service_client {
     /// Manages the registry of S3 buckets, SQS queues, SNS topics, DynamoDB tables, Lambda functions,
     /// KMS keys, Secrets Manager secrets and SSM parameters. Each method requires the `tidegate:` action
     /// with the same name. Only principals of the operator account can write.
+    ///
+    /// A gateway presents its client's `signed_request` with each write. The write fails with
+    /// `ACCESS_DENIED` unless that request asks for this change to this resource, and its signer is
+    /// allowed to make it. The audit record then names the signer. A write without a request also needs
+    /// `tidegate:BypassClientSignature`, unless it removes a `DELETED` claim with `only_if_pending`, or
+    /// confirms or activates the claim of a resource other than a bucket.
     #[derive(Debug, Clone)]
     pub struct ResourceServiceClient<T> {
         inner: tonic::client::Grpc<T>,

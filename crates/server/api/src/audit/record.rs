@@ -4,6 +4,8 @@
 //! [`Context`](crate::Context). A record that is dropped unfinished, because the client
 //! disconnected, is written as `RequestCanceled`.
 
+mod delegated;
+
 use core::fmt::Display;
 use std::sync::Arc;
 
@@ -83,6 +85,8 @@ struct Draft {
     is_exempt: bool,
     /// See [`AuditRecord::also_record_as`].
     second_operation: Option<Operation>,
+    /// See [`AuditRecord::attribute_to_client`].
+    is_delegated: bool,
 }
 
 /// The budget that an event counts against.
@@ -359,6 +363,9 @@ impl AuditRecord {
 
     /// Derives the checks, resources, other account and alarm facts from what is known so far.
     fn describe(&self, draft: &mut Draft, succeeds: bool) {
+        if draft.is_delegated {
+            return;
+        }
         let (event, operation) = (&mut draft.event, self.operation());
         for check in self.checks.take() {
             facts::add_check(event, &check);

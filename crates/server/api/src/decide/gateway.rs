@@ -4,6 +4,7 @@
 //! never to the gateway's. See `docs/adr/0029-verify-gateway-signatures-on-nodes.md`.
 
 mod audit;
+mod changes;
 
 use std::{
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
@@ -47,6 +48,7 @@ pub(crate) struct Permission {
 
 /// The client's request, as the gateway describes it.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct ClientRequest {
     pub(crate) operation: String,
     /// An IP address in canonical form; empty if unknown.
@@ -61,6 +63,10 @@ pub(crate) struct ClientRequest {
     pub(crate) is_audit_only: bool,
     /// True if the gateway repeats the call when a decision lacks condition keys.
     pub(crate) is_provisional: bool,
+    /// The XML body of a change to a bucket's configuration.
+    pub(crate) document: String,
+    /// True if an earlier call has allowed the request.
+    pub(crate) is_already_allowed: bool,
 }
 
 /// The reason that a client gets no decisions.
@@ -175,16 +181,8 @@ impl Client {
     ) -> Result<(Vec<Result<GatewayDecision, ServiceError>>, ConsistencyMetadata), ServiceError>
     {
         let api = cx.api()?;
-        let keys = Arc::new(origin.condition_keys(api));
-        let mut batch = Batch { client: self, keys, requests, results: Vec::new() };
-        let limit = WorkLimit::new(INLINE_STEPS);
-        batch.evaluate(api, limit.budget());
-        if limit.budget().is_exhausted() {
-            batch = Box::pin(batch.evaluate_in_queue(api)).await?;
-        } else if limit.spent() > YIELD_STEPS {
-            tokio::task::yield_now().await;
-        }
-        let Batch { client: Self { signer, view, .. }, requests, results, .. } = batch;
+        let batch = self.evaluate(api, origin, requests).await?;
+        let Batch { client: Self { signer, view, .. }, requests, mut results, .. } = batch;
         let groups = signer
             .as_ref()
             .map_or_else(|| vec![GroupId::DIRECTORY], |signer| view.groups_of(signer.account));
@@ -207,8 +205,31 @@ impl Client {
                 api.usage.accesses.record_in(principal, action, Some(region), now);
             }
         }
-        Recorder { api, gateway, signer, origin, metadata: &metadata }.record(&requests, &results);
+        let recorder = Recorder { api, gateway, signer, origin, metadata: &metadata };
+        match recorder.change_event(&requests, &results) {
+            Some(event) => Box::pin(recorder.record_change(event, &mut results)).await?,
+            None => recorder.record(&requests, &results),
+        }
         Ok((results, metadata))
+    }
+
+    /// Evaluates `requests`, in the client's queue if they are expensive.
+    async fn evaluate(
+        self,
+        api: &Arc<Api>,
+        origin: &ClientRequest,
+        requests: Vec<Permission>,
+    ) -> Result<Batch, ServiceError> {
+        let keys = Arc::new(origin.condition_keys(api));
+        let mut batch = Batch { client: self, keys, requests, results: Vec::new() };
+        let limit = WorkLimit::new(INLINE_STEPS);
+        batch.evaluate(api, limit.budget());
+        if limit.budget().is_exhausted() {
+            batch = Box::pin(batch.evaluate_in_queue(api)).await?;
+        } else if limit.spent() > YIELD_STEPS {
+            tokio::task::yield_now().await;
+        }
+        Ok(batch)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The gRPC gateway service: converts between protobuf and [`crate::decide`].
 
+pub(super) mod signed_request;
+
 use std::{net::IpAddr, sync::Arc};
 
 use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
@@ -150,6 +152,8 @@ fn to_client_request(request: pb::ClientRequest, region: &str) -> Result<ClientR
         region: region.to_owned(),
         is_audit_only: request.audit_only,
         is_provisional: false,
+        document: request.document,
+        is_already_allowed: request.already_allowed,
     })
 }
 

@@ -1,7 +1,8 @@
 //! The registry of resources behind a gateway. Only the operator's account can change it, and every
 //! account can read its own entries.
 
-use tidegate_base::{AccountId, Arn, UnixMillis};
+use tidegate_base::{AccountId, UnixMillis};
+use tidegate_gateway_protocol::registry::Change;
 use tidegate_model::{
     Command, RegisteredResource, Rejection, Reply, check_resource_policy,
     registered_resource::{
@@ -11,15 +12,21 @@ use tidegate_model::{
 };
 use tidegate_policy::{PolicyKind, aws};
 use tidegate_policy_analysis::checks::{self, CheckError, CheckResult};
-use tidegate_proto::{common::v1::ResponseMetadata, resource::v1 as pb};
+use tidegate_proto::{
+    common::v1::ResponseMetadata, gateway::v1::SignedRequest, resource::v1 as pb,
+};
 use tidegate_replica::GroupId;
-use tidegate_service::is_operator;
+use tidegate_service::{check, is_operator};
 
-use super::{admin::accounts::parse_account_id, wire};
-use crate::{context::Context, error::ApiError, operation::Queue};
+use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
+use crate::{
+    context::{ClusterContext, Context},
+    error::ApiError,
+    operation::Queue,
+};
 
-/// Maximum length of `on_behalf_of`, in bytes.
-const PRINCIPAL_BYTES_MAX: usize = 2_048;
+/// The action that lets an operator write without a client's request.
+const BYPASS: &str = "tidegate:BypassClientSignature";
 /// Maximum length of a claim ID in a request, in bytes.
 const CLAIM_ID_BYTES_MAX: usize = 64;
 
@@ -41,30 +48,87 @@ fn charge(cx: &Context, owner: Option<AccountId>) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Returns true if a change needs no client, because it cannot affect anyone's access. `claim` is
+/// the registration with the presented claim ID.
+fn is_cleanup(arn: &ResourceArn<'_>, claim: Option<&Registration>, change: Change<'_>) -> bool {
+    match change {
+        // The command rejects a claim that is missing or not pending.
+        Change::ReleasePending => {
+            claim.is_none_or(|found| found.is_deleted || found.state() != ClaimState::Pending)
+        }
+        // The owner is in the ARN, and an unfinished claim has no policy.
+        Change::Advance => !arn.is_bucket(),
+        _ => false,
+    }
+}
+
+/// The fields that the requests of all writes have.
+struct Target<'a> {
+    arn: &'a str,
+    account_id: &'a str,
+    /// `None` for a new claim.
+    claim_id: Option<&'a str>,
+    signed: Option<SignedRequest>,
+}
+
+/// Takes the [`Target`] from a request that presents a claim.
+macro_rules! target {
+    ($request:ident) => {
+        Target {
+            arn: &$request.arn,
+            account_id: &$request.account_id,
+            claim_id: Some(&$request.claim_id),
+            signed: $request.signed_request,
+        }
+    };
+}
+
 /// A write that the caller is allowed to make, according to the local view.
 struct Write<'a> {
-    cx: &'a Context,
+    cx: &'a ClusterContext,
     arn: ResourceArn<'a>,
     owner: AccountId,
+    /// True if the caller needs [`BYPASS`].
+    is_bypass: bool,
 }
 
 impl<'a> Write<'a> {
     /// Authorizes the operation's action on the owner's account, and validates the common fields.
-    fn new(
-        cx: &'a Context,
-        arn: &'a str,
-        account_id: &str,
-        on_behalf_of: &str,
-    ) -> Result<Self, ApiError> {
+    fn new(cx: &'a ClusterContext, arn: &'a str, account_id: &str) -> Result<Self, ApiError> {
         let owner = parse_account_id(account_id)?;
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
         charge(cx, Some(owner))?;
-        let is_arn =
-            || on_behalf_of.len() <= PRINCIPAL_BYTES_MAX && Arn::parse(on_behalf_of).is_ok();
-        if !on_behalf_of.is_empty() && !is_arn() {
-            return Err(ApiError::invalid("on_behalf_of must be an ARN"));
+        Ok(Self { cx, arn: ResourceArn::parse(arn)?, owner, is_bypass: false })
+    }
+
+    /// Like [`Self::new`], and requires that a client asked for `change`, that it needs no client,
+    /// or that the caller has [`BYPASS`].
+    async fn justified(
+        cx: &'a ClusterContext,
+        target: Target<'a>,
+        change: Change<'_>,
+    ) -> Result<Self, ApiError> {
+        let mut write = Self::new(cx, target.arn, target.account_id)?;
+        let (arn, owner) = (target.arn, write.owner);
+        if target.signed.is_some() && !cx.is_voter(GroupId::DIRECTORY) {
+            return Err(cx.forward_to(GroupId::DIRECTORY).into());
         }
-        Ok(Self { cx, arn: ResourceArn::parse(arn)?, owner })
+        let view = cx.strong_view(&[GroupId::DIRECTORY]).await?;
+        let current = view.directory.registered_resource(arn).map(RegisteredResource::record);
+        let claim = current.filter(|found| {
+            found.owner == owner.as_u64() && target.claim_id == Some(found.claim_id.as_str())
+        });
+        if let Some(signed) = target.signed {
+            if target.claim_id.is_some() && claim.is_none() {
+                return Err(wire::no_such("claim of the resource", arn));
+            }
+            let client = signed_request::verify(cx, signed, (arn, owner), current, change);
+            charge(cx, Some(Box::pin(client).await?.account))?;
+        } else if !is_cleanup(&write.arn, claim, change) {
+            cx.authorize(BYPASS, &cx.account_arn(owner))?;
+            write.is_bypass = true;
+        }
+        Ok(write)
     }
 
     /// Authorizes again after a strong read, and commits the change.
@@ -73,11 +137,14 @@ impl<'a> Write<'a> {
         claim_id: String,
         change: RegistrationChange,
     ) -> Result<(Option<pb::Resource>, Option<ResponseMetadata>), ApiError> {
-        let Self { cx, arn, owner } = self;
+        let Self { cx, arn, owner, is_bypass } = self;
         if !(1..=CLAIM_ID_BYTES_MAX).contains(&claim_id.len()) {
             return Err(ApiError::invalid("claim_id must be the ID of the resource's claim"));
         }
         let caller = cx.confirm(&cx.operation().action(), &cx.account_arn(owner)).await?;
+        if is_bypass {
+            check(&caller, BYPASS, &cx.account_arn(owner))?;
+        }
         let command = Command::ChangeRegistration(ChangeRegistration {
             arn: arn.as_str().to_owned(),
             owner: owner.as_u64(),
@@ -94,50 +161,61 @@ impl<'a> Write<'a> {
 }
 
 pub(crate) async fn claim(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ClaimResourceRequest,
 ) -> Result<pb::ClaimResourceResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let (arn, account_id) = (&*request.arn, &*request.account_id);
+    let target = Target { arn, account_id, claim_id: None, signed: request.signed_request };
+    let write = Write::justified(cx, target, Change::Claim).await?;
     let (resource, metadata) =
         write.commit(hex::encode(cx.random_id()), RegistrationChange::Claim(false)).await?;
     Ok(pb::ClaimResourceResponse { resource, metadata })
 }
 
 pub(crate) async fn adopt(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::AdoptResourceRequest,
 ) -> Result<pb::AdoptResourceResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let write = Write::new(cx, &request.arn, &request.account_id)?;
     let (resource, metadata) =
         write.commit(hex::encode(cx.random_id()), RegistrationChange::Claim(true)).await?;
     Ok(pb::AdoptResourceResponse { resource, metadata })
 }
 
 pub(crate) async fn confirm_claim(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ConfirmResourceClaimRequest,
 ) -> Result<pb::ConfirmResourceClaimResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
-    let (resource, metadata) =
-        write.commit(request.claim_id, RegistrationChange::Confirm(true)).await?;
+    let (asked, change) = if request.renew {
+        (Change::Claim, RegistrationChange::Renew(hex::encode(cx.random_id())))
+    } else {
+        (Change::Advance, RegistrationChange::Confirm(true))
+    };
+    let write = Write::justified(cx, target!(request), asked).await?;
+    let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::ConfirmResourceClaimResponse { resource, metadata })
 }
 
 pub(crate) async fn activate(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ActivateResourceRequest,
 ) -> Result<pb::ActivateResourceResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let write = Write::justified(cx, target!(request), Change::Advance).await?;
     let (resource, metadata) =
-        write.commit(request.claim_id, RegistrationChange::Activate(true)).await?;
+        write.commit(request.claim_id.clone(), RegistrationChange::Activate(true)).await?;
     Ok(pb::ActivateResourceResponse { resource, metadata })
 }
 
 pub(crate) async fn release(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::ReleaseResourceRequest,
 ) -> Result<pb::ReleaseResourceResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let asked = match (request.keep_reserved, request.only_if_pending) {
+        (true, _) => Change::MarkDeleted,
+        (false, true) => Change::ReleasePending,
+        (false, false) => Change::Release,
+    };
+    let write = Write::justified(cx, target!(request), asked).await?;
     let change = match (request.keep_reserved, request.only_if_pending) {
         (false, only_if_pending) => RegistrationChange::Release(only_if_pending),
         (true, false) => RegistrationChange::MarkDeleted(hex::encode(cx.random_id())),
@@ -145,15 +223,16 @@ pub(crate) async fn release(
             return Err(ApiError::invalid("keep_reserved cannot be combined with only_if_pending"));
         }
     };
-    let (_, metadata) = write.commit(request.claim_id, change).await?;
+    let (_, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::ReleaseResourceResponse { metadata })
 }
 
 pub(crate) async fn put_policy(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::PutResourcePolicyRequest,
 ) -> Result<pb::PutResourcePolicyResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let write =
+        Write::justified(cx, target!(request), Change::Policy(Some(&request.policy))).await?;
     let document = request.policy;
     check_resource_policy(&write.arn, &document)?;
     aws::check(&document, PolicyKind::Resource).map_err(|error| Rejection::malformed(&error))?;
@@ -166,25 +245,33 @@ pub(crate) async fn put_policy(
         ResourcePolicy { document, is_public }
     });
     let change = RegistrationChange::Policy(analysis.await?);
-    let (resource, metadata) = write.commit(request.claim_id, change).await?;
+    let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::PutResourcePolicyResponse { resource, metadata })
 }
 
 pub(crate) async fn delete_policy(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::DeleteResourcePolicyRequest,
 ) -> Result<pb::DeleteResourcePolicyResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let write = Write::justified(cx, target!(request), Change::Policy(None)).await?;
     let change = RegistrationChange::Policy(ResourcePolicy::default());
-    let (resource, metadata) = write.commit(request.claim_id, change).await?;
+    let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::DeleteResourcePolicyResponse { resource, metadata })
 }
 
 pub(crate) async fn put_public_access_block(
-    cx: &Context,
+    cx: &ClusterContext,
     request: pb::PutPublicAccessBlockRequest,
 ) -> Result<pb::PutPublicAccessBlockResponse, ApiError> {
-    let write = Write::new(cx, &request.arn, &request.account_id, &request.on_behalf_of)?;
+    let settings = request.public_access_block.map(|block| {
+        [
+            block.block_public_acls,
+            block.ignore_public_acls,
+            block.block_public_policy,
+            block.restrict_public_buckets,
+        ]
+    });
+    let write = Write::justified(cx, target!(request), Change::PublicAccessBlock(settings)).await?;
     let change = match request.public_access_block {
         Some(block) => RegistrationChange::PublicAccessBlock(PublicAccessBlock {
             block_public_acls: block.block_public_acls,
@@ -194,7 +281,7 @@ pub(crate) async fn put_public_access_block(
         }),
         None => RegistrationChange::RemovePublicAccessBlock(true),
     };
-    let (resource, metadata) = write.commit(request.claim_id, change).await?;
+    let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::PutPublicAccessBlockResponse { resource, metadata })
 }
 

@@ -32,9 +32,10 @@ pub(super) fn has_members(descriptor: &MessageDescriptor) -> bool {
     descriptor.fields().any(|field| is_member(&field))
 }
 
-/// Consistency tokens are recorded in `additionalEventData` instead.
+/// Consistency tokens are recorded in `additionalEventData` instead. A gateway client's request
+/// contains its credentials.
 fn is_member(field: &FieldDescriptor) -> bool {
-    !matches!(field.name(), "metadata" | "consistency_metadata" | "consistency")
+    !matches!(field.name(), "metadata" | "consistency_metadata" | "consistency" | "signed_request")
 }
 
 /// Converts messages to `CloudTrail`'s format.

@@ -51,6 +51,9 @@ impl ApplyToDirectory for ChangeRegistration {
                 let claim_id = claim_id.clone();
                 Registration { claim_id, is_deleted: true, ..new_claim(cx.time, &arn, self) }
             }
+            Some(RegistrationChange::Renew(claim_id)) => {
+                Registration { claim_id: claim_id.clone(), ..claimed(ClaimState::Active)? }
+            }
             Some(RegistrationChange::Policy(policy)) => {
                 cx.with_policy(claimed(ClaimState::Active)?, &arn, policy)?
             }
@@ -76,7 +79,7 @@ impl ApplyToDirectory for ChangeRegistration {
     fn clear_generated(&mut self) {
         match &mut self.change {
             Some(RegistrationChange::Claim(_)) => self.claim_id.clear(),
-            Some(RegistrationChange::MarkDeleted(claim_id)) => claim_id.clear(),
+            Some(RegistrationChange::MarkDeleted(id) | RegistrationChange::Renew(id)) => id.clear(),
             _ => {}
         }
     }
@@ -136,7 +139,7 @@ pub struct ChangeRegistration {
     /// The ID of the claim to change or, for [`RegistrationChange::Claim`], of the new claim.
     #[prost(string, tag = "3")]
     pub claim_id: String,
-    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub change: Option<RegistrationChange>,
 }
 
@@ -167,6 +170,9 @@ pub enum RegistrationChange {
     /// Replaces the registration with a pending claim that has this ID and is marked as deleted.
     #[prost(string, tag = "11")]
     MarkDeleted(String),
+    /// Gives an active registration this claim ID, and changes nothing else.
+    #[prost(string, tag = "12")]
+    Renew(String),
 }
 
 /// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.

@@ -18,7 +18,7 @@ use crate::{audit::facts, consistency::ConsistencyMetadata, decide::record, stat
 /// The most decisions in one event.
 const DECISIONS_MAX: usize = 8;
 
-type Decided<'a> = (&'a Permission, &'a GatewayDecision);
+pub(super) type Decided<'a> = (&'a Permission, &'a GatewayDecision);
 
 /// Writes the audit records of one client request.
 pub(super) struct Recorder<'a> {
@@ -75,7 +75,7 @@ impl Recorder<'_> {
     }
 
     /// Returns true unless the decision stops the request even in audit-only mode.
-    fn is_overridden(&self, (permission, outcome): Decided<'_>) -> bool {
+    pub(super) fn is_overridden(&self, (permission, outcome): Decided<'_>) -> bool {
         let owner = outcome.owner.or_else(|| AccountId::in_arn(&permission.request.resource));
         outcome.decision.is_allowed()
             || self.signer.is_some_and(|signer| {
@@ -85,7 +85,11 @@ impl Recorder<'_> {
     }
 
     /// Returns the data event of the request, for the accounts that get it.
-    fn event(&self, action: Option<&catalog::CatalogAction>, owner: Option<AccountId>) -> Event {
+    pub(super) fn event(
+        &self,
+        action: Option<&catalog::CatalogAction>,
+        owner: Option<AccountId>,
+    ) -> Event {
         let Self { api, gateway, signer, origin, metadata } = *self;
         let (service, name) = match action.filter(|_| !origin.operation.is_empty()) {
             Some(action) => (action.service, origin.operation.as_str()),
@@ -121,7 +125,12 @@ impl Recorder<'_> {
     }
 
     /// Adds `decisions`, which start with the denials.
-    fn describe(&self, event: &mut Event, decisions: &[Decided<'_>], is_forwarded: bool) {
+    pub(super) fn describe(
+        &self,
+        event: &mut Event,
+        decisions: &[Decided<'_>],
+        is_forwarded: bool,
+    ) {
         for (Permission { request, .. }, outcome) in decisions.iter().take(DECISIONS_MAX) {
             let mut decision = outcome.decision.clone();
             if self.signer.zip(outcome.owner).is_some_and(|(signer, of)| signer.account != of) {

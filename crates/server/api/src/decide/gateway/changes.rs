@@ -1,0 +1,141 @@
+//! Requests to a gateway that change a resource's configuration, and their management events.
+//!
+//! A change in the upstream is recorded durably before the gateway may forward it, so its outcome
+//! is unknown. A write to the registry is recorded with its commit.
+
+use serde_json::{Map, Value, json};
+use tidegate_audit::{
+    Event, OUTCOME, OutboxEvent,
+    redaction::{READ_BYTES_MAX, REQUEST_BYTES_MAX, serialize_members},
+};
+use tidegate_audit_log::Payer;
+use tidegate_base::AccountId;
+use tidegate_gateway_protocol::{changes_configuration, s3::Operation};
+use tidegate_policy::catalog;
+use tidegate_service::{Caller, GatewayDecision, Reason, ServiceError, check};
+
+use super::{
+    Batch, Client, ClientRequest, Permission,
+    audit::{Decided, Recorder},
+};
+use crate::{context::ClusterContext, error::ApiError};
+
+type Results = [Result<GatewayDecision, ServiceError>];
+
+/// Returns true if the request's only effect is a write to the registry, which is then its record.
+fn changes_only_registry(origin: &ClientRequest) -> bool {
+    let is_named = |operation: &Operation| operation.name() == origin.operation;
+    Operation::ALL.iter().any(|found| found.changes_only_registry() && is_named(found))
+}
+
+impl Recorder<'_> {
+    /// Returns the management event of a request that the gateway is going to execute. `None` if it
+    /// changes no configuration, or another call records it.
+    pub(super) fn change_event(
+        &self,
+        permissions: &[Permission],
+        results: &Results,
+    ) -> Option<Event> {
+        let first = &permissions.first()?.request;
+        if self.origin.is_already_allowed
+            || changes_only_registry(self.origin)
+            || !changes_configuration(&first.action, &first.resource)
+        {
+            return None;
+        }
+        let required = permissions.iter().zip(results).filter(|(found, _)| !found.is_optional);
+        let decisions = required.map(|(found, result)| Some((found, result.as_ref().ok()?)));
+        let decisions: Vec<_> = decisions.collect::<Option<_>>()?;
+        let is_permitted = |decided: &Decided<'_>| {
+            decided.1.decision.is_allowed()
+                || (self.origin.is_audit_only && self.is_overridden(*decided))
+        };
+        let owner = decisions.first()?.1.owner;
+        decisions.iter().all(is_permitted).then(|| self.management_event(decisions, owner))
+    }
+
+    fn management_event(&self, mut decisions: Vec<Decided<'_>>, owner: Option<AccountId>) -> Event {
+        let first = decisions.first().copied().map(|(permission, _)| &permission.request);
+        let mut event = self.event(first.and_then(|first| catalog::action(&first.action)), owner);
+        decisions.sort_by_key(|(_, outcome)| outcome.decision.is_allowed());
+        self.describe(&mut event, &decisions, true);
+        let mut members: Map<_, _> = serde_json::from_str(&event.request).unwrap_or_default();
+        if let Some((_, bucket)) = first.and_then(|first| first.resource.split_once(":s3:::")) {
+            members.insert("bucketName".to_owned(), json!(bucket));
+        }
+        if !self.origin.document.is_empty() {
+            members.insert("document".to_owned(), Value::from(self.origin.document.as_str()));
+        }
+        event.request = serialize_members(&members, REQUEST_BYTES_MAX).0;
+        if !OutboxEvent::has_room_for(&event.request) {
+            event.request = serialize_members(&members, READ_BYTES_MAX).0;
+        }
+        event.is_data = false;
+        event
+    }
+
+    /// Makes the event of a change durable. If the client has no audit budget left, its first
+    /// result becomes an error, so that the change is not made.
+    ///
+    /// # Errors
+    /// `DiskFull` if this node cannot write audit records.
+    pub(super) async fn record_change(
+        &self,
+        mut event: Event,
+        results: &mut Results,
+    ) -> Result<(), ServiceError> {
+        let log = &self.api.audit_log;
+        event.set_fact(OUTCOME, "unknown");
+        let payer = self.signer.map(|_| Payer::new(event.account, &event.identity, event.time));
+        let is_admitted = match payer {
+            Some(payer) => log.admits(payer, &event.identity, &event.name),
+            None => log.reserve_unauthenticated(&event, false),
+        };
+        if !is_admitted {
+            if let Some(first) = results.first_mut() {
+                *first = Err(ApiError::throttled().into());
+            }
+            return Ok(());
+        }
+        log.persist(&event, true).await?;
+        match payer {
+            Some(payer) => log.append(&event, payer, true),
+            None => log.append_reserved(&event),
+        }
+        Ok(())
+    }
+}
+
+impl Client {
+    /// Decides the permissions for a write to a resource of `owner` in the registry, and attributes
+    /// the write's audit record to the client. Returns the client.
+    ///
+    /// # Errors
+    /// `AccessDenied` unless all are allowed, or audit-only mode may override their denial.
+    pub(crate) async fn authorize_write(
+        self,
+        cx: &ClusterContext,
+        origin: &ClientRequest,
+        requests: Vec<Permission>,
+        owner: AccountId,
+    ) -> Result<Caller, ServiceError> {
+        let (api, gateway) = (cx.api()?, cx.caller()?);
+        let denied = |message: &str| ServiceError::new(Reason::AccessDenied, message);
+        let Batch { client, requests, results, .. } = self.evaluate(api, origin, requests).await?;
+        let signer = client.signer.ok_or_else(|| denied("the client is anonymous"))?;
+        let results: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
+        if let Some(denial) = results.iter().find(|found| !found.decision.is_allowed()) {
+            if !origin.is_audit_only || signer.account != owner {
+                return Err(denied(denial.message.as_deref().unwrap_or_default()));
+            }
+            check(gateway, "tidegate:OverrideDenials", "*")?;
+        }
+        let metadata =
+            client.view.metadata(&api.cluster, &client.view.groups_of(signer.account))?;
+        let recorder =
+            Recorder { api, gateway, signer: Some(&signer), origin, metadata: &metadata };
+        let event = recorder.management_event(requests.iter().zip(&results).collect(), Some(owner));
+        cx.audit().attribute_to_client(event, changes_only_registry(origin));
+        Ok(signer)
+    }
+}
