@@ -76,7 +76,7 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::FollowerStream>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let protocol = dir.join("../../proto/tidegate/peer/v1/peer.proto");
+    let protocol = dir.join("../../../proto/tidegate/peer/v1/peer.proto");
     let protocol = std::fs::read_to_string(protocol).unwrap();
     let mut names = protocol.lines().filter_map(|line| line.strip_prefix("message "));
     let name = |line: &str| line.split(' ').next().unwrap_or_default().to_owned();
