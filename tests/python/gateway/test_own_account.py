@@ -58,7 +58,7 @@ def client(request, world, agent):
         address = {"agent": agent.address}
     with Client(**address, timeout=60) as opened:
         # The first read waits for the setup.
-        opened.check(GET, "*", consistency="strong")
+        opened.check(GET, "*", principal=world.reader.arn, consistency="strong")
         yield opened
 
 
@@ -87,7 +87,8 @@ def test_the_callers_own_registration_applies(world, client):
     reader, public = {"principal": world.reader.arn}, policy({"Principal": "*", "Action": GET})
     for own in world.statements:
         assert outcome(client, world.ours + "key", **reader, **own) == "explicit_deny"
-        assert outcome(client, world.ours, **own, resource_policy=public) == "VALIDATION_ERROR"
+        supplied = reader | own | {"resource_policy": public}
+        assert outcome(client, world.ours, **supplied) == "VALIDATION_ERROR"
         with pytest.raises(TidegateError, match="registered"):
             client.plan(GET, world.ours, **reader, **own)
 
@@ -99,14 +100,15 @@ def test_a_malformed_or_contradicted_account_is_an_error(world, client):
     malformed.append({"resource_owner": own, "context": {KEY: world.other.id}})
     for resource in (world.theirs, world.ours, "arn:aws:s3:::unregistered/"):
         for options in malformed:
-            assert outcome(client, resource, **options) == "VALIDATION_ERROR", (resource, options)
+            found = outcome(client, resource, principal=world.reader.arn, **options)
+            assert found == "VALIDATION_ERROR", (resource, options)
 
 
 def test_an_agent_decides_without_a_node(world, agent):
     forwarded = agent.metric("forwarded_decisions_total")
     with Client(agent=agent.address, timeout=60) as client:
         for own in world.statements:
-            assert outcome(client, world.theirs + "key", **own) == "allow"
+            assert outcome(client, world.theirs, principal=world.reader.arn, **own) == "allow"
     assert agent.metric("forwarded_decisions_total") == forwarded
 
 
