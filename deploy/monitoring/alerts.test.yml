@@ -191,6 +191,7 @@ tests:
       - { series: 'tidegate_audit_failing{instance="n1"}', values: 1x40 }
       - { series: 'tidegate_audit_log_bytes{instance="n1"}', values: 90x40 }
       - { series: 'tidegate_audit_log_limit_bytes{instance="n1"}', values: 100x40 }
+      - { series: 'tidegate_audit_shares_low{instance="n1"}', values: 1x40 }
       - { series: 'tidegate_audit_dropped_total{instance="n1"}', values: 0+1x40 }
       - { series: 'tidegate_audit_sink_failing{instance="n1"}', values: 1x40 }
     promql_expr_test:
@@ -200,6 +201,7 @@ tests:
           - { labels: '{alertname="TidegateAuditFailing"}', value: 1 }
           - { labels: '{alertname="TidegateAuditLogNearLimit"}', value: 1 }
           - { labels: '{alertname="TidegateAuditRecordsDropped"}', value: 1 }
+          - { labels: '{alertname="TidegateAuditShareLow"}', value: 1 }
           - { labels: '{alertname="TidegateAuditSinkFailing"}', value: 1 }
 
   - name: a routine audit alarm, then a suspicious one

@@ -170,6 +170,14 @@ groups:
           summary: "The audit log of {{ $labels.instance }} is near its size limit"
           runbook_url: docs/guides/monitoring.md#tidegateauditlognearlimit
 
+      - alert: TidegateAuditShareLow
+        expr: tidegate_audit_shares_low > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "An account is running out of its share of the audit log"
+          runbook_url: docs/guides/monitoring.md#tidegateauditsharelow
+
       - alert: TidegateAuditRecordsDropped
         expr: increase(tidegate_audit_dropped_total[15m]) > 0
         labels: { severity: warning }

@@ -19,6 +19,7 @@ from support.wait import wait_until
 
 LAST_BACKUP = "tidegate_last_backup_timestamp_seconds"
 SIZE = "tidegate_audit_log_bytes"
+DROPPED = "tidegate_audit_dropped_total"
 MIB = 1 << 20
 
 
@@ -189,12 +190,10 @@ def test_flood_cannot_evict_evidence(tidegate):
         def find(node: int, event: str) -> list[dict]:
             return search(cluster, node, "--event", event)[0]
 
-        def is_full(node: int) -> bool:
-            return cluster.metric(node, "tidegate_audit_failing") == 1
-
         cluster.start(1, wait=False)
         cluster.start(2, args=smallest)
         cluster.wait_healthy()
+        account, tenant = cluster.create_account("tenant")
         cluster.tidegate("user", "create", "intruder")
         wait_until(lambda: find(2, "CreateUser"), "the event on the replica")
 
@@ -208,18 +207,19 @@ def test_flood_cannot_evict_evidence(tidegate):
         cluster.restart(1, args=smallest)
         assert cluster.metric(1, "tidegate_audit_log_limit_bytes") == MIB
         with pytest.raises(ClientError, match="audit log of n1 is full"):
-            cluster.client("iam").create_user(UserName="unrecorded")
+            cluster.client("iam", keys=tenant).create_user(UserName="unrecorded")
         assert find(1, "CreateUser")
 
         # The full voter fetches nothing, so the replica has the only copy of its own records.
-        cluster.client("iam", node="n2").list_groups()
-        wait_until(lambda: find(2, "ListGroups"), "the replica's own event")
-        flood(cluster, 2, lambda: is_full(2), "a full window")
-        assert find(2, "ListGroups")
+        cluster.client("iam", node="n2", keys=tenant).list_groups()
+        own = ("--account", account, "--event", "ListGroups")
+        wait_until(lambda: search(cluster, 2, *own)[0], "the replica's own event")
+        flood(cluster, 2, lambda: cluster.metric(2, DROPPED), "dropped records")
+        assert search(cluster, 2, *own)[0]
 
         cluster.restart(1)
-        wait_until(lambda: find(1, "ListGroups"), "the replica's event on the voter")
-        wait_until(lambda: not is_full(2), "room on the replica")
+        wait_until(lambda: search(cluster, 1, *own)[0], "the replica's event on the voter")
+        wait_until(lambda: cluster.metric(2, SIZE) < 0.75 * MIB, "room on the replica")
 
         cluster.restart(2, args=["--set", "audit.keep=full"])
         wait_until(lambda: "keeps only" not in search(cluster, 2)[1], "the evicted records")
@@ -228,8 +228,9 @@ def test_flood_cannot_evict_evidence(tidegate):
 
 def test_full_log_does_not_block_revoking_a_node(tidegate):
     topology = (*ONE_VOTER, "--replica", "eu-central-1")
-    args = ["--set", f"audit.bytes_max={MIB}"]
-    with production_cluster(tidegate, topology, args=args) as cluster:
-        flood(cluster, 1, lambda: cluster.metric(1, "tidegate_audit_failing"), "a full log")
+    with production_cluster(tidegate, topology) as cluster:
+        flood(cluster, 1, lambda: cluster.metric(1, SIZE) > MIB, "a large log")
+        cluster.restart(1, args=["--set", f"audit.bytes_max={MIB}"])
+        wait_until(lambda: cluster.metric(1, "tidegate_audit_failing"), "a full log")
         cluster.tidegate("--at", "n1", "cluster", "revoke-node", 2, "--yes")
         wait_until(lambda: search(cluster, 1, "--event", "SetIssuing")[0], "the record")

@@ -53,6 +53,6 @@ def test_a_tenant_cannot_spend_the_audit_budget_of_the_gateway(tidegate, stores)
             return gateway.request(who, "GET", f"/{bucket}?publicAccessBlock").status
 
         assert {status(noisy, "missing") for _ in range(1_000)} == {404}
-        assert 503 in (status(noisy, own) for _ in range(3_000))
+        assert {status(noisy, own) for _ in range(3_000)} == {200}
         assert status(quiet, other) == 200
         gateway.create_bucket(quiet)

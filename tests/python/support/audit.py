@@ -1,9 +1,14 @@
 """Audit sinks, and checks of the files that they deliver."""
 
+import contextlib
 import gzip
+import itertools
 import json
+import os
 import pathlib
 import time
+
+from botocore.exceptions import ClientError
 
 from support.aws import aws_cli
 from support.wait import wait_until
@@ -21,6 +26,39 @@ def sink_settings(name: str, kind: str, address, node: int = 1, **more) -> str:
     settings = {"name": name, "kind": kind, "address": address, "node": node} | more
     lines = (f"{key} = {json.dumps(value, default=str)}\n" for key, value in settings.items())
     return "[[audit.sinks]]\n" + "".join(lines)
+
+
+def large_change(iam) -> None:
+    """Makes a change whose record has 2 KB of random text."""
+    with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
+        iam.create_user(UserName="filler")
+    statement = {"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Sid": os.urandom(900).hex()}
+    document = json.dumps({"Version": "2012-10-17", "Statement": statement})
+    iam.put_user_policy(UserName="filler", PolicyName="filler", PolicyDocument=document)
+
+
+def fill_share(*clients) -> None:
+    """Makes changes with the IAM clients of one account until its share of the log is exhausted."""
+    turns = itertools.cycle(clients)
+
+    def accepted() -> int:
+        for count in range(2_000):
+            try:
+                large_change(next(turns))
+            except ClientError as error:
+                assert "exhausted its share of the audit log" in str(error), error
+                return count
+        raise AssertionError("the share has no limit")
+
+    # Records count with their uncompressed size until they are written, within half a second.
+    rejections = 0
+
+    def stays_exhausted() -> bool:
+        nonlocal rejections
+        rejections = 0 if accepted() else rejections + 1
+        return rejections >= 20
+
+    wait_until(stays_exhausted, "an exhausted share", timeout=120)
 
 
 def delivered_records(folder: pathlib.Path) -> list[dict]:

@@ -26,6 +26,7 @@ mod summaries;
 mod table;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod window;
 mod write;
 
@@ -44,6 +45,7 @@ use tidegate_audit::{Attribute, Block, BlockId, BlockIndex, Event, InvalidBlock,
 
 pub use digests::KnownDigest;
 pub use search::{SearchCursor, SearchPage};
+pub use usage::Usage;
 
 /// Maximum number of blocks that one call to [`Archive::events`] examines.
 const SCAN_BLOCKS_MAX: u32 = 4_096;

@@ -25,6 +25,14 @@ CREATE TABLE statuses (
 );
 CREATE TABLE public_keys (key BLOB PRIMARY KEY, oldest INTEGER, newest INTEGER);
 CREATE TABLE facts (name TEXT PRIMARY KEY, value BLOB);
+-- The bytes that each account pays for in a segment, and their sums over all segments (usage.rs).
+CREATE TABLE costs (
+    epoch INTEGER, pool INTEGER, account INTEGER, bytes INTEGER, PRIMARY KEY (epoch, pool, account)
+) WITHOUT ROWID;
+CREATE TABLE usage (
+    version INTEGER PRIMARY KEY AUTOINCREMENT,
+    pool INTEGER, account INTEGER, bytes INTEGER, UNIQUE (pool, account)
+);
 
 -- The search index. `checksum` covers the table's name, the row's key and its blobs (table.rs).
 

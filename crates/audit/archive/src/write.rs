@@ -6,7 +6,7 @@ use tidegate_audit::{BlockKind, DecodedBlock};
 
 use crate::{
     Archive, ArchiveError, Fact, Result, digests, ids, lists, load_block, rows, run, summaries,
-    table::TERMS, value,
+    table::TERMS, usage, value,
 };
 
 const BLOCK_WEIGHT: usize = 3;
@@ -67,6 +67,7 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
         }
     }
     digests::insert(db, row, decoded)?;
+    usage::charge(db, segment, decoded)?;
     if block.kind() == BlockKind::AuthenticationFailures {
         trim_failure_blocks(db, block.node)?;
     }
@@ -83,6 +84,9 @@ fn trim_failure_blocks(db: &Connection, node: u64) -> Result<()> {
             Err(ArchiveError::Damaged(_)) => None,
             loaded => loaded?.and_then(|block| block.open().ok()),
         };
+        if let Some(decoded) = &decoded {
+            usage::refund(db, segment, decoded)?;
+        }
         for (term, _) in decoded.iter().flat_map(|decoded| decoded.index.terms()) {
             let sql = "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?";
             // If the block is no longer indexed, the summary's term may belong to another block.
@@ -114,6 +118,7 @@ pub(crate) fn delete_segment(db: &Connection, segment: u64) -> Result<()> {
             format!("DELETE FROM {table} WHERE row IN (SELECT row FROM blocks WHERE epoch = ?)");
         run(db, &sql, [segment])?;
     }
+    usage::refund_segment(db, segment)?;
     run(db, "DELETE FROM epochs WHERE epoch = ?", [segment])?;
     // Returns free pages to the file system. The pragma frees one page per result row.
     rows::<()>(db, "PRAGMA incremental_vacuum", []).map(drop)

@@ -56,6 +56,8 @@ pub enum Rule {
     SinkChanged,
     /// A node cannot write audit records or has lost some.
     RecordsLost,
+    /// An account has used most or all of its share of the audit log.
+    AuditShareLow,
     /// A node's clock or a Raft group's time disagrees with the voters' clocks.
     WrongClock,
     /// The policies of a principal that can grant permissions changed.
@@ -84,11 +86,12 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
         Self::RecordsLost,
+        Self::AuditShareLow,
         Self::WrongClock,
         Self::AdministratorChanged,
         Self::AdministratorCredentialsChanged,

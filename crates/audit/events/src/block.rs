@@ -30,7 +30,7 @@ pub enum BlockKind {
     Requests = 0,
     /// Changes recovered from a Raft log because the serving node wrote no event.
     Recovered = 1,
-    /// Counts of failed authentications.
+    /// Counts of failed authentications, and of other requests that have no record.
     AuthenticationFailures = 2,
     /// Digests and sink statuses.
     Delivery = 3,
@@ -257,7 +257,7 @@ impl Event {
     pub fn is_within_limits(&self) -> bool {
         self.id.len() == 16
             && self.resources.len().max(self.checks.len()) <= RESOURCES_MAX
-            && self.time.max(self.account).max(self.identity.issued) < NUMBER_LIMIT
+            && self.time.max(self.account).max(self.payer).max(self.identity.issued) < NUMBER_LIMIT
     }
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidegate_authn::{is_own_service, merkle};
 
+use crate::Pool;
+
 /// The fact that names the rule of an alarm.
 pub const RULE: &str = "rule";
 /// The fact that is `unknown` if a request was recorded before another service executed it.
@@ -113,6 +115,10 @@ crate::messages! {
         host: String = (string, tag = "24");
         /// How the operation changes permissions. The alarm rules use it; records omit it.
         permission_change: i32 = (enumeration = "PermissionChange", tag = "25");
+        /// The part of the log that the event is charged to. Records omit it.
+        pool: i32 = (enumeration = "Pool", tag = "30");
+        /// The account that is charged, if it is not `account`. Records omit it.
+        payer: u64 = (uint64, tag = "31");
     }
 }
 
@@ -275,6 +281,7 @@ impl Event {
             ..Identity::default()
         };
         let mut copy = Self { id: self.derived_id(b"copy"), account, identity, ..self.clone() };
+        copy.payer = self.paying_account();
         copy.facts.clear();
         copy.checks.clear();
         // Error messages and non-STS responses can name the caller.

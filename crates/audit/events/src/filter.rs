@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Event, event::short_name, record::source, resource_type, uuid};
+use crate::{Event, cost::Tally, event::short_name, record::source, resource_type, uuid};
 
 /// A searchable attribute of an event. The discriminants are part of the stored terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +151,7 @@ pub struct BlockIndex {
     pub ids: Vec<i64>,
     /// All other terms, each with the sorted positions of its events.
     other_terms: BTreeMap<i64, Vec<u8>>,
+    pub(crate) tally: Tally,
 }
 
 impl BlockIndex {
@@ -159,6 +160,7 @@ impl BlockIndex {
         let position = u8::try_from(self.ids.len()).unwrap_or(u8::MAX);
         let (oldest, newest) = self.times.unwrap_or((event.time, event.time));
         self.times = Some((oldest.min(event.time), newest.max(event.time)));
+        self.tally.add(event);
         self.ids.push(id_term(event.account, &event.id));
         for (_, attribute) in Attribute::NAMES.iter().filter(|(_, a)| *a != Attribute::EventId) {
             attribute.visit(event, |value| {

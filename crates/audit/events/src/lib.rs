@@ -23,6 +23,7 @@
 pub mod alarms;
 mod block;
 mod codec;
+mod cost;
 mod event;
 mod failures;
 pub mod files;
@@ -40,6 +41,7 @@ pub use block::{
     UnsealedEvents,
 };
 pub use codec::InvalidBlock;
+pub use cost::Pool;
 pub use event::{
     Check, Event, Identity, OUTCOME, PermissionChange, resource_type, truncate_text, uuid,
 };

@@ -6,7 +6,12 @@ use std::{
 };
 
 use prost::Message as _;
-use tidegate_audit::{Event, Identity};
+use tidegate_audit::{Event, Identity, Pool};
+
+use crate::{
+    shares::{Room, Shares},
+    unrecorded::Unrecorded,
+};
 
 /// Milliseconds in a day.
 pub const DAY_MILLIS: u64 = 86_400_000;
@@ -26,6 +31,8 @@ const LARGE_RESERVE_FRACTION: u64 = 128;
 const SMALL_RESERVE_FRACTION: u64 = 8_192;
 /// The smallest reserve. It is enough to list and disable a few access keys.
 const RESERVE_BYTES_MIN: u64 = 32 << 10;
+/// The nominal size of a request that revokes access while its caller is throttled.
+const CONTAINMENT_BYTES: usize = 1 << 10;
 
 /// A token bucket of bytes per owner. An empty bucket refills in one day.
 #[derive(Debug)]
@@ -128,8 +135,19 @@ enum Charge {
     Accepted,
     /// A request that any key can send: it was rejected, or needs no permission.
     Unprivileged,
-    /// A data event.
-    Decision,
+    /// A look-up that any client of a gateway can cause.
+    Lookup,
+}
+
+/// The reason that a decision cannot be recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    /// The account's share of the log is exhausted.
+    Share,
+    /// A daily budget is exhausted.
+    Budget,
+    /// This node has no room.
+    Node,
 }
 
 /// The quota buckets that an event is charged to.
@@ -176,12 +194,19 @@ impl Payer {
     pub fn unprivileged(self) -> Self {
         Self { charge: Charge::Unprivileged, ..self }
     }
+
+    /// Returns the payer of a look-up that a gateway makes for its clients. Such requests have a
+    /// small budget of their own, and never throttle anyone.
+    #[must_use]
+    pub fn lookup(self) -> Self {
+        Self { charge: Charge::Lookup, ..self }
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Backlog {
     /// The events, encoded so that `bytes` measures their memory.
-    events: Vec<Vec<u8>>,
+    events: Vec<(Vec<u8>, Pool)>,
     /// Size of `events` plus the events that the writer has taken but not yet written.
     bytes: usize,
     accepted: SharedBudget,
@@ -191,10 +216,17 @@ pub(crate) struct Backlog {
     /// Unprivileged requests, by credential.
     credentials: Budget,
     decisions: Budget,
-    /// Requests that a gateway denied.
+    /// Denied decisions.
     denials: Reserve,
-    /// Sign-in attempts; see [`Self::reserve_sign_in`].
-    sign_ins: Budget,
+    /// Requests without a caller; see [`Self::reserve_anonymous`].
+    anonymous: Budget,
+    /// The small amount that each principal may add to a pool that is low. A flood would otherwise
+    /// use up the pool for the whole retention period.
+    rations: Budget,
+    /// Requests that revoke access, by throttled user or role.
+    containment: Budget,
+    pub(crate) shares: Shares,
+    pub(crate) unrecorded: Unrecorded,
     /// Requests throttled since the last alarm, by account.
     pub(crate) throttled: BTreeMap<u64, u64>,
     /// True while the disk has only its reserve left, or the archive is at its size limit.
@@ -207,6 +239,7 @@ pub(crate) struct Backlog {
 
 impl Backlog {
     pub(crate) fn new(daily_bytes_max: u64) -> Self {
+        let small = (daily_bytes_max / SMALL_RESERVE_FRACTION).max(RESERVE_BYTES_MIN);
         Self {
             events: Vec::new(),
             bytes: 0,
@@ -224,24 +257,43 @@ impl Backlog {
                 principals: Budget::new(daily_bytes_max.div_ceil(LARGE_RESERVE_FRACTION)),
                 totals: Budget::new(daily_bytes_max.div_ceil(4)),
             },
-            sign_ins: Budget::new(daily_bytes_max.div_ceil(64)),
+            anonymous: Budget::new(daily_bytes_max.div_ceil(64)),
+            rations: Budget::new(small),
+            containment: Budget::new(small),
+            shares: Shares::default(),
+            unrecorded: Unrecorded::default(),
         }
     }
 
     /// Returns `false` if the request must be throttled because its caller or account is over
-    /// quota. The root user and quarantines are exempt from the account quota, so that they can
-    /// stop a flood. An unprivileged `payer` also needs room in that budget.
-    pub(crate) fn admits(&mut self, payer: Payer, identity: &Identity, operation: &str) -> bool {
+    /// quota. The root user and requests that revoke access are exempt from the account quota, so
+    /// that they can stop a flood. An unprivileged `payer` also needs room in that budget.
+    pub(crate) fn admits(
+        &mut self,
+        payer: Payer,
+        identity: &Identity,
+        is_containment: bool,
+    ) -> bool {
         let Payer { account, principal, credential, charge, time, .. } = payer;
-        let is_exempt = identity.kind == "Root" || operation == "Quarantine";
-        let admits = self.principals.has_room(principal, time)
+        let is_exempt = identity.kind == "Root" || is_containment;
+        let is_rationed = || {
+            self.shares.room(Pool::Rejected, account) != Room::Ample
+                && !self.rations.has_room(bucket_key((Pool::Rejected, payer.reserve)), time)
+        };
+        if self.principals.has_room(principal, time)
             && self.credentials.has_room(credential, time)
             && (is_exempt || self.accepted.has_room(payer))
-            && (charge != Charge::Unprivileged || self.unprivileged.has_room(payer));
-        if !admits {
-            *self.throttled.entry(account).or_default() += 1;
+            && (charge != Charge::Unprivileged
+                || (self.unprivileged.has_room(payer) && !is_rationed()))
+        {
+            return true;
         }
-        admits
+        if is_containment && self.containment.has_room(principal, time) {
+            self.containment.spend(principal, CONTAINMENT_BYTES, time);
+            return true;
+        }
+        *self.throttled.entry(account).or_default() += 1;
+        false
     }
 
     /// Forgets the callers whose buckets are full.
@@ -249,92 +301,167 @@ impl Backlog {
         self.principals.sweep(now);
         self.credentials.sweep(now);
         self.denials.principals.sweep(now);
+        self.anonymous.sweep(now);
+        self.rations.sweep(now);
+        self.containment.sweep(now);
         for reserve in self.accepted.reserves.iter_mut().chain(&mut self.unprivileged.reserves) {
             reserve.principals.sweep(now);
         }
     }
 
-    /// Adds an encoded event without charging a budget.
-    pub(crate) fn push_uncharged(&mut self, event: Vec<u8>) {
+    /// Adds an encoded event that `account` pays for, without charging a daily budget.
+    pub(crate) fn enqueue(&mut self, event: Vec<u8>, pool: Pool, account: u64) {
         self.bytes += event.len() + INDEX_BYTES;
-        self.events.push(event);
+        self.shares.add_pending(pool, account, event.len() + INDEX_BYTES);
+        self.events.push((event, pool));
     }
 
-    /// Charges the event of a sign-in attempt to its budget. Returns `false` if there is no room.
-    ///
-    /// Each account has one budget for attempts that count toward a lockout, and one for identities
-    /// that its providers have asserted. Anyone can cause the other attempts, which share a budget.
-    pub(crate) fn reserve_sign_in(&mut self, event: &Event, is_counted: bool) -> bool {
-        let owner = match &*event.identity.kind {
-            "SAMLUser" | "WebIdentityUser" => bucket_key(event.account),
-            _ if is_counted => event.account,
-            _ => 0,
-        };
-        let bytes = event.encoded_len();
-        let has_room = self.bytes < BACKPRESSURE_BYTES / 2
-            && !self.is_disk_low
-            && self.sign_ins.has_room(owner, event.time);
+    /// Counts an event instead of recording it, and reports the loss to `account`.
+    pub(crate) fn drop_event(&mut self, event: &Event, account: u64) {
+        *self.dropped.entry(account).or_default() += 1;
+        self.gap += 1;
+        self.unrecorded.count(event);
+    }
+
+    /// Returns true if there is room for an event that anyone can cause. Such events never delay
+    /// other requests.
+    fn is_idle(&self) -> bool {
+        self.bytes < BACKPRESSURE_BYTES / 2 && !self.is_disk_low
+    }
+
+    /// Returns true if `account` has room in one of the small pools. Once that is low, the event is
+    /// charged to the daily ration of `owner`.
+    fn draw(&mut self, pool: Pool, account: u64, owner: u64, bytes: usize, time: u64) -> bool {
+        let room = self.shares.room(pool, account);
+        room == Room::Ample
+            || (self.draw_ration(bucket_key((pool, owner)), bytes, time) && room == Room::Low)
+    }
+
+    fn draw_ration(&mut self, key: u64, bytes: usize, time: u64) -> bool {
+        let has_room = self.rations.has_room(key, time);
         if has_room {
-            self.sign_ins.spend(owner, bytes, event.time);
+            self.rations.spend(key, bytes, time);
         }
         has_room
     }
 
-    /// Adds the event of a request that a gateway denied, or counts it as dropped.
+    /// Charges the event of a request without a caller to its budget. Returns `false` if there is
+    /// no room.
+    ///
+    /// Each account has separate budgets for sign-in attempts that count toward a lockout, for
+    /// identities that its providers have asserted, and for the requests that a gateway allows and
+    /// denies. Anyone can cause the other attempts, which share a budget.
+    pub(crate) fn reserve_anonymous(&mut self, event: &Event, is_counted: bool) -> bool {
+        let (pool, bytes) = (event.pool(), event.encoded_len());
+        let owner = match &*event.identity.kind {
+            _ if event.is_data || pool == Pool::Public => bucket_key((pool, event.account)),
+            "SAMLUser" | "WebIdentityUser" => bucket_key(event.account),
+            _ if is_counted => event.account,
+            _ => 0,
+        };
+        let has_room = self.is_idle()
+            && self.anonymous.has_room(owner, event.time)
+            && self.draw(pool, event.account, owner, bytes, event.time);
+        if has_room {
+            self.anonymous.spend(owner, bytes, event.time);
+        }
+        has_room
+    }
+
+    /// Adds the event of a denied decision, or counts it as dropped.
     pub(crate) fn push_denial(&mut self, event: &Event) {
         let payer = Payer::new(event.account, &event.identity, event.time);
-        if self.bytes >= BACKPRESSURE_BYTES / 2 || self.is_disk_low || !self.denials.has_room(payer)
+        let (Payer { account, reserve, time, .. }, bytes) = (payer, event.encoded_len());
+        if !(self.is_idle()
+            && self.denials.has_room(payer)
+            && self.draw(Pool::Rejected, account, reserve, bytes, time))
         {
-            *self.dropped.entry(payer.account).or_default() += 1;
-            self.gap += 1;
+            self.drop_event(event, account);
             return;
         }
-        let event = event.encode_to_vec();
-        self.denials.principals.spend(payer.reserve, event.len(), payer.time);
-        self.denials.totals.spend(payer.account, event.len(), payer.time);
-        self.push_uncharged(event);
+        self.denials.principals.spend(reserve, bytes, time);
+        self.denials.totals.spend(account, bytes, time);
+        self.enqueue(event.encode_to_vec(), Pool::Rejected, account);
     }
 
-    /// Adds an event. Events of changes, issued credentials and alarms are vital.
-    pub(crate) fn push(&mut self, event: &Event, is_vital: bool) {
-        let mut payer = Payer::new(event.account, &event.identity, event.time);
-        if event.is_data {
-            payer.charge = Charge::Decision;
+    /// Adds the encoded event of a decision that lets a request proceed.
+    pub(crate) fn push_decision(&mut self, encoded: Vec<u8>, payer: Payer) -> Result<(), Shortage> {
+        let Payer { account, time, .. } = payer;
+        let principal = bucket_key(("decisions", payer.principal));
+        if self.shares.room(Pool::Share, account) == Room::Exhausted {
+            return Err(Shortage::Share);
         }
-        self.push_encoded(event.encode_to_vec(), payer, is_vital);
+        if !(self.decisions.has_room(account, time) && self.principals.has_room(principal, time)) {
+            return Err(Shortage::Budget);
+        }
+        if self.bytes >= BYTES_MAX / 2 || self.is_disk_low {
+            return Err(Shortage::Node);
+        }
+        self.decisions.spend(account, encoded.len(), time);
+        self.principals.spend(principal, encoded.len(), time);
+        self.enqueue(encoded, Pool::Share, account);
+        Ok(())
     }
 
-    /// Like [`Self::push`], for an encoded event.
-    pub(crate) fn push_encoded(&mut self, event: Vec<u8>, payer: Payer, is_vital: bool) {
-        let Payer { account, principal, credential, charge, time, .. } = payer;
-        let is_within_budget = match charge {
-            Charge::Accepted => true,
-            Charge::Unprivileged => self.unprivileged.has_room(payer),
-            Charge::Decision => self.decisions.has_room(account, time),
-        };
-        if charge == Charge::Unprivileged {
-            self.credentials.spend(credential, event.len(), time);
+    /// Adds a vital event that the cluster itself has generated.
+    pub(crate) fn push_service_event(&mut self, event: &Event) {
+        if self.bytes < BYTES_MAX {
+            self.enqueue(event.encode_to_vec(), event.pool(), event.paying_account());
+        } else {
+            self.drop_event(event, event.account);
         }
+    }
+
+    /// Adds a request's event and its encoding. Events of changes and issued credentials are vital.
+    pub(crate) fn push(&mut self, event: &Event, encoded: Vec<u8>, payer: Payer, is_vital: bool) {
+        let Payer { account, principal, credential, reserve, charge, time, .. } = payer;
+        let bytes = encoded.len();
+        if charge == Charge::Lookup {
+            if self.is_idle()
+                && self.shares.room(Pool::Public, account) == Room::Ample
+                && self.draw_ration(reserve, bytes, time)
+            {
+                self.enqueue(encoded, Pool::Public, account);
+            } else {
+                self.unrecorded.count(event);
+            }
+            return;
+        }
+        // An account that has exhausted its share can still read, on the budget for rejections.
+        let is_unprivileged = charge == Charge::Unprivileged
+            || (!is_vital && self.shares.room(Pool::Share, account) == Room::Exhausted);
+        if is_unprivileged {
+            self.credentials.spend(credential, bytes, time);
+        }
+        // Anyone may be able to get a token from an account's identity provider.
+        let small = if event.identity.account == 0 { Pool::Anonymous } else { Pool::Rejected };
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
         } else {
-            self.bytes < BYTES_MAX / 2 && !self.is_disk_low && is_within_budget
+            self.bytes < BYTES_MAX / 2 && !self.is_disk_low
         };
-        if !has_room {
-            *self.dropped.entry(account).or_default() += 1;
-            self.gap += 1;
-            return;
-        }
-        match charge {
-            Charge::Decision => self.decisions.spend(account, event.len(), time),
-            Charge::Unprivileged if is_within_budget => self.unprivileged.spend(payer, event.len()),
+        if has_room
+            && is_unprivileged
+            && self.unprivileged.has_room(payer)
+            && self.draw(small, account, reserve, bytes, time)
+        {
+            self.unprivileged.spend(payer, bytes);
+            self.enqueue(encoded, small, account);
+        } else if has_room && (is_vital || !is_unprivileged) {
             // A permitted change that its Raft group rejected is recorded even beyond that budget.
-            Charge::Accepted | Charge::Unprivileged => {
-                self.accepted.spend(payer, event.len());
-                self.principals.spend(principal, event.len(), time);
-            }
+            self.accepted.spend(payer, bytes);
+            self.principals.spend(principal, bytes, time);
+            self.enqueue(encoded, event.pool(), account);
+        } else {
+            self.drop_event(event, account);
         }
-        self.push_uncharged(event);
+    }
+
+    /// Returns true if the account may have lost records that no alarm in the log mentions. Losses
+    /// are reported once a minute, and only while there is room for the alarms.
+    pub(crate) fn has_unreported_loss(&self, account: u64) -> bool {
+        self.dropped.contains_key(&account)
+            || self.shares.room(Pool::Reports, account) == Room::Exhausted
     }
 
     pub(crate) fn needs_backpressure(&self) -> bool {
@@ -343,7 +470,7 @@ impl Backlog {
 
     /// Takes the events. Also returns the gap before them and the size to pass to
     /// [`Self::mark_written`].
-    pub(crate) fn take(&mut self) -> (Vec<Vec<u8>>, u64, usize) {
+    pub(crate) fn take(&mut self) -> (Vec<(Vec<u8>, Pool)>, u64, usize) {
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 

@@ -68,17 +68,18 @@ pub(crate) fn prepare(log: &AuditLog, events: impl Iterator<Item = Event>) -> Un
         for event in core::iter::once(event).chain(copy) {
             unsealed.push(&event);
             let alarms = log.alarm_detector.lock().observe(&event, true, now);
+            let (pool, payer) = (event.pool(), event.paying_account());
             for alarm in alarms {
                 // The operator owns the recovery key and must be notified of every use.
                 if alarm.rule == Rule::RootRecovery && alarm.account != log.operator() {
                     log.raise(Alarm { account: log.operator(), ..alarm.clone() });
                 }
                 if event.read_only || event.is_report {
-                    log.raise(alarm);
+                    log.raise_for(alarm, pool, payer);
                 } else {
                     // Written with the change, so that a crash cannot lose only the alarm.
                     log.count_and_log(&alarm);
-                    unsealed.push(&log.alarm_event(alarm));
+                    unsealed.push(&Event { pool: pool.into(), payer, ..log.alarm_event(alarm) });
                 }
             }
         }

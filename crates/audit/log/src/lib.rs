@@ -11,6 +11,8 @@
 //! | `outbox` | persists critical events until they have been written to the log |
 //! | [`writer`], `blocks` | sign events into blocks; expire old ones |
 //! | `capacity`, `pressure` | enforce the size limit |
+//! | `shares`, `share_alarms` | divide that limit among the accounts |
+//! | `unrecorded` | counts the requests beyond a budget |
 //! | [`backup`] | exports blocks to a backup and imports them |
 //! | [`pull`] | replicates blocks between nodes |
 //! | [`search`] | authorizes and runs queries |
@@ -39,8 +41,13 @@ mod record;
 mod retention;
 pub mod search;
 mod sequence;
+mod share_alarms;
+mod shares;
 pub mod sinks;
+mod unrecorded;
 pub mod writer;
 
 pub use backlog::{DAY_MILLIS, Payer};
 pub use log::{AuditLog, OpenError};
+pub use record::over_budget;
+pub use shares::{Allowance, Purpose};

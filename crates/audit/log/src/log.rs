@@ -15,11 +15,15 @@ use std::{
 use parking_lot::Mutex;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{
-    Event, FailureCounts, Identity,
+    Event, FailureCounts, Identity, Pool,
     alarms::{self, Alarm, AlarmDetector, Rule},
 };
 use tidegate_authn::NodeKey;
-use tidegate_cluster::{Cluster, ClusterHandle, config::audit::OnFailure};
+use tidegate_base::AccountId;
+use tidegate_cluster::{
+    Cluster, ClusterHandle,
+    config::audit::{Keep, OnFailure},
+};
 use tidegate_net::{
     egress::Fetcher,
     fair_limiter::{FairLimiter, FairQueue, Permit},
@@ -34,6 +38,7 @@ use crate::{
     backlog::{Backlog, Budget, DAY_MILLIS},
     pressure::{Pressure, pressure},
     sequence,
+    shares::{Allowance, Capacity},
 };
 
 /// File name of the archive.
@@ -44,6 +49,8 @@ const PULLED_WITHIN: Duration = Duration::from_secs(2);
 const PULLS_MAX: usize = 2;
 /// Concurrent event streams per account.
 const FOLLOWERS_MAX: usize = 8;
+/// Changes to the usage that are read from the archive at a time.
+const USAGE_PAGE: usize = 4_096;
 
 /// An error opening the audit log.
 #[derive(Debug, thiserror::Error)]
@@ -176,7 +183,7 @@ impl AuditLog {
         Ok(log)
     }
 
-    /// Publishes the archive's size and whether it has room. Returns the size.
+    /// Publishes the archive's size, its usage and whether it has room. Returns the size.
     pub(crate) fn measure(&self) -> Result<u64, ArchiveError> {
         let (settings, metrics) = (&self.cluster.config.audit, &self.cluster.metrics);
         let (size, limit) = (self.archive.size()?, settings.limit_bytes());
@@ -185,7 +192,29 @@ impl AuditLog {
         let pressure = pressure(settings.keep, size, limit);
         self.is_pull_paused.store(pressure >= Pressure::PausePulls, Ordering::Release);
         self.is_full.store(pressure == Pressure::Full, Ordering::Release);
-        Ok(size)
+        let directory = &self.cluster.views.load().directory;
+        let exists = |id| AccountId::from_u64(id).is_ok_and(|id| directory.account(id).is_some());
+        // A window gets this large only if it cannot evict.
+        let is_binding = settings.keep == Keep::Full || size >= limit - limit / 16;
+        let accounts = directory.account_count() as u64;
+        let capacity = Capacity { limit, size, accounts, is_binding };
+        loop {
+            let version = self.backlog.lock().shares.version();
+            let changes = self.archive.usage_after(version, USAGE_PAGE)?;
+            self.backlog.lock().shares.update(capacity, &changes, exists);
+            if changes.len() < USAGE_PAGE {
+                return Ok(size);
+            }
+        }
+    }
+
+    /// Returns the accounts that have used most or all of their share, largest first.
+    pub fn strained_shares(&self) -> Vec<Allowance> {
+        let mut strained = self.backlog.lock().shares.strained();
+        let view = self.cluster.views.load();
+        strained
+            .retain(|found| found.pool == Pool::Share && !view.directory.was_closed(found.account));
+        strained
     }
 
     /// Returns the cluster that this log records.
@@ -278,6 +307,11 @@ impl AuditLog {
         if is_blocked { self.apply_failure_policy() } else { Ok(()) }
     }
 
+    /// Fails like [`Self::apply_failure_policy`] while writes to the archive are failing.
+    pub fn check_disk(&self) -> Result<(), ServiceError> {
+        if self.is_failing.load(Ordering::Acquire) { self.apply_failure_policy() } else { Ok(()) }
+    }
+
     /// Raises an alarm that no recorded event has caused.
     pub fn report(&self, rule: Rule, account: u64, message: String) {
         self.raise(Alarm::new(rule, account, message));
@@ -290,9 +324,14 @@ impl AuditLog {
 
     /// Counts and logs an alarm, and records it as an event for the sinks to deliver.
     pub(crate) fn raise(&self, alarm: Alarm) {
+        let account = alarm.account;
+        self.raise_for(alarm, Pool::Reports, account);
+    }
+
+    /// Like [`Self::raise`], at the expense of `payer`.
+    pub(crate) fn raise_for(&self, alarm: Alarm, pool: Pool, payer: u64) {
         self.count_and_log(&alarm);
-        let event = self.alarm_event(alarm);
-        self.backlog.lock().push(&event, true);
+        self.append_service_event(&Event { pool: pool.into(), payer, ..self.alarm_event(alarm) });
     }
 
     pub(crate) fn count_and_log(&self, alarm: &Alarm) {
@@ -323,6 +362,7 @@ impl AuditLog {
         Event {
             facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
             read_only: true,
+            pool: Pool::Reports.into(),
             ..self.service_event(account, alarms::EVENT_NAME)
         }
     }
@@ -349,7 +389,7 @@ impl AuditLog {
 
     /// Queues a [service event](Self::service_event) for signing.
     pub fn append_service_event(&self, event: &Event) {
-        self.backlog.lock().push(event, true);
+        self.backlog.lock().push_service_event(event);
     }
 }
 

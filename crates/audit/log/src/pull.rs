@@ -12,12 +12,14 @@ use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError};
-use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock};
+use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock, Pool};
 use tidegate_cluster::{
     config::audit::Keep,
     peer_authz::{self, PULL_BLOCKS_MAX},
 };
-use tidegate_proto::peer::v1::{BlockRef, PullAuditLogRequest, PullAuditLogResponse};
+use tidegate_proto::peer::v1::{
+    AuditAllowance, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
+};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
@@ -25,6 +27,7 @@ use crate::{
     backlog::INDEX_BYTES,
     blocks,
     log::{AuditLog, PeerProgress, internal},
+    shares::Allowance,
 };
 
 /// How often each peer is polled.
@@ -77,6 +80,7 @@ pub async fn handle(
     })?;
     // A read replica must not be able to make this node evict blocks.
     let is_archiving = request.keeps_all && is_voter(log, peer);
+    let needs_allowances = !request.keeps_all && request.wanted.is_empty();
     let work = log.with_archive(move |archive| {
         let mut archived_row = 0;
         let (_permit, mut response, mut bytes) = (permit, PullAuditLogResponse::default(), 0);
@@ -101,9 +105,23 @@ pub async fn handle(
         }
         Ok((response, archived_row))
     });
-    let (response, archived_row) = work.await?;
+    let (mut response, archived_row) = work.await?;
     log.archived_row.fetch_max(archived_row, Ordering::AcqRel);
+    response.keeps_all = keeps_all(log);
+    if needs_allowances && response.keeps_all {
+        let strained = log.backlog.lock().shares.strained();
+        response.strained = strained.into_iter().map(to_wire).collect();
+    }
     Ok(response)
+}
+
+fn to_wire(Allowance { pool, account, bytes, limit_bytes }: Allowance) -> AuditAllowance {
+    AuditAllowance { pool: pool.into(), account, bytes, limit_bytes }
+}
+
+fn from_wire(allowance: AuditAllowance) -> Option<Allowance> {
+    let AuditAllowance { pool, account, bytes, limit_bytes } = allowance;
+    Some(Allowance { pool: Pool::try_from(pool).ok()?, account, bytes, limit_bytes })
 }
 
 fn is_voter(log: &AuditLog, node: NodeId) -> bool {
@@ -232,8 +250,12 @@ async fn pull_page(
     let since = if keeps_all { 0 } else { log.with_archive(Archive::window_start).await? };
     let request =
         PullAuditLogRequest { after: Some(cursor.clone()), wanted: Vec::new(), since, keeps_all };
-    let PullAuditLogResponse { refs: mut positions, has_evicted, .. } =
-        send(log, peer, request).await?;
+    let response = send(log, peer, request).await?;
+    let PullAuditLogResponse { refs: mut positions, has_evicted, strained, .. } = response;
+    // The voters store what this window records, so their allowances apply here too.
+    if !keeps_all && response.keeps_all && is_voter(log, peer) {
+        log.backlog.lock().shares.follow_voter(strained.into_iter().filter_map(from_wire));
+    }
     if positions.len() > PULL_BLOCKS_MAX
         || positions
             .iter()

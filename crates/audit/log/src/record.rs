@@ -4,41 +4,122 @@ use core::time::Duration;
 use std::sync::atomic::Ordering;
 
 use prost::Message as _;
-use tidegate_audit::{AuthenticationFailure, Event, Identity};
+use tidegate_audit::{AuthenticationFailure, Event, Identity, Pool};
 use tidegate_aws_protocol::Code;
-use tidegate_service::ServiceError;
+use tidegate_cluster::config::audit::OnFailure;
+use tidegate_service::{Reason, ServiceError};
 
-use crate::{backlog::Payer, log::AuditLog, outbox};
+use crate::{
+    backlog::{Payer, Shortage},
+    log::AuditLog,
+    outbox,
+    shares::{Purpose, Room},
+};
 
 /// How often a request polls for room in a full backlog before it responds anyway.
 const BACKPRESSURE_POLLS: u32 = 100;
 const BACKPRESSURE_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Returns the error of a request whose daily budget is exhausted.
+pub fn over_budget() -> ServiceError {
+    let message = "audit log rate limit exceeded: see the audit.daily_bytes_max setting";
+    ServiceError::new(Reason::Overloaded, message)
+}
+
+fn over_share(account: u64) -> ServiceError {
+    let message = format!(
+        "account {account:012} has exhausted its share of the audit log: an operator must raise \
+         audit.bytes_max or lower audit.retention_days"
+    );
+    ServiceError::new(Reason::LimitExceeded, message)
+}
+
 impl AuditLog {
-    /// Returns true if the caller's daily budget has room for another event.
-    pub fn admits(&self, payer: Payer, identity: &Identity, operation: &str) -> bool {
-        self.backlog.lock().admits(payer, identity, operation)
+    /// Returns true if the caller's daily budget has room for another event. `is_containment` is
+    /// true if the operation can revoke access.
+    pub fn admits(&self, payer: Payer, identity: &Identity, is_containment: bool) -> bool {
+        self.backlog.lock().admits(payer, identity, is_containment)
+    }
+
+    /// Returns the pool that pays for a change or a session of `account`. `is_stored_here` is false
+    /// if another node may record the request.
+    ///
+    /// # Errors
+    /// `LimitExceeded` if the account's share is exhausted, and the error of
+    /// [`Self::apply_failure_policy`] if the log is full, unless a reserve can pay.
+    pub fn select_pool(
+        &self,
+        account: u64,
+        is_stored_here: bool,
+        purpose: impl FnOnce() -> Purpose,
+    ) -> Result<Pool, ServiceError> {
+        let is_exhausted = self.backlog.lock().shares.room(Pool::Share, account) == Room::Exhausted;
+        let is_full = is_stored_here && self.is_full.load(Ordering::Acquire);
+        if !is_exhausted && !is_full {
+            return Ok(Pool::Share);
+        }
+        let purpose = purpose();
+        if let Some(reserve) = self.backlog.lock().shares.reserve_for(account, purpose) {
+            return Ok(reserve);
+        }
+        // A change is always recorded, so letting a tenant's through would fill the log.
+        let is_lenient =
+            self.cluster.config.audit.on_failure == OnFailure::Alarm && account == self.operator();
+        if is_exhausted && !is_lenient {
+            return Err(over_share(account));
+        }
+        self.apply_failure_policy().map(|()| Pool::Share)
     }
 
     /// Queues a request's event for signing. A vital event may use the backlog's reserve.
     pub fn append(&self, event: &Event, payer: Payer, is_vital: bool) {
         let encoded = event.encode_to_vec();
-        self.backlog.lock().push_encoded(encoded, payer, is_vital);
+        self.backlog.lock().push(event, encoded, payer, is_vital);
     }
 
-    /// Queues a data event, such as an authorization decision, without waiting.
-    pub fn append_data_event(&self, event: &Event) {
+    /// Queues the data event of a decision that lets an authenticated request proceed.
+    ///
+    /// # Errors
+    /// The event cannot be recorded, and `audit.on_failure` rejects the request. The reason is
+    /// `DiskFull` if another node may be able to record it.
+    pub fn append_decision(&self, event: &Event) -> Result<(), ServiceError> {
+        self.check_disk()?;
+        let (account, encoded) = (event.account, event.encode_to_vec());
+        let payer = Payer::new(account, &event.identity, event.time);
         let mut backlog = self.backlog.lock();
-        backlog.push(event, false);
-        if backlog.needs_backpressure() {
-            self.wake_writer.notify_one();
+        match backlog.push_decision(encoded, payer) {
+            Ok(()) => Ok(()),
+            Err(_) if self.cluster.config.audit.on_failure == OnFailure::Alarm => {
+                backlog.drop_event(event, account);
+                Ok(())
+            }
+            Err(Shortage::Share) => Err(over_share(account)),
+            Err(Shortage::Budget) => {
+                *backlog.throttled.entry(account).or_default() += 1;
+                Err(over_budget())
+            }
+            Err(Shortage::Node) => self.apply_failure_policy(),
         }
     }
 
-    /// Queues the data event of a request that a gateway denied. Any key can cause these, so they
-    /// have small budgets and never delay other requests.
+    /// Queues the data event of a denied decision. Any key can cause these, so they have small
+    /// budgets and never delay other requests. Beyond the budget they are only counted.
     pub fn append_denial(&self, event: &Event) {
         self.backlog.lock().push_denial(event);
+    }
+
+    /// Queues the data event of an anonymous request to a gateway, or counts it if its budget is
+    /// exhausted. That is reported as a loss if `audit.decisions` has selected the request.
+    pub fn append_anonymous(&self, mut event: Event, is_selected: bool) {
+        event.set_pool(if event.is_denied() { Pool::Anonymous } else { Pool::Public });
+        let mut backlog = self.backlog.lock();
+        if backlog.reserve_anonymous(&event, false) {
+            backlog.enqueue(event.encode_to_vec(), event.pool(), event.account);
+        } else if is_selected {
+            backlog.drop_event(&event, event.account);
+        } else {
+            backlog.unrecorded.count(&event);
+        }
     }
 
     /// Queues the event of a client that has not authenticated, such as a failed sign-in. These
@@ -55,12 +136,12 @@ impl AuditLog {
     /// Charges an event like [`Self::append_unauthenticated`], without queuing it yet. Returns
     /// `false` if the budget has no room.
     pub fn reserve_unauthenticated(&self, event: &Event, is_bounded: bool) -> bool {
-        self.backlog.lock().reserve_sign_in(event, is_bounded)
+        self.backlog.lock().reserve_anonymous(event, is_bounded)
     }
 
     /// Queues an event that [`Self::reserve_unauthenticated`] has accepted.
     pub fn append_reserved(&self, event: &Event) {
-        self.backlog.lock().push_uncharged(event.encode_to_vec());
+        self.backlog.lock().enqueue(event.encode_to_vec(), event.pool(), event.account);
     }
 
     /// Counts a request that failed before its caller was known. The counts are written as one
@@ -88,9 +169,6 @@ impl AuditLog {
     /// `DiskFull` if the event could not be stored and `can_reject` is set. Credentials can still
     /// be withheld at this point, but a committed change cannot be undone.
     pub async fn persist(&self, event: &Event, can_reject: bool) -> Result<(), ServiceError> {
-        if can_reject {
-            self.check_writable()?;
-        }
         if outbox::persist(self, event).await.is_ok() {
             return Ok(());
         }

@@ -205,8 +205,7 @@ impl AuditReader {
     /// Returns a caveat if records of the account may have been lost after `start`.
     async fn loss_caveat(self, log: &AuditLog, start: u64) -> Result<Option<Caveat>, ServiceError> {
         let account = self.account.as_u64();
-        // Dropped records are reported only once a minute.
-        if log.backlog.lock().dropped.contains_key(&account) {
+        if log.backlog.lock().has_unreported_loss(account) {
             return Ok(Some(Caveat::RecordsLost));
         }
         // A crash or a full disk affects every account, but is reported to the operator.

@@ -9,7 +9,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_archive::ArchiveError;
-use tidegate_audit::{BlockKind, Event, UnsealedEvents, alarms::Rule};
+use tidegate_audit::{
+    BlockKind, Event, Pool, UnsealedEvents,
+    alarms::{Alarm, Rule},
+};
 
 use crate::{
     blocks::{prepare, write, write_now},
@@ -19,6 +22,9 @@ use crate::{
     outbox::Drainer,
     retention::{RETENTION_CLOCK_FACT, cutoff, read_retention_clock},
     sequence::sequence_fact,
+    share_alarms::ShareAlarms,
+    shares::Room,
+    unrecorded::collapse,
 };
 
 /// Events of read requests are durable after this interval plus one write.
@@ -51,6 +57,7 @@ struct State {
     has_summarized: bool,
     outbox: Drainer,
     window: Window,
+    share_alarms: ShareAlarms,
 }
 
 impl State {
@@ -59,9 +66,16 @@ impl State {
         let (events, gap, bytes) = log.backlog.lock().take();
         *log.sequence.lock() += gap;
         log.cluster.metrics.audit_dropped.inc_by(gap);
-        let events = events.into_iter().filter_map(|encoded| Event::decode(&encoded[..]).ok());
+        let events = events.into_iter().filter_map(|(encoded, pool)| {
+            Some(Event { pool: pool.into(), ..Event::decode(&encoded[..]).ok()? })
+        });
         self.unwritten = (prepare(log, events), bytes);
-        self.write_unwritten(log)
+        self.write_unwritten(log)?;
+        if bytes > 0 {
+            log.measure()?;
+        }
+        log.backlog.lock().shares.clear_pending();
+        Ok(())
     }
 
     fn write_unwritten(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
@@ -70,7 +84,7 @@ impl State {
         Ok(())
     }
 
-    /// Writes the counts of failed authentications, and reports dropped events.
+    /// Reports dropped events, and writes the counts of the requests that have no record.
     fn write_periodic_report(log: &AuditLog) -> Result<(), ArchiveError> {
         let (dropped, throttled, is_disk_low) = {
             let mut backlog = log.backlog.lock();
@@ -82,7 +96,14 @@ impl State {
             )
         };
         let report_loss = |account, detail: &str| {
-            log.report(Rule::RecordsLost, account, format!("{}: {detail}", log.cluster.me));
+            let alarm =
+                Alarm::new(Rule::RecordsLost, account, format!("{}: {detail}", log.cluster.me));
+            // A flood that never ends must not fill the log with alarms. A search still warns.
+            if log.backlog.lock().shares.room(Pool::Reports, account) == Room::Exhausted {
+                log.count_and_log(&alarm);
+            } else {
+                log.raise(alarm);
+            }
         };
         for (account, count) in dropped {
             report_loss(
@@ -107,17 +128,32 @@ impl State {
              replication is paused"
         };
         for problem in problems.into_iter().chain(is_disk_low.then_some(low)) {
-            report_loss(log.operator(), problem);
+            log.report(Rule::RecordsLost, log.operator(), format!("{}: {problem}", log.cluster.me));
         }
-        if is_disk_low {
+        if is_disk_low { Ok(()) } else { Self::write_counts(log) }
+    }
+
+    fn write_counts(log: &AuditLog) -> Result<(), ArchiveError> {
+        let operator = log.operator();
+        let room = log.backlog.lock().shares.room(Pool::Summaries, operator);
+        if room == Room::Exhausted {
+            // The tables are bounded, and keep counting until there is room.
             return Ok(());
         }
-        let mut events = log.failures.lock().take(log.operator());
-        for event in &mut events {
-            (event.id, event.region) =
-                (log.random_id().to_vec().into(), log.cluster.region.to_string());
-        }
-        write_now(log, BlockKind::AuthenticationFailures, events.into_iter())
+        let failures = log.failures.lock().take(operator);
+        let unrecorded = log.backlog.lock().unrecorded.take(operator);
+        let events = [failures, unrecorded].into_iter().flat_map(|events| match room {
+            Room::Ample => events,
+            _ => collapse(&events, operator).into_iter().collect(),
+        });
+        let events = events.map(|event| Event {
+            id: log.random_id().to_vec().into(),
+            region: log.cluster.region.to_string(),
+            pool: Pool::Summaries.into(),
+            payer: operator,
+            ..event
+        });
+        write_now(log, BlockKind::AuthenticationFailures, events)
     }
 
     fn maintain(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
@@ -181,6 +217,7 @@ impl State {
             _ => {}
         }
         self.outbox.run_once(log);
+        self.share_alarms.check(log);
         if let Err(error) = self.maintain(log) {
             tracing::warn!(%error, "audit log maintenance failed");
         }

@@ -385,6 +385,8 @@ fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
         ErrorReason::IncompleteSignature => (ErrorKind::IncompleteSignature, &*error.message),
         ErrorReason::RequestTimeTooSkewed => (ErrorKind::RequestTimeTooSkewed, &*error.message),
         ErrorReason::Overloaded => return slow_down(),
+        // The signer's account has no room for the request's audit record.
+        ErrorReason::LimitExceeded => (ErrorKind::Unavailable, &*error.message),
         // The node has not verified the signature yet, so the details stay private.
         _ => (ErrorKind::AccessDenied, "Access Denied"),
     };

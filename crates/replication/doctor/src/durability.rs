@@ -49,6 +49,17 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
         format!("{} of {} used", units::size(bytes), units::size(limit)),
         advice,
     );
+    for share in &usage.low_shares {
+        let (used, limit) = (units::size(share.bytes), units::size(share.limit_bytes));
+        let effect = if share.bytes >= share.limit_bytes { "are" } else { "will soon be" };
+        let message = format!(
+            "account {} uses {used} of its {limit} share, so its changes {effect} rejected",
+            share.account_id
+        );
+        let advice = "find the caller with `tidegate audit search --account`; to make room, raise \
+             audit.bytes_max or lower audit.retention_days, and restart the node";
+        findings.add(Level::Warn, "audit log", &sample.name, message, advice);
+    }
     let mut voters = cluster.groups.iter().flat_map(|group| &group.voters);
     if usage.window && voters.any(|voter| format!("n{voter}") == sample.info.node.node) {
         let message = "this voter keeps only a window of the audit log".to_owned();
@@ -68,7 +79,8 @@ mod tests {
         let groups = vec![Group { voters: voters.to_vec(), ..Group::default() }];
         let mut sample = Sample::default();
         sample.info.node.node = "n1".to_owned();
-        sample.info.node.audit_log = Some(AuditLogUsage { bytes, limit_bytes: 1_000, window });
+        sample.info.node.audit_log =
+            Some(AuditLogUsage { bytes, limit_bytes: 1_000, window, low_shares: Vec::new() });
         let mut findings = Findings::default();
         check(&DescribeClusterResponse { groups, ..Default::default() }, &[sample], &mut findings);
         findings.0.iter().filter(|f| f.level != Level::Ok).map(|f| (f.level, f.check)).collect()

@@ -172,8 +172,9 @@ impl Api {
         for (request, result) in requests.iter().zip(&mut results) {
             match result {
                 Ok(outcome) => {
-                    record::audit(self, caller, request, outcome, &metadata);
-                    if request.omit_message {
+                    if let Err(error) = record::audit(self, caller, request, outcome, &metadata) {
+                        *result = Err(error);
+                    } else if request.omit_message {
                         outcome.omit_message();
                     }
                 }
@@ -181,6 +182,9 @@ impl Api {
                 Err(error) if is_strong => error.may_be_stale = false,
                 Err(_) => {}
             }
+        }
+        if !self.cluster.config.audit.decisions.is_empty() {
+            Box::pin(self.audit_log.backpressure()).await;
         }
         Ok(Decisions { results, metadata })
     }

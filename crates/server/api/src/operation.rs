@@ -99,6 +99,11 @@ pub enum Flag {
     /// A gateway makes the request for a client. The handler applies the limit on concurrent
     /// requests to the client's account instead of the caller's.
     Delegated,
+    /// A read that gateways make for their clients. In the operator's account, its records have a
+    /// small budget of their own.
+    Lookup,
+    /// Revokes access or recovers the cluster, and so may use the audit log's reserve.
+    Containment,
     /// Any authenticated caller may call it.
     NoPermission,
     /// The handler needs cluster state to authorize the request, for example a role's trust

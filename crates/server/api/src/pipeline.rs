@@ -25,9 +25,8 @@ use http::HeaderMap;
 use tidegate_aws_protocol::Code;
 use tidegate_cluster::{attestation, clock_status};
 use tidegate_net::fair_limiter::Permit;
-use tidegate_policy::PrincipalKind;
 use tidegate_replica::GroupId;
-use tidegate_service::{Caller, Reason, ServiceError, check_session};
+use tidegate_service::{Reason, ServiceError, check_session};
 
 pub use self::{
     admit::read_aws_body,
@@ -35,6 +34,7 @@ pub use self::{
 };
 use self::{detach::Detachable, metrics::Measurement};
 use crate::{
+    audit::facts,
     authenticate::{self, Authenticated},
     consistency::parse_tokens,
     context::{ClusterContext, Context},
@@ -197,24 +197,14 @@ fn limit(api: &Api, cx: &Context) -> Result<Option<Permit>, ApiError> {
     let caller = cx.caller()?;
     api.usage.record_credentials(caller, operation.namespace, None, cx.now());
     let acquire = || {
-        let permit =
-            api.limits.requests.try_acquire(caller.account.as_u64(), || is_administrator(caller));
+        let is_administrator = || facts::is_administrator(&facts::identity(caller), &caller.state);
+        let permit = api.limits.requests.try_acquire(caller.account.as_u64(), is_administrator);
         permit.ok_or_else(ApiError::throttled)
     };
     let permit = (!operation.has(Flag::Delegated)).then(acquire).transpose()?;
     check_session(&caller.reference, operation.namespace, operation.name)?;
     api.usage.accesses.record_operation(&caller.resolved.principal, operation, cx.now());
     Ok(permit)
-}
-
-/// Returns true if the caller can grant permissions. A federated user cannot call IAM at all.
-fn is_administrator(caller: &Caller) -> bool {
-    let principal = &caller.resolved.principal;
-    match principal.kind {
-        PrincipalKind::Root => true,
-        PrincipalKind::FederatedUser => false,
-        _ => caller.state.is_administrator(&principal.entity_arn),
-    }
 }
 
 async fn execute<C: Codec>(
@@ -225,6 +215,7 @@ async fn execute<C: Codec>(
 ) -> Result<C::Output, ApiError> {
     let operation = cx.operation();
     cx.audit().check_size()?;
+    cx.audit().check_share()?;
     if operation.kind == Kind::Session {
         // Other nodes accept a session only once they can know this node's signing key.
         attestation::wait_until_registered(&api.cluster, cx.remaining()).await;

@@ -1,6 +1,7 @@
 //! Tests of the backlog's budgets.
 
 use super::*;
+use crate::shares::Capacity;
 
 const DAILY_BYTES: u64 = 1_000_000;
 
@@ -23,8 +24,8 @@ fn send(backlog: &mut Backlog, event: &Event, count: usize) -> usize {
     let payer = Payer::new(event.account, &event.identity, event.time);
     let charged = if event.error_code.is_empty() { payer } else { payer.unprivileged() };
     let mut admitted = 0;
-    while admitted < count && backlog.admits(payer, &event.identity, &event.name) {
-        backlog.push_encoded(event.encode_to_vec(), charged, false);
+    while admitted < count && backlog.admits(payer, &event.identity, event.name == "Quarantine") {
+        backlog.push(event, event.encode_to_vec(), charged, false);
         admitted += 1;
     }
     admitted
@@ -43,7 +44,7 @@ fn throttles_flood_without_dropping_events() {
     };
     let admitted = [(1, "eve"), (1, "ada"), (1, "bob"), (1, "Root"), (1, "guard"), (2, "eve")]
         .map(|(account, caller)| flood(account, caller, 0));
-    assert_eq!(admitted.map(|calls| (calls + 50) / 100), [5, 5, 0, 5, 5, 5]);
+    assert_eq!(admitted.map(|calls| (calls + 25) / 100), [5, 5, 0, 5, 5, 5]);
     assert!((33..48).contains(&admitted[2]), "bob has only a reserve: {admitted:?}");
     assert!((200..300).contains(&flood(1, "eve", DAY_MILLIS / 2)));
     assert!(
@@ -101,7 +102,7 @@ fn flood_of_rejections_leaves_other_principals_their_sessions_and_records() {
         send(&mut backlog, &victim, requests);
         assert!(backlog.dropped.is_empty(), "{principals}: {:?}", backlog.dropped);
         let payer = Payer::new(1, &victim.identity, 0).unprivileged();
-        assert!(backlog.admits(payer, &victim.identity, "GetSessionToken"), "{principals}");
+        assert!(backlog.admits(payer, &victim.identity, false), "{principals}");
     }
 }
 
@@ -127,19 +128,19 @@ fn similar_subjects_do_not_share_a_budget() {
 #[test]
 fn anonymous_sign_ins_do_not_hide_asserted_identities() {
     let mut backlog = Backlog::new(DAILY_BYTES);
-    while backlog.reserve_sign_in(&event(1, "Unknown", 0), false) {}
-    assert!(backlog.reserve_sign_in(&event(1, "SAMLUser", 0), false));
+    while backlog.reserve_anonymous(&event(1, "Unknown", 0), false) {}
+    assert!(backlog.reserve_anonymous(&event(1, "SAMLUser", 0), false));
 }
 
 #[test]
 fn reserve_is_for_vital_events() {
     let mut backlog = Backlog { is_disk_low: true, ..Backlog::new(DAILY_BYTES) };
-    backlog.push(&event(1, "ada", 0), false);
-    backlog.push(&event(2, "ada", 0), true);
+    send(&mut backlog, &event(1, "ada", 0), 1);
+    backlog.push_service_event(&event(2, "ada", 0));
     let (events, gap, _) = backlog.take();
     assert_eq!(
         (events, gap, backlog.dropped),
-        (vec![event(2, "ada", 0).encode_to_vec()], 1, [(1, 1)].into())
+        (vec![(event(2, "ada", 0).encode_to_vec(), Pool::Share)], 1, [(1, 1)].into())
     );
 }
 
@@ -153,4 +154,18 @@ fn a_flood_of_gateway_denials_hides_nothing_else() {
     assert_eq!([flood("eve"), flood("eve"), flood("ada")], [8, 0, 8]);
     assert_eq!(backlog.dropped.get(&1), Some(&2_984));
     assert_eq!(send(&mut backlog, &event(1, "eve", 0), 10), 10);
+}
+
+#[test]
+fn flood_is_rationed_before_it_exhausts_the_pool() {
+    let mut backlog = Backlog::new(100 * DAILY_BYTES);
+    let capacity = Capacity { limit: 20_000_000, size: 0, accounts: 9, is_binding: true };
+    backlog.shares.update(capacity, &[], |_| true);
+    let mut flood = |caller, count| {
+        send(&mut backlog, &denied(event(1, caller, 0)), count);
+        backlog.take().0.len()
+    };
+    assert!((250..350).contains(&flood("eve", 1_000)));
+    assert_eq!([flood("eve", 10), flood("ada", 10)], [0, 10]);
+    assert_eq!(backlog.shares.room(Pool::Share, 1), Room::Ample);
 }

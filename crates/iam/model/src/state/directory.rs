@@ -81,6 +81,11 @@ impl DirectoryState {
         self.placements.get(&group.0).map(|p| &**p)
     }
 
+    /// Returns the number of accounts.
+    pub fn account_count(&self) -> usize {
+        self.accounts.len()
+    }
+
     /// Returns all accounts, ordered by ID.
     pub fn accounts(&self) -> impl Iterator<Item = &AccountPlacement> {
         self.accounts_from(0)

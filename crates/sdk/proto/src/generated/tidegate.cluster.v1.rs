@@ -418,7 +418,7 @@ pub struct DescribeNodeResponse {
     pub audit_log: ::core::option::Option<AuditLogUsage>,
 }
 /// The size of a node's audit log.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditLogUsage {
     /// Current size in bytes.
     #[prost(uint64, tag = "1")]
@@ -429,6 +429,22 @@ pub struct AuditLogUsage {
     /// True if the node keeps only a window of recent events.
     #[prost(bool, tag = "3")]
     pub window: bool,
+    /// Up to 16 accounts that have used three quarters of their share, largest first.
+    #[prost(message, repeated, tag = "4")]
+    pub low_shares: ::prost::alloc::vec::Vec<AuditLogShare>,
+}
+/// An account's share of a node's audit log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditLogShare {
+    /// The 12-digit account ID.
+    #[prost(string, tag = "1")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The bytes in use.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The size at which the account's changes and new sessions are rejected.
+    #[prost(uint64, tag = "3")]
+    pub limit_bytes: u64,
 }
 /// A certificate authority in a node's `tls.ca`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -587,6 +587,28 @@ pub struct PullAuditLogResponse {
     /// True if the node has evicted blocks before their retention period ended.
     #[prost(bool, tag = "3")]
     pub has_evicted: bool,
+    /// True if the node keeps the full retention period.
+    #[prost(bool, tag = "4")]
+    pub keeps_all: bool,
+    /// The allowances that are low or exhausted. Sent to a node that keeps only a window.
+    #[prost(message, repeated, tag = "5")]
+    pub strained: ::prost::alloc::vec::Vec<AuditAllowance>,
+}
+/// What one account uses and may use in one pool of the audit log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditAllowance {
+    /// The pool, as numbered in audit events.
+    #[prost(int32, tag = "1")]
+    pub pool: i32,
+    /// The account.
+    #[prost(uint64, tag = "2")]
+    pub account: u64,
+    /// The bytes in use.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The most that the account may use.
+    #[prost(uint64, tag = "4")]
+    pub limit_bytes: u64,
 }
 /// Request message for `ReadVoterStatus`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

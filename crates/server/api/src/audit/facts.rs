@@ -45,6 +45,16 @@ pub(crate) fn identity(caller: &Caller) -> Identity {
     }
 }
 
+/// Returns true if the caller can grant permissions. A federated user cannot call IAM at all.
+pub(crate) fn is_administrator(identity: &Identity, account: &AccountState) -> bool {
+    match &*identity.kind {
+        "Root" => true,
+        "IAMUser" => account.is_administrator(&identity.arn),
+        "AssumedRole" => account.is_administrator(&identity.issuer_arn),
+        _ => false,
+    }
+}
+
 /// Returns how many days the caller's access key went unused, if that is long enough for an alarm.
 pub(super) fn unused_days(cluster: &ClusterHandle, caller: &Caller) -> Option<u64> {
     let (key, now) =
@@ -97,6 +107,7 @@ pub(super) const DRY_RUN: &str = "validateOnly";
 const ACCOUNT: &str = "accountId";
 const ROLE: &str = "roleArn";
 const TARGET: &str = "targetPrincipal";
+const STATUS: &str = "status";
 
 /// Returns the kind and resource type of the entity that a member such as `userName` refers to.
 fn entity_named_by(member: &str) -> Option<(EntityKind, &'static str)> {
@@ -121,7 +132,7 @@ impl KeyMembers {
         let relevant = texts.filter(|(name, _)| {
             entity_named_by(name).is_some()
                 || is_arn(name)
-                || matches!(*name, ACCOUNT | TARGET | DRY_RUN)
+                || matches!(*name, ACCOUNT | TARGET | DRY_RUN | STATUS)
         });
         Self(relevant.map(|(name, text)| (name.to_owned(), text.to_owned())).collect())
     }
@@ -142,6 +153,11 @@ impl KeyMembers {
             members.get("account").and_then(|account| account.get("id")?.as_str());
         let others = Self::texts(members).filter(|(name, _)| *name != ACCOUNT);
         Self::new(others.chain(created_account.map(|id| (ACCOUNT, id))))
+    }
+
+    /// Returns true if the request activates a credential.
+    pub(super) fn is_activation(&self) -> bool {
+        self.get(STATUS) == Some("Active")
     }
 
     pub(super) fn get(&self, member: &str) -> Option<&str> {

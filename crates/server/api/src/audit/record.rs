@@ -4,6 +4,7 @@
 //! [`Context`](crate::Context). A record that is dropped unfinished, because the client
 //! disconnected, is written as `RequestCanceled`.
 
+mod budget;
 mod delegated;
 
 use core::fmt::Display;
@@ -25,6 +26,7 @@ use tidegate_audit::{
 use tidegate_audit_log::{
     Payer,
     administrator::{flag_administrator_change, flag_command},
+    over_budget,
 };
 use tidegate_authn::merkle;
 use tidegate_aws_protocol::Code;
@@ -100,11 +102,6 @@ enum Attribution {
         is_bounded: bool,
     },
     Caller(Payer),
-}
-
-fn over_budget() -> ServiceError {
-    let message = "audit log rate limit exceeded: see the audit.daily_bytes_max setting";
-    ServiceError::new(Reason::Overloaded, message)
 }
 
 impl AuditRecord {
@@ -243,31 +240,13 @@ impl AuditRecord {
         let operation = self.operation();
         let is_free_session = operation.kind == Kind::Session && operation.has(Flag::NoPermission);
         let charged = if is_free_session { payer.unprivileged() } else { payer };
-        if !draft.is_exempt && !self.api.audit_log.admits(charged, &identity, &draft.event.name) {
+        if !draft.is_exempt && !self.admits(charged, &identity) {
             draft.attribution = Attribution::Unknown;
             return Err(over_budget());
         }
-        draft.attribution = Attribution::Caller(payer);
+        draft.attribute(Attribution::Caller(payer));
         (draft.event.account, draft.event.identity) = (account, identity);
         Ok(())
-    }
-
-    /// Charges the record to the budgets of `account`, on whose behalf the caller acts. The record
-    /// stays in the caller's log.
-    ///
-    /// # Errors
-    /// `Overloaded` if those budgets are exhausted. The request is then not recorded, so that it
-    /// costs the caller nothing.
-    pub(crate) fn charge_to(&self, account: u64) -> Result<(), ServiceError> {
-        let is_admitted = self.with_draft(|draft| {
-            let Event { identity, time, name, .. } = &draft.event;
-            let payer = Payer::new(account, identity, *time);
-            let is_admitted = self.api.audit_log.admits(payer, identity, name);
-            draft.attribution =
-                if is_admitted { Attribution::Caller(payer) } else { Attribution::Unknown };
-            is_admitted
-        });
-        if is_admitted == Some(false) { Err(over_budget()) } else { Ok(()) }
     }
 
     /// Records the request although its client has not authenticated, as for a failed sign-in.
@@ -278,7 +257,7 @@ impl AuditRecord {
         self.with_draft(|draft| {
             // An event in a log entry keeps the budget that admitted it.
             if !draft.is_in_log_entry {
-                draft.attribution = Attribution::Unauthenticated { is_bounded };
+                draft.attribute(Attribution::Unauthenticated { is_bounded });
             }
             describe(&mut draft.event);
         });
@@ -314,13 +293,7 @@ impl AuditRecord {
         }
         self.check_size()?;
         let log = &self.api.audit_log;
-        // Failed sign-ins must always count towards a lockout, and an error would reveal the user.
-        let is_exempt = self.with_draft(|draft| {
-            draft.is_exempt || matches!(draft.attribution, Attribution::Unauthenticated { .. })
-        });
-        if is_exempt != Some(true) {
-            log.check_writable()?;
-        }
+        self.check_room()?;
         let audit = self.with_draft(|draft| {
             // Other session operations only consume an MFA code, and are recorded when they finish.
             let is_sign_in = matches!(envelope.command, Some(Command::SignIn(_)));
@@ -431,13 +404,16 @@ impl AuditRecord {
             && (is_session
                 || draft.returns_secret
                 || !(draft.event.read_only || draft.is_in_log_entry));
-        let persisted = if must_persist {
-            Box::pin(log.persist(&draft.event, is_session)).await
-        } else {
-            Ok(())
+        let persisted = match (must_persist && is_session).then(|| self.check_room_for(&mut draft))
+        {
+            Some(Err(error)) => Err(error),
+            _ if must_persist => Box::pin(log.persist(&draft.event, is_session)).await,
+            _ => Ok(()),
         };
         if let Err(error) = &persisted {
-            draft.event.fail("ServiceUnavailable", &error.message);
+            let error = ApiError::from(error.clone());
+            let (code, message) = failure_of(&error);
+            draft.event.fail(code, message);
         }
         log.append(
             &draft.event,
@@ -449,16 +425,6 @@ impl AuditRecord {
         }
         log.backpressure().await;
         persisted
-    }
-
-    /// Abridges the event of a rejected request, and returns the payer for the request's outcome.
-    fn settle(&self, draft: &mut Draft, payer: Payer, has_failed: bool) -> Payer {
-        let is_rejected = has_failed && !draft.has_taken_effect;
-        if is_rejected {
-            draft.event.abridge();
-        }
-        let is_unprivileged = is_rejected || self.operation().has(Flag::NoPermission);
-        if is_unprivileged { payer.unprivileged() } else { payer }
     }
 
     fn append_unauthenticated(&self, draft: &mut Draft, is_bounded: bool) {

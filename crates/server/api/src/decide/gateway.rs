@@ -72,7 +72,7 @@ pub(crate) struct ClientRequest {
 /// The reason that a client gets no decisions.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The client is not authenticated, or is quarantined or throttled.
+    /// The client is not authenticated, is quarantined or throttled, or cannot be recorded.
     Client(ServiceError),
     /// This node cannot answer. Another node may.
     Node(ServiceError),
@@ -178,11 +178,10 @@ impl Client {
         cx: &ClusterContext,
         origin: &ClientRequest,
         requests: Vec<Permission>,
-    ) -> Result<(Vec<Result<GatewayDecision, ServiceError>>, ConsistencyMetadata), ServiceError>
-    {
+    ) -> Result<(Vec<Result<GatewayDecision, ServiceError>>, ConsistencyMetadata), Failure> {
         let api = cx.api()?;
         let batch = self.evaluate(api, origin, requests).await?;
-        let Batch { client: Self { signer, view, .. }, requests, mut results, .. } = batch;
+        let Batch { client: Self { signer, view, .. }, requests, results, .. } = batch;
         let groups = signer
             .as_ref()
             .map_or_else(|| vec![GroupId::DIRECTORY], |signer| view.groups_of(signer.account));
@@ -206,10 +205,14 @@ impl Client {
             }
         }
         let recorder = Recorder { api, gateway, signer, origin, metadata: &metadata };
-        match recorder.change_event(&requests, &results) {
-            Some(event) => Box::pin(recorder.record_change(event, &mut results)).await?,
+        let recorded = match recorder.change_event(&requests, &results) {
+            Some(event) => Box::pin(recorder.record_change(event)).await,
             None => recorder.record(&requests, &results),
-        }
+        };
+        recorded.map_err(|error| match error.reason {
+            Reason::DiskFull => Failure::Node(error),
+            _ => Failure::Client(error),
+        })?;
         Ok((results, metadata))
     }
 

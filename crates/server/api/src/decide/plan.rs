@@ -52,7 +52,7 @@ impl Api {
             error
         })?;
         let metadata = view.metadata(&self.cluster, &view.groups_of(caller.account))?;
-        record::plan(self, caller, &request, &plan, &metadata);
+        record::plan(self, caller, &request, &plan, &metadata)?;
         Ok((plan.filter, metadata))
     }
 

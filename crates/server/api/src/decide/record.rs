@@ -8,7 +8,9 @@ use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, ClusterHandle, config::audit as config};
 use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
 use tidegate_policy::{Decision, Effect, SessionContext, plan::Filter, wildcard_matches};
-use tidegate_service::{AuthorizationResponse, Caller, PermissionCheck, Plan, open_caller_token};
+use tidegate_service::{
+    AuthorizationResponse, Caller, PermissionCheck, Plan, ServiceError, open_caller_token,
+};
 
 use super::AuthorizationRequest;
 use crate::{audit::facts, consistency::ConsistencyMetadata, state::Api};
@@ -92,16 +94,19 @@ fn describe(
 }
 
 /// Records a decision as a data event, if the setting `audit.decisions` selects it.
+///
+/// # Errors
+/// The decision allows the request but cannot be recorded, so the caller must not get it.
 pub(super) fn audit(
     api: &Api,
     caller: &Caller,
     request: &AuthorizationRequest,
     outcome: &AuthorizationResponse,
     metadata: &ConsistencyMetadata,
-) {
+) -> Result<(), ServiceError> {
     let (cluster, is_allowed) = (&api.cluster, outcome.decision.is_allowed());
     if !is_selected(cluster, &outcome.decision, &request.resource) {
-        return;
+        return Ok(());
     }
     let mut event = data_event(api, "Authorize", caller, request, outcome, metadata);
     let (action, decision) = (truncate_text(&request.action), outcome.decision.clone());
@@ -112,18 +117,27 @@ pub(super) fn audit(
     if !is_allowed {
         event.fail("AccessDenied", outcome.message.as_deref().unwrap_or_default());
     }
-    api.audit_log.append_data_event(&event);
+    append(api, &event, is_allowed)
+}
+
+/// Queues the data event of an authenticated caller. One that grants nothing never fails.
+pub(super) fn append(api: &Api, event: &Event, grants_access: bool) -> Result<(), ServiceError> {
+    if grants_access {
+        return api.audit_log.append_decision(event);
+    }
+    api.audit_log.append_denial(event);
+    Ok(())
 }
 
 /// Counts a plan, and records it as a data event if the setting `audit.decisions` could select a
-/// decision on any resource under the plan's prefix.
+/// decision on any resource under the plan's prefix. Fails like [`audit`].
 pub(super) fn plan(
     api: &Api,
     caller: &Caller,
     request: &AuthorizationRequest,
     plan: &Plan,
     metadata: &ConsistencyMetadata,
-) {
+) -> Result<(), ServiceError> {
     let cluster = &api.cluster;
     cluster.metrics.decision_histogram.get_or_create(&EffectLabel { effect: "plan" }).inc();
     let (kind, only_effect) = match plan.filter {
@@ -138,8 +152,9 @@ pub(super) fn plan(
     if is_selected {
         let mut event = data_event(api, "PlanResources", caller, request, &plan.outcome, metadata);
         event.set_fact("plan", kind);
-        api.audit_log.append_data_event(&event);
+        append(api, &event, only_effect != Some(config::Effect::Deny))?;
     }
+    Ok(())
 }
 
 /// Returns true if `pattern` matches some text that starts with `prefix`.

@@ -64,12 +64,14 @@ pub(crate) async fn authorize_signed_request(
                     (tidegate_audit::truncate_text(&key), ApiError::from(error.clone()));
                 cx.audit_log()?.count_failure(&origin.address, &key, error.aws().code);
             }
-            let rejection = Some(to_rejection(failure)?);
-            return Ok(pb::AuthorizeSignedRequestResponse { rejection, ..Default::default() });
+            return reject(failure);
         }
     };
     let signer = client.signer.as_ref().map(to_signer);
-    let (results, metadata) = client.decide(cx, &origin, requests).await?;
+    let (results, metadata) = match client.decide(cx, &origin, requests).await {
+        Ok(decided) => decided,
+        Err(failure) => return reject(failure),
+    };
     let missing_keys = (0..).zip(&results).filter_map(|(permission, result)| {
         let keys = &result.as_ref().ok()?.missing_keys;
         (!keys.is_empty()).then(|| pb::MissingKeys { permission, keys: keys.clone() })
@@ -85,6 +87,11 @@ pub(crate) async fn authorize_signed_request(
         consistency_metadata: Some(wire::to_wire_metadata(cluster, metadata)),
         missing_keys,
     })
+}
+
+fn reject(failure: Failure) -> Result<pb::AuthorizeSignedRequestResponse, ApiError> {
+    let rejection = Some(to_rejection(failure)?);
+    Ok(pb::AuthorizeSignedRequestResponse { rejection, ..Default::default() })
 }
 
 pub(crate) async fn verify_signatures(

@@ -22,13 +22,15 @@ use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
 use crate::{
     context::{ClusterContext, Context},
     error::ApiError,
-    operation::Queue,
+    operation::{Flag, Queue},
 };
 
 /// The action that lets an operator write without a client's request.
 const BYPASS: &str = "tidegate:BypassClientSignature";
 /// Maximum length of a claim ID in a request, in bytes.
 const CLAIM_ID_BYTES_MAX: usize = 64;
+/// Distinguishes the limit on concurrent look-ups of an account's resources from that on changes.
+const LOOKUP_KEY: u64 = 1 << 63;
 
 /// Applies the limits of the resource's owner to an operator's request, and the caller's own to any
 /// other. One gateway serves every account, so they would all share its limits.
@@ -39,11 +41,14 @@ fn charge(cx: &Context, owner: Option<AccountId>) -> Result<(), ApiError> {
             && is_operator(&view, caller)
             && view.directory.account(*owner).is_some()
     });
-    if let Some(owner) = owner {
+    let mut key = owner.unwrap_or(caller.account).as_u64();
+    if cx.operation().has(Flag::Lookup) {
+        // Any client of a gateway can cause these, so they must cost the owner nothing.
+        key |= LOOKUP_KEY;
+    } else if let Some(owner) = owner {
         cx.audit().charge_to(owner.as_u64())?;
     }
-    let account = owner.unwrap_or(caller.account);
-    let permit = cx.limits().registry_calls.try_acquire(account.as_u64());
+    let permit = cx.limits().registry_calls.try_acquire(key);
     cx.hold(permit.ok_or_else(ApiError::throttled)?);
     Ok(())
 }
@@ -126,6 +131,8 @@ impl<'a> Write<'a> {
             charge(cx, Some(Box::pin(client).await?.account))?;
         } else if !is_cleanup(&write.arn, claim, change) {
             cx.authorize(BYPASS, &cx.account_arn(owner))?;
+            // This is the operator's own work, which a tenant's share must not block.
+            cx.audit().charge_to(cx.caller()?.account.as_u64())?;
             write.is_bypass = true;
         }
         Ok(write)
@@ -301,7 +308,7 @@ pub(crate) async fn get(
     let caller = cx.caller()?;
     let found = view.directory.registered_resource(arn.as_str());
     if found.is_none() && is_operator(&view, caller) {
-        // Any client of a gateway can cause this look-up, and no owner pays for its record.
+        // Any client of a gateway can cause this look-up, and it reveals nothing.
         cx.audit().discard();
     }
     let record = found

@@ -82,8 +82,8 @@ pub(super) fn record_success(
     path: &str,
     factor: &str,
 ) -> Result<(), ServiceError> {
-    req.api.audit_log.check_writable()?;
     req.cx.audit().identify(caller)?;
+    req.cx.audit().check_room()?;
     record_login(req, "Success", path, !factor.is_empty());
     req.cx.audit().note("MFAIdentifier", factor);
     Ok(())
@@ -165,8 +165,8 @@ pub(super) fn record_mfa_required(req: &StepContext<'_>, state: &AccountState, u
 pub(super) fn record_user_verified(req: &StepContext<'_>, state: &AccountState, user: &str) {
     let (account, identity) = (state.id().as_u64(), identity(state, user));
     // An error here would reveal that the credentials are valid, before any lockout applies.
-    let is_identified = req.api.audit_log.check_writable().is_ok()
-        && req.cx.audit().identify_as(account, identity.clone()).is_ok();
+    let is_identified = req.cx.audit().identify_as(account, identity.clone()).is_ok()
+        && req.cx.audit().check_room().is_ok();
     if is_identified {
         record_as(req, &browser::CREDENTIAL_VERIFICATION, "Success");
     } else {

@@ -22,7 +22,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 16] = [
+const ADVICE: [(&str, &str); 17] = [
     ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -33,6 +33,7 @@ const ADVICE: [(&str, &str); 16] = [
     ("SinkChanged", "Run tidegate sink list, and confirm that the change was intended."),
     ("WrongClock", "Run tidegate doctor, and check the nodes’ time synchronization."),
     ("RecordsLost", "Check the node’s disk and logs."),
+    ("AuditShareLow", "Find the busy caller on the Audit page, and ask the operator for room."),
     ("AdministratorChanged", "Confirm that the change was intended."),
     ("AdministratorCredentialsChanged", "Confirm the change with the administrator."),
     ("ControlWeakened", "Run tidegate compliance controls show, and confirm the change."),

@@ -169,6 +169,8 @@ pub struct Metrics {
     pub audit_log_bytes: Gauge,
     /// Size limit of this node's audit log.
     pub audit_log_limit_bytes: Gauge,
+    /// Accounts that have used three quarters of their share of the audit log.
+    pub audit_shares_low: Gauge,
     /// Audit alarms, by rule.
     pub audit_alarms: Family<RuleLabel, Counter>,
     /// 1 for each sink whose delivery is failing.
@@ -217,6 +219,7 @@ impl Metrics {
             audit_failing: Gauge::default(),
             audit_log_bytes: Gauge::default(),
             audit_log_limit_bytes: Gauge::default(),
+            audit_shares_low: Gauge::default(),
             audit_alarms: Family::default(),
             audit_sink_failing: Family::default(),
             controller_last_success: Family::default(),
@@ -399,6 +402,11 @@ impl Metrics {
             "audit_log_limit_bytes",
             "Size at which the audit log is full; a window stays near 75% of it",
             self.audit_log_limit_bytes.clone(),
+        );
+        registry.register(
+            "audit_shares_low",
+            "Accounts that have used three quarters of their share of the audit log",
+            self.audit_shares_low.clone(),
         );
         registry.register("audit_alarms", "Audit alarms, by rule", self.audit_alarms.clone());
         registry.register(

@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 use tidegate_audit::{Event, alarms};
+use tidegate_audit_log::Payer;
 
-use super::{AuditRecord, Members};
+use super::{Attribution, AuditRecord, Members};
 
 impl AuditRecord {
     /// Moves the record to the account of a gateway's client, whose request `client` describes.
@@ -32,6 +33,8 @@ impl AuditRecord {
             }
             event.facts.remove(alarms::DORMANT);
             event.set_fact("gatewayKeyId", own.identity.access_key);
+            let payer = Payer::new(event.account, &event.identity, event.time);
+            draft.attribution = Attribution::Caller(payer);
             (draft.event, draft.account, draft.is_delegated) = (event, None, true);
         });
     }

@@ -33,11 +33,14 @@ pub(super) struct Recorder<'a> {
 impl Recorder<'_> {
     /// Records the denials, and the other decisions that `audit.decisions` selects. There is one
     /// event for each resource owner, however many permissions the request needs.
+    ///
+    /// # Errors
+    /// A signed request is selected and would proceed, but cannot be recorded.
     pub(super) fn record(
         &self,
         permissions: &[Permission],
         results: &[Result<GatewayDecision, ServiceError>],
-    ) {
+    ) -> Result<(), ServiceError> {
         let required = || {
             let all = permissions.iter().zip(results).filter(|(found, _)| !found.is_optional);
             all.filter_map(|(permission, result)| Some((permission, result.as_ref().ok()?)))
@@ -50,7 +53,7 @@ impl Recorder<'_> {
             by_owner.entry(decided.1.owner).or_default().push(decided);
         }
         if by_owner.is_empty() {
-            return;
+            return Ok(());
         }
         let is_forwarded = self.origin.is_audit_only
             && permissions.iter().zip(results).all(|(p, result)| p.is_optional || result.is_ok())
@@ -63,15 +66,15 @@ impl Recorder<'_> {
             decisions.sort_by_key(|(_, outcome)| outcome.decision.is_allowed());
             let mut event = self.event(action, owner);
             self.describe(&mut event, &decisions, is_forwarded);
-            let log = &self.api.audit_log;
-            if decisions.iter().any(is_selected) {
-                log.append_data_event(&event);
-            } else if self.signer.is_some() {
-                log.append_denial(&event);
+            let mut selected = decisions.iter().filter(|decided| is_selected(decided));
+            if self.signer.is_some() {
+                let proceeds = selected.any(|d| is_forwarded || d.1.decision.is_allowed());
+                record::append(self.api, &event, proceeds)?;
             } else {
-                log.append_unauthenticated(&event, false);
+                self.api.audit_log.append_anonymous(event, selected.next().is_some());
             }
         }
+        Ok(())
     }
 
     /// Returns true unless the decision stops the request even in audit-only mode.

@@ -5,10 +5,10 @@
 
 use serde_json::{Map, Value, json};
 use tidegate_audit::{
-    Event, OUTCOME, OutboxEvent,
+    Event, OUTCOME, OutboxEvent, Pool,
     redaction::{READ_BYTES_MAX, REQUEST_BYTES_MAX, serialize_members},
 };
-use tidegate_audit_log::Payer;
+use tidegate_audit_log::{Payer, Purpose, over_budget};
 use tidegate_base::AccountId;
 use tidegate_gateway_protocol::{changes_configuration, s3::Operation};
 use tidegate_policy::catalog;
@@ -18,7 +18,7 @@ use super::{
     Batch, Client, ClientRequest, Permission,
     audit::{Decided, Recorder},
 };
-use crate::{context::ClusterContext, error::ApiError};
+use crate::context::ClusterContext;
 
 type Results = [Result<GatewayDecision, ServiceError>];
 
@@ -74,28 +74,25 @@ impl Recorder<'_> {
         event
     }
 
-    /// Makes the event of a change durable. If the client has no audit budget left, its first
-    /// result becomes an error, so that the change is not made.
+    /// Makes the event of a change durable.
     ///
     /// # Errors
-    /// `DiskFull` if this node cannot write audit records.
-    pub(super) async fn record_change(
-        &self,
-        mut event: Event,
-        results: &mut Results,
-    ) -> Result<(), ServiceError> {
+    /// The client has no audit budget or share left, or this node cannot write audit records. The
+    /// change must then not be made.
+    pub(super) async fn record_change(&self, mut event: Event) -> Result<(), ServiceError> {
         let log = &self.api.audit_log;
+        log.check_disk()?;
         event.set_fact(OUTCOME, "unknown");
         let payer = self.signer.map(|_| Payer::new(event.account, &event.identity, event.time));
-        let is_admitted = match payer {
-            Some(payer) => log.admits(payer, &event.identity, &event.name),
-            None => log.reserve_unauthenticated(&event, false),
+        let is_admitted = if let Some(payer) = payer {
+            event.set_pool(log.select_pool(event.account, true, Purpose::default)?);
+            log.admits(payer, &event.identity, false)
+        } else {
+            event.set_pool(Pool::Public);
+            log.reserve_unauthenticated(&event, false)
         };
         if !is_admitted {
-            if let Some(first) = results.first_mut() {
-                *first = Err(ApiError::throttled().into());
-            }
-            return Ok(());
+            return Err(over_budget());
         }
         log.persist(&event, true).await?;
         match payer {

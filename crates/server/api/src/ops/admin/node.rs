@@ -18,6 +18,8 @@ use crate::{context::ClusterContext, error::ApiError, ops::wire};
 
 /// Maximum number of roles in `roles_trusting_names`.
 const ROLES_MAX: usize = 100;
+/// Maximum number of accounts in `low_shares`.
+const LOW_SHARES_MAX: usize = 16;
 
 pub(crate) async fn describe(
     cx: &ClusterContext,
@@ -33,7 +35,14 @@ pub(crate) async fn describe(
     let (fenced, repaired) = api.controllers.fences.snapshot();
     let cas = cluster.health().tls.iter().flat_map(NodeTls::trusted_cas);
     let last_backup = cluster.views.load().directory.cluster().map_or(0, |c| c.last_backup);
+    let low_shares = api.audit_log.strained_shares().into_iter().take(LOW_SHARES_MAX);
+    let low_shares = low_shares.map(|share| pb::AuditLogShare {
+        account_id: format!("{:012}", share.account),
+        bytes: share.bytes,
+        limit_bytes: share.limit_bytes,
+    });
     let audit_log = pb::AuditLogUsage {
+        low_shares: low_shares.collect(),
         bytes: cluster.metrics.audit_log_bytes.get().unsigned_abs(),
         limit_bytes: cluster.config.audit.limit_bytes(),
         window: cluster.config.audit.keep == Keep::Window,

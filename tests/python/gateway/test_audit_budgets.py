@@ -1,0 +1,115 @@
+"""Who pays for the records of requests to a gateway, in a cluster with a small audit log."""
+
+import contextlib
+import os
+
+import pytest
+
+from support.audit import fill_share
+from support.cluster import dev_cluster
+from support.gateway import Tenant, policy, running_gateway, unique
+from support.wait import wait_until
+
+SETTINGS = """
+[audit]
+bytes_max = 2097152
+daily_bytes_max = 2097152
+decisions = [{ resource = "arn:aws:s3:::cards*" }]
+"""
+
+
+@contextlib.contextmanager
+def small_log(tidegate, store, more=""):
+    with (
+        dev_cluster(tidegate, settings=SETTINGS + more, args=["--in-memory"]) as cluster,
+        running_gateway(cluster, store) as gateway,
+    ):
+        yield gateway
+
+
+@pytest.fixture(scope="module")
+def gateway(tidegate, stores):
+    with small_log(tidegate, stores("moto")) as gateway:
+        yield gateway
+
+
+def create_selected_bucket(gateway, tenant) -> str:
+    bucket = unique("cards")
+    assert gateway.request(tenant.root, "PUT", f"/{bucket}").status == 200
+    assert gateway.request(tenant.root, "PUT", f"/{bucket}/card", body=b"1").status == 200
+    return bucket
+
+
+def check_recorded(gateway, tenant, who, bucket: str) -> None:
+    response = gateway.request(who, "GET", f"/{bucket}/card")
+    assert response.status == 200, response
+    search = ["audit", "search", "--account", tenant.id, "--decisions", "--event", "GetObject"]
+    wait_until(
+        lambda: (
+            response.headers["x-amz-request-id"]
+            in gateway.cluster.tidegate(*search, "-o", "json").stdout
+        ),
+        "the record of the read",
+    )
+
+
+@pytest.mark.parametrize("is_signed", [False, True])
+def test_denied_flood_does_not_hide_later_reads(gateway, is_signed):
+    tenant = Tenant(gateway.cluster)
+    bucket, attacker = create_selected_bucket(gateway, tenant), tenant.user() if is_signed else None
+    owner = gateway.client("s3", tenant.root)
+    owner.delete_public_access_block(Bucket=bucket)
+    public = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}/*"}
+    owner.put_bucket_policy(Bucket=bucket, Policy=policy(public))
+    for _ in range(200):
+        objects = "".join(f"<Object><Key>{os.urandom(490).hex()}</Key></Object>" for _ in range(8))
+        body = f"<Delete>{objects}</Delete>".encode()
+        response = gateway.request(attacker, "POST", f"/{bucket}?delete", body=body)
+        assert b"AccessDenied" in response.body, response
+    for who in (tenant.root, None):
+        check_recorded(gateway, tenant, who, bucket)
+    tenant.user()
+
+
+def test_look_ups_for_anonymous_clients_cost_the_owner_nothing(gateway):
+    tenant = Tenant(gateway.cluster)
+    bucket = gateway.create_bucket(tenant.root)
+    expected = {"x-amz-expected-bucket-owner": tenant.id}
+    assert {gateway.request(None, "GET", f"/{bucket}", expected).status for _ in range(2_000)} == {
+        403
+    }
+    assert gateway.request(tenant.root, "GET", f"/{bucket}?publicAccessBlock").status == 200
+    gateway.create_bucket(tenant.root)
+
+
+def test_selected_request_fails_if_it_cannot_be_recorded(gateway):
+    busy, owner = Tenant(gateway.cluster), Tenant(gateway.cluster)
+    own, other = (create_selected_bucket(gateway, tenant) for tenant in (busy, owner))
+    unselected = gateway.create_bucket(busy.root)
+    # One user's daily budget is smaller than the share.
+    users = [busy.user({"Action": "iam:*"}) for _ in range(2)]
+    fill_share(*(gateway.cluster.client("iam", keys=user.keys) for user in users))
+
+    response = gateway.request(busy.root, "GET", f"/{own}/card")
+    assert response.status == 503 and b"share of the audit log" in response.body, response
+    assert gateway.request(busy.root, "GET", f"/{other}/card").status == 403
+    assert gateway.request(busy.root, "GET", f"/{unselected}").status == 200
+    check_recorded(gateway, owner, owner.root, other)
+    args = ["--at", "n1", "authorize", "s3:GetObject", f"arn:aws:s3:::{own}/card"]
+    profile = gateway.folder / "busy.toml"
+    profile.touch(0o600)
+    text = gateway.profile.read_text().replace(gateway.user.key_id, busy.root.key_id)
+    profile.write_text(text.replace(gateway.user.secret, busy.root.secret))
+    result = gateway.cluster.tidegate("--profile", profile, *args, code=None)
+    assert result.returncode and "share of the audit log" in result.stdout + result.stderr
+
+
+def test_alarm_mode_serves_the_request_and_reports_the_loss(tidegate, stores):
+    with small_log(tidegate, stores("moto"), 'on_failure = "alarm"\n') as gateway:
+        busy = Tenant(gateway.cluster)
+        bucket = create_selected_bucket(gateway, busy)
+        users = [busy.user({"Action": "iam:*"}) for _ in range(2)]
+        fill_share(*(gateway.cluster.client("iam", keys=user.keys) for user in users))
+        assert gateway.request(busy.root, "GET", f"/{bucket}/card").status == 200
+        search = ["--at", "n1", "audit", "search", "--account", busy.id, "--decisions"]
+        assert "may have been lost" in gateway.cluster.tidegate(*search, code=None).stderr
