@@ -81,16 +81,14 @@ def test_busy_account_stops_only_itself(cluster):
 
 def test_many_accounts_and_their_reserves_leave_room_for_the_others(cluster):
     quiet, *busy = [Tenant(cluster) for _ in range(5)]
-    victim = busy[0].user()
+    victim, other = busy[0].user(), busy[1].user()
     for tenant in busy:
         fill_share(tenant.iam)
     key = {"UserName": victim.name, "AccessKeyId": victim.key_id, "Status": "Inactive"}
     assert any(EXHAUSTED in error_of(busy[0].iam.update_access_key, **key) for _ in range(500))
 
     quiet.user()
-    assert (
-        quarantine(cluster, busy[1].root, f"arn:aws:iam::{busy[1].id}:user/filler").returncode == 0
-    )
+    assert quarantine(cluster, busy[1].root, other.arn).returncode == 0
     cluster.tidegate("--at", "n1", "quarantine", "add", victim.arn, "--reason", "test")
     large_change(cluster.client("iam"))
     assert cluster.metric(1, "tidegate_audit_log_bytes") < LIMIT

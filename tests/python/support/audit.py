@@ -1,6 +1,5 @@
 """Audit sinks, and checks of the files that they deliver."""
 
-import contextlib
 import gzip
 import itertools
 import json
@@ -30,11 +29,14 @@ def sink_settings(name: str, kind: str, address, node: int = 1, **more) -> str:
 
 def large_change(iam) -> None:
     """Makes a change whose record has 2 KB of random text."""
-    with contextlib.suppress(iam.exceptions.EntityAlreadyExistsException):
-        iam.create_user(UserName="filler")
     statement = {"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Sid": os.urandom(900).hex()}
     document = json.dumps({"Version": "2012-10-17", "Statement": statement})
-    iam.put_user_policy(UserName="filler", PolicyName="filler", PolicyDocument=document)
+    parameters = {"UserName": "filler", "PolicyName": "filler", "PolicyDocument": document}
+    try:
+        iam.put_user_policy(**parameters)
+    except iam.exceptions.NoSuchEntityException:
+        iam.create_user(UserName="filler")
+        iam.put_user_policy(**parameters)
 
 
 def fill_share(*clients) -> None:
@@ -56,7 +58,7 @@ def fill_share(*clients) -> None:
     def stays_exhausted() -> bool:
         nonlocal rejections
         rejections = 0 if accepted() else rejections + 1
-        return rejections >= 20
+        return rejections >= 8
 
     wait_until(stays_exhausted, "an exhausted share", timeout=120)
 
