@@ -49,7 +49,8 @@ def test_policy_is_validated_stored_and_deleted(gateway, s3, bucket, other_tenan
 
     document = policy(statement(bucket, principal))
     s3.put_bucket_policy(Bucket=bucket, Policy=document)
-    assert s3.get_bucket_policy(Bucket=bucket)["Policy"] == document
+    as_in_aws = document.replace(other_tenant.id, other_tenant.root.arn)
+    assert s3.get_bucket_policy(Bucket=bucket)["Policy"] == as_in_aws
     assert s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"] == {"IsPublic": False}
     assert gateway.store.request(gateway.store.admin, "GET", f"/{bucket}?policy").status == 404
     s3.delete_bucket_policy(Bucket=bucket)

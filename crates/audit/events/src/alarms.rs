@@ -19,6 +19,10 @@ pub const SINK: &str = "sink";
 pub const SINK_HOST: &str = "sinkHost";
 /// The fact set on an event that weakens a control. Its value describes the change.
 pub const WEAKENED: &str = "weakened";
+/// The fact set on an event that grants access outside an account. Its value describes the grant.
+pub const EXTERNAL_ACCESS: &str = "externalAccess";
+/// The fact set with [`EXTERNAL_ACCESS`]. Its value is the ID of the account that is opened.
+pub const RESOURCE_OWNER: &str = "resourceOwner";
 /// The fact that has the time of the event that raised an alarm, in milliseconds since the Unix
 /// epoch.
 pub const CAUSE_TIME: &str = "causeTime";
@@ -66,6 +70,8 @@ pub enum Rule {
     AdministratorCredentialsChanged,
     /// A control or the cluster-wide minimum was weakened, or an exception was created.
     ControlWeakened,
+    /// A resource or trust policy that grants access outside its account was written or unblocked.
+    ExternalAccessGranted,
     /// One principal was denied many times.
     ManyAccessDenials,
     /// One network failed to authenticate with many different names.
@@ -96,6 +102,7 @@ impl Rule {
         Self::AdministratorChanged,
         Self::AdministratorCredentialsChanged,
         Self::ControlWeakened,
+        Self::ExternalAccessGranted,
         Self::ManyAccessDenials,
         Self::CredentialSpraying,
         Self::DormantKeyUsed,
@@ -197,6 +204,24 @@ fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     Some((rule, format!("{caller} called {} on {target}", event.name)))
 }
 
+/// Returns the alarms for a successful change that grants access outside an account: one for the
+/// event's account, and one for the resource's owner if that is another account.
+fn external_access_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
+    let Some(grant) = event.facts.get(EXTERNAL_ACCESS) else { return Vec::new() };
+    let alarm = |caller: &str| {
+        let message = format!("{caller} called {}, which grants {grant}", event.name);
+        caused_by(event, Rule::ExternalAccessGranted, message)
+    };
+    let owner = event.facts.get(RESOURCE_OWNER).and_then(|owner| owner.parse::<u64>().ok());
+    // Like the owner's copy of the event, its alarm does not name another account's principal.
+    let for_owner = owner.filter(|owner| *owner != event.account).map(|account| Alarm {
+        account,
+        cause: uuid(&event.derived_id(b"copy")),
+        ..alarm(&format!("account {:012}", event.account))
+    });
+    [alarm(caller)].into_iter().chain(for_owner).collect()
+}
+
 fn caused_by(event: &Event, rule: Rule, message: String) -> Alarm {
     let sink = event.facts.get(SINK).filter(|_| rule == Rule::SinkChanged);
     Alarm {
@@ -293,10 +318,13 @@ impl AlarmDetector {
                 ),
             ));
         }
+        let mut alarms = Vec::new();
         if is_own && event.error_code.is_empty() && !event.is_report {
             triggered.extend(alarm_for_change(event, caller));
+            alarms = external_access_alarms(event, caller);
         }
-        triggered.into_iter().map(|(rule, message)| caused_by(event, rule, message)).collect()
+        alarms.extend(triggered.into_iter().map(|(rule, text)| caused_by(event, rule, text)));
+        alarms
     }
 }
 

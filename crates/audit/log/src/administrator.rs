@@ -1,10 +1,21 @@
-//! Flags events that change an administrator, a sink or a control, for the alarm rules.
+//! Flags events that change an administrator, a sink, a control or outside access, for alarms.
 
 use tidegate_audit::{Event, PermissionChange, alarms, resource_type, truncate_text};
 use tidegate_model::{
-    AccountState, Command, ResourceKind,
+    AccountState, Command, Envelope, ResourceKind,
     resource::{Resource, ResourceBody, ResourceChange},
 };
+use tidegate_service::{ExternalGrant, View, external_grant};
+
+/// Records in the event the access from outside an account that the envelope's command grants.
+pub fn flag_external_access(event: &mut Event, view: &View, envelope: &Envelope) {
+    let grant = envelope.command.as_ref().and_then(|c| external_grant(view, envelope.account, c));
+    if let Some(ExternalGrant { owner, arn, grantees }) = grant {
+        let description = format!("access on {arn} to {grantees}");
+        event.set_fact(alarms::EXTERNAL_ACCESS, truncate_text(&description));
+        event.set_fact(alarms::RESOURCE_OWNER, owner.to_string());
+    }
+}
 
 /// Records in the event which sink, control or credentials `command` changes. This depends only on
 /// the command, so it covers every front end and every way to name the user.

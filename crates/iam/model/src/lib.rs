@@ -74,6 +74,12 @@ pub use state::{
 };
 pub use validate::DUPLICATE_TAG_KEYS;
 
+/// The callers who granted access through a policy or an identity provider. Earlier authors stay on
+/// record for as long as a rewritten policy keeps one of its grantees.
+pub mod authors {
+    pub use crate::state::authors::UNTRACED;
+}
+
 /// Compliance controls, their exceptions, user status and access reviews.
 pub mod compliance {
     pub use crate::{
@@ -162,7 +168,7 @@ pub mod sign_in {
     };
 }
 
-/// Principals in trust policies.
+/// Principals in trust and resource policies.
 pub mod trusted {
     pub use crate::state::arns::*;
 }

@@ -53,7 +53,7 @@ messages! {
         created: u64 = (uint64, tag = "4");
     }
 
-    /// A principal named in a trust policy, bound to its unique ID.
+    /// A principal named in a trust or resource policy, bound to its unique ID.
     TrustedPrincipal {
         /// The principal as written in the policy: an ARN or a unique ID.
         name: String = (string, tag = "1");
@@ -324,6 +324,9 @@ pub struct Role {
     /// principal that does not exist yet.
     #[prost(message, repeated, tag = "190")]
     pub trusted: Vec<TrustedPrincipal>,
+    /// The lineages of the callers who wrote the trust policy's grants. See [`crate::authors`].
+    #[prost(string, repeated, tag = "191")]
+    pub trust_authors: Vec<String>,
 }
 
 /// Cluster-wide settings.

@@ -5,6 +5,7 @@
 //! changes.
 
 pub(crate) mod arns;
+pub(crate) mod authors;
 pub(crate) mod caller;
 pub(crate) mod compliance;
 pub(crate) mod directory;

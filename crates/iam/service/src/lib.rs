@@ -23,6 +23,7 @@ pub mod control_preview;
 mod decide;
 mod denial;
 mod error;
+mod external_access;
 mod federation;
 pub mod follower;
 #[cfg(test)]
@@ -51,6 +52,7 @@ pub use decide::{
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};
+pub use external_access::{ExternalGrant, external_grant, policy_authors};
 pub use federation::{
     AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
 };
@@ -72,7 +74,8 @@ pub use sts::{
 pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};
 pub use trusted::{
-    UnknownPrincipal, display_role, display_trust_policy, find_principals, find_unknown_principal,
+    UnknownPrincipal, bind_resource_policy, display_resource_policy, display_role,
+    display_trust_policy, find_principals, find_unknown_principal,
 };
 pub use view::{LOG_REPLAY, View};
 

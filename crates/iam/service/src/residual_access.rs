@@ -1,11 +1,14 @@
-//! Residual access after a quarantine: credentials and audit sinks that the target created.
+//! Residual access after a quarantine: the target's credentials, audit sinks and policies.
 //!
 //! An administrator creates the keys of everyone in an account, so denying all of them
 //! automatically would take the account down. Instead they are listed for a human to review.
 
+mod policies;
+
 use tidegate_base::{AccountId, shell::Command};
 use tidegate_model::{
     AccountState, RequiredPermission, ResourceKind,
+    authors::UNTRACED,
     node_local::{Quarantine, QuarantineSubject, Target, target_kind},
     permissions::TargetResource as Needed,
     record::AccessKey,
@@ -25,12 +28,12 @@ pub const RESIDUAL_ACCESS_MAX: usize = 100;
 /// The longest lifetime of any session, in milliseconds.
 const SESSION_MILLIS_MAX: u64 = 36 * 3_600_000;
 
-/// An audit sink, or a credential or provider that still works, that a quarantine's target created.
+/// An audit sink, credential, provider or policy that a quarantine's target left behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResidualAccess {
     /// A human-readable description.
     pub description: String,
-    /// The shell command that disables it.
+    /// The shell command that disables it or, for a policy, shows it.
     pub command: String,
 }
 
@@ -175,7 +178,9 @@ fn residual_access_in_account<'a>(
     ];
     let others = kinds.into_iter().flat_map(|kind| state.resources(kind)).map(|r| &r.value);
     let others = others.filter(move |r| {
-        is_created_by(quarantine, account, &r.creators) && !is_neutralized(quarantine, state, r)
+        let is_untraced = account == quarantine.account && r.creators.iter().any(|c| c == UNTRACED);
+        (is_untraced || is_created_by(quarantine, account, &r.creators))
+            && !is_neutralized(quarantine, state, r)
     });
     let keys = keys
         .map(|k| may_list(caller, state, "iam:ListAccessKeys", &k.user).then(|| describe_key(k)));
@@ -265,10 +270,9 @@ fn sign_in_credentials(
     found
 }
 
-/// Returns the audit sinks that a quarantine's target created, and the credentials that it created
-/// and that the quarantine does not cover, across the accounts in the caller's scope. Returns at
-/// most [`RESIDUAL_ACCESS_MAX`] entries; those that the caller is not allowed to list are
-/// summarized as a count.
+/// Returns the audit sinks, policies and credentials that a quarantine's target left behind and that
+/// the quarantine does not cover, across the accounts in the caller's scope. Returns at most
+/// [`RESIDUAL_ACCESS_MAX`] of them, followed by notes on those that are omitted.
 pub fn residual_access(
     view: &View,
     caller: &Caller,
@@ -278,16 +282,27 @@ pub fn residual_access(
     let is_in_scope = |account: &AccountId| *account == caller.account || is_operator(view, caller);
     let states = accounts.filter(is_in_scope).filter_map(|account| view.account(account).ok());
     let states: Vec<_> = states.collect();
+    let resources = |is_external| {
+        let states = states.iter();
+        states.flat_map(move |s| policies::resources(view, quarantine, caller, s, is_external))
+    };
     // Sinks come first, so that the target cannot hide one behind many access keys.
-    let found = (states.iter().flat_map(|state| sinks(quarantine, caller, state)))
+    let mut all = (states.iter().flat_map(|state| sinks(quarantine, caller, state)))
+        .chain(resources(true))
+        .chain(states.iter().flat_map(|state| policies::roles(view, quarantine, caller, state)))
         .chain(
             states.iter().flat_map(|state| residual_access_in_account(quarantine, caller, state)),
         )
-        .take(RESIDUAL_ACCESS_MAX);
+        .chain(resources(false));
+    let found = all.by_ref().take(RESIDUAL_ACCESS_MAX);
     let (visible, hidden): (Vec<_>, Vec<_>) = found.partition(Option::is_some);
     let summary = (!hidden.is_empty()).then(|| ResidualAccess {
         description: format!("{} more that you are not allowed to list", hidden.len()),
         command: "contact an administrator of the account".to_owned(),
     });
-    visible.into_iter().flatten().chain(summary).collect()
+    let overflow = all.next().map(|_| ResidualAccess {
+        description: format!("more than the {RESIDUAL_ACCESS_MAX} entries that this list can have"),
+        command: "revoke these, then repeat the quarantine to list the rest".to_owned(),
+    });
+    visible.into_iter().flatten().chain(summary).chain(overflow).collect()
 }

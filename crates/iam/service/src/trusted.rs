@@ -1,17 +1,20 @@
-//! Principals outside a role's own account in its trust policy: checked and resolved to unique ids
-//! on write, and displayed with their current names.
+//! Principals in trust and resource policies: checked and resolved to unique ids on write, and
+//! displayed with their current names. A role's own Raft group resolves those of its account.
 
 mod services;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, Command, GroupState, Rejection,
     record::{Role, TrustedPrincipal},
+    registered_resource::{Registration, ResourcePolicy},
     trusted::{account_of, is_entity},
 };
-use tidegate_policy::{PolicyDocument, PolicyKind, rename_principals};
+use tidegate_policy::{PolicyDocument, PolicyKind, expand_account_principals, rename_principals};
 
-use crate::View;
+use crate::{ServiceError, View};
 
 /// A principal in a trust policy that does not exist, as far as a view shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,14 +70,54 @@ pub fn find_principals(view: &View, role_account: AccountId, command: &mut Comma
     let Ok(policy) = PolicyDocument::parse(text, PolicyKind::Trust) else { return };
     let others =
         policy.aws_principals().filter(|n| is_entity(n) && account_of(n) != Some(role_account));
-    let found = others.filter_map(|name| {
-        let id = match account_of(name) {
-            Some(account) => view.account(account).ok()?.id_of_principal(name)?,
-            None => current_arn(view, name).map(|_| name.to_owned())?,
-        };
-        Some(TrustedPrincipal { name: name.to_owned(), id })
-    });
-    *principals = found.collect();
+    *principals = others.filter_map(|name| bind(view, name)).collect();
+}
+
+/// Binds a principal's ARN or unique id to the unique id, if the principal exists.
+fn bind(view: &View, name: &str) -> Option<TrustedPrincipal> {
+    let id = match account_of(name) {
+        Some(account) => view.account(account).ok()?.id_of_principal(name)?,
+        None => current_arn(view, name).map(|_| name.to_owned())?,
+    };
+    Some(TrustedPrincipal { name: name.to_owned(), id })
+}
+
+/// Binds the principals of a resource policy that is about to replace `old`. The directory cannot
+/// look them up. The result names every principal that exists by its ARN.
+///
+/// A unique id that `old` already has can stay even if its principal was deleted. Otherwise, a
+/// deletion would block operations such as `RemovePermission`, which rewrite the whole policy.
+///
+/// # Errors
+///
+/// `MalformedPolicyDocument` if a user or role does not exist; `AccountFenced` if this node cannot
+/// tell.
+pub fn bind_resource_policy(
+    view: &View,
+    document: &PolicyDocument,
+    old: Option<&ResourcePolicy>,
+) -> Result<ResourcePolicy, ServiceError> {
+    let was_named = |id: &str| {
+        old.is_some_and(|old| {
+            old.principals.iter().any(|bound| bound.id == id)
+                || old.document.contains(&format!("\"{id}\""))
+        })
+    };
+    let names: BTreeSet<&str> = document.aws_principals().filter(|name| is_entity(name)).collect();
+    let (mut principals, mut arns) = (Vec::new(), BTreeMap::new());
+    for name in names {
+        if let Some(account) = account_of(name) {
+            view.find_account(account)?;
+        } else if let Some(arn) = current_arn(view, name) {
+            arns.insert(name, arn);
+        } else if was_named(name) {
+            continue;
+        }
+        let bound = bind(view, arns.get(name).map_or(name, String::as_str));
+        principals.push(bound.ok_or_else(|| Rejection::invalid_principal("AWS", name))?);
+    }
+    let document = rename_principals(document.source(), |name| arns.get(name).cloned());
+    Ok(ResourcePolicy { document, principals, ..ResourcePolicy::default() })
 }
 
 /// Returns the current ARN of a unique id, searching all accounts.
@@ -83,36 +126,57 @@ fn current_arn(view: &View, id: &str) -> Option<String> {
     accounts.filter(|a| a.account().is_some()).find_map(|account| account.name_of_principal(id))
 }
 
-/// Returns true if the role trusts this unique id as a principal of an account other than `caller`.
-/// Each Raft group's voters choose the ids in its accounts, so an id alone proves nothing across
-/// accounts.
-pub(crate) fn is_foreign_id(view: &View, role: &Role, caller: AccountId, id: &str) -> bool {
-    let entity = |id: &'_ str| id.split(':').next().unwrap_or_default().to_owned();
+/// Returns true if a policy has `bound` this unique id to a principal of an account other than
+/// `caller`. Each Raft group's voters choose the ids in its accounts, so an id alone proves nothing
+/// across accounts.
+pub(crate) fn is_foreign_id(
+    view: &View,
+    bound: &[TrustedPrincipal],
+    caller: AccountId,
+    id: &str,
+) -> bool {
+    fn entity(id: &str) -> &str {
+        id.split(':').next().unwrap_or_default()
+    }
     let id = entity(id);
     let is_in_other_account = || {
         let mut accounts = view.groups.values().flat_map(GroupState::accounts);
-        accounts.any(|account| account.id() != caller && account.name_of_principal(&id).is_some())
+        accounts.any(|account| account.id() != caller && account.name_of_principal(id).is_some())
     };
-    let mut named = role.trusted.iter().filter(|trusted| entity(&trusted.id) == id);
+    let mut named = bound.iter().filter(|trusted| entity(&trusted.id) == id);
     named.any(|trusted| {
         account_of(&trusted.name).map_or_else(is_in_other_account, |owner| owner != caller)
     })
 }
 
-/// Rewrites a role's trust policy with current names. The lookup returns `None` if it cannot
-/// determine the name, and `Some(None)` if the principal was deleted.
+/// Rewrites a policy with the current names of its `bound` principals. The lookup returns `None` if
+/// it cannot determine the name, and `Some(None)` if the principal was deleted.
 fn display_policy(
-    role: &Role,
+    text: &str,
+    bound: &[TrustedPrincipal],
     current_name: impl Fn(&str, &str) -> Option<Option<String>>,
 ) -> String {
-    if role.trusted.is_empty() {
-        return role.trust_policy.clone();
+    if bound.is_empty() {
+        return text.to_owned();
     }
-    rename_principals(&role.trust_policy, |name| {
-        let id = &role.trusted_principal(name)?.id;
+    rename_principals(text, |name| {
+        let id = &bound.iter().find(|principal| principal.name == name)?.id;
         current_name(name, id)
             .map(|current_name| current_name.unwrap_or_else(|| id.clone()))
             .filter(|current_name| current_name != name)
+    })
+}
+
+/// Like [`display_policy`], with the names in all accounts of a view.
+pub(crate) fn with_current_names(view: &View, text: &str, bound: &[TrustedPrincipal]) -> String {
+    display_policy(text, bound, |name, id| {
+        let Some(account) = account_of(name) else { return Some(current_arn(view, id)) };
+        match view.account(account) {
+            Ok(account) => Some(account.name_of_principal(id)),
+            // The account exists but is unavailable at this node.
+            Err(_) if view.directory.account(account).is_some() => None,
+            Err(_) => Some(None),
+        }
     })
 }
 
@@ -121,25 +185,23 @@ fn display_policy(
 /// appears as the ARN of the account's root user.
 pub fn display_trust_policy(account: &AccountState, role: &Role) -> String {
     let is_local = |name: &str| account_of(name) == Some(account.id());
-    let text =
-        display_policy(role, |name, id| is_local(name).then(|| account.name_of_principal(id)));
-    rename_principals(&text, |name| {
-        let id: AccountId = name.parse().ok()?;
-        Some(format!("arn:{}:iam::{id}:root", account.partition()))
-    })
+    let text = display_policy(&role.trust_policy, &role.trusted, |name, id| {
+        is_local(name).then(|| account.name_of_principal(id))
+    });
+    expand_account_principals(&text, account.partition())
 }
 
 /// Returns a role for display. Users and roles of all accounts appear in its trust policy as
 /// [`display_trust_policy`] describes.
 pub fn display_role(view: &View, role: &Role) -> Role {
-    let trust_policy = display_policy(role, |name, id| {
-        let Some(account) = account_of(name) else { return Some(current_arn(view, id)) };
-        match view.account(account) {
-            Ok(account) => Some(account.name_of_principal(id)),
-            // The account exists but is unavailable at this node.
-            Err(_) if view.directory.account(account).is_some() => None,
-            Err(_) => Some(None),
-        }
-    });
+    let trust_policy = with_current_names(view, &role.trust_policy, &role.trusted);
     Role { trust_policy, ..role.clone() }
+}
+
+/// Returns a resource's policy for display, or an empty string if it has none. The principals of
+/// all accounts appear as [`display_trust_policy`] describes.
+pub fn display_resource_policy(view: &View, resource: &Registration) -> String {
+    let Some(policy) = &resource.policy else { return String::new() };
+    let text = with_current_names(view, &policy.document, &policy.principals);
+    expand_account_principals(&text, resource.arn.split(':').nth(1).unwrap_or_default())
 }

@@ -2,7 +2,7 @@
 //! evaluation).
 
 use crate::{
-    PolicyDocument, PrincipalBlock,
+    AccountId, PolicyDocument, PrincipalBlock,
     json::{self, Json, Located},
     print,
 };
@@ -71,6 +71,15 @@ pub fn rename_principals(text: &str, rename: impl Fn(&str) -> Option<String>) ->
     }
     renamed.push_str(text.get(offset..).unwrap_or_default());
     renamed
+}
+
+/// Returns the policy text with each account ID in a principal replaced by the ARN of the account's
+/// root user, as AWS displays it.
+pub fn expand_account_principals(text: &str, partition: &str) -> String {
+    rename_principals(text, |name| {
+        let id: AccountId = name.parse().ok()?;
+        Some(format!("arn:{partition}:iam::{id}:root"))
+    })
 }
 
 /// Iterates over the `AWS` principal nodes in document order.

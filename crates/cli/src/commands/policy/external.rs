@@ -109,6 +109,10 @@ pub(super) async fn run(
             analyze(&resource.arn, policy);
         }
     }
+    let is_registered = |arn: &str| registered.iter().any(|resource| resource.arn == arn);
+    result
+        .findings
+        .retain(|found| !(found.caller.is_unique_id() && is_registered(&found.resource)));
     print_result(format, &to_json(&result), || to_text(&result))?;
     let exposure = match args.fail_on {
         FailOn::Never => None,

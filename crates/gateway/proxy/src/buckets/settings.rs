@@ -40,9 +40,10 @@ pub(super) async fn execute(
             let response = upstream.fetch(request, upstream.s3()).await?;
             return local::object_acl(response.status(), bucket.owner);
         }
-        Action::SetPolicy(Some(policy)) => {
-            nodes.write(claim_request!(claim, PutResourcePolicyRequest { policy })).await.map(drop)
-        }
+        Action::SetPolicy(Some(policy)) => nodes
+            .write(claim_request!(claim, PutResourcePolicyRequest { policy, validate_only: false }))
+            .await
+            .map(drop),
         Action::SetPolicy(None) => {
             nodes.write(claim_request!(claim, DeleteResourcePolicyRequest {})).await.map(drop)
         }

@@ -256,7 +256,7 @@ impl Call<'_> {
             let message = "The resource policy grants broad access to the secret";
             return Err(Error::new(ErrorKind::Service(400, "PublicPolicyException"), message));
         }
-        Ok(())
+        self.check_principals(request, arn, policy).await
     }
 }
 

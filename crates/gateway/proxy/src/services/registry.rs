@@ -2,8 +2,12 @@
 //! is registered.
 
 use tidegate_client::CallError;
-use tidegate_gateway_protocol::{Error, ErrorKind, services::Probe};
-use tidegate_model::registered_resource::ResourceArn;
+use tidegate_gateway_protocol::{
+    Error, ErrorKind,
+    services::{Probe, Request},
+};
+use tidegate_model::{registered_resource::ResourceArn, trusted::is_entity};
+use tidegate_policy::{PolicyDocument, PolicyKind};
 use tidegate_proto::{common::v1::ErrorReason, resource::v1 as pb};
 use tokio::sync::OwnedMutexGuard;
 
@@ -79,11 +83,42 @@ impl Call<'_> {
             None => self.claim(entry.arn).await?,
         };
         self.activate(&found).await?;
-        let request =
-            change!(PutResourcePolicyRequest, self.signed.clone(), found, policy: policy.clone());
+        let request = change!(
+            PutResourcePolicyRequest, self.signed.clone(), found,
+            policy: policy.clone(), validate_only: false
+        );
         nodes.write(request).await.map_err(|error| self.write_failed(&error))?;
         entry.registration = Some(pb::Resource { policy, state: "ACTIVE".to_owned(), ..found });
         Ok(())
+    }
+
+    /// Asks a node whether the users and roles that a policy names exist, so that the request can
+    /// fail before it changes the upstream.
+    pub(super) async fn check_principals(
+        &self,
+        request: &Request,
+        arn: &str,
+        policy: &str,
+    ) -> Result<(), Error> {
+        let document = PolicyDocument::parse(policy, PolicyKind::Resource);
+        if !document.is_ok_and(|document| document.aws_principals().any(is_entity)) {
+            return Ok(());
+        }
+        let check = pb::PutResourcePolicyRequest {
+            arn: arn.to_owned(),
+            account_id: arn.split(':').nth(4).unwrap_or_default().to_owned(),
+            policy: policy.to_owned(),
+            validate_only: true,
+            ..Default::default()
+        };
+        self.gateway.nodes.write(check).await.map(drop).map_err(|error| match &error {
+            CallError::Rpc { status, .. }
+                if error.kind() == ErrorReason::MalformedPolicyDocument =>
+            {
+                request.policy_error(status.message())
+            }
+            _ => self.write_failed(&error),
+        })
     }
 
     /// Activates an unfinished claim. It has no policy and its owner is in the ARN, so this gives

@@ -2,9 +2,11 @@
 
 pub(crate) mod arn;
 
+use super::TrustedPrincipal;
+
 /// Maximum number of registered resources per account, in any state.
 pub const RESOURCES_MAX: usize = 1_000;
-/// Maximum total size of an account's resource policies, in bytes.
+/// Maximum total size of an account's resource policies, as stored, in bytes.
 pub const POLICY_BYTES_MAX: usize = 2 << 20;
 
 /// The state of a registration. It only moves forward.
@@ -26,6 +28,11 @@ messages! {
         document: String = (string, tag = "1");
         /// `false` only if the serving node proved that the policy grants no public access.
         is_public: bool = (bool, tag = "2");
+        /// Unique IDs of the users, roles and sessions that the document names by ARN.
+        principals: Vec<TrustedPrincipal> = (message, repeated, tag = "3");
+        /// The lineages of the callers who wrote its grants, relative to the owner's account. See
+        /// [`crate::authors`].
+        authors: Vec<String> = (string, repeated, tag = "4");
     }
 
     /// The directory's record of a resource.
@@ -76,10 +83,5 @@ impl Registration {
     /// Returns `true` if the resource has a public policy.
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.is_public)
-    }
-
-    /// Returns the policy document, or an empty string if there is none.
-    pub fn document(&self) -> &str {
-        self.policy.as_ref().map_or("", |policy| policy.document.as_str())
     }
 }

@@ -404,8 +404,6 @@ impl ResourceBody {
             Self::Instance(instance) => !instance.secret_hash.is_empty(),
             Self::LoginProfile(login) => !login.hash.is_empty(),
             Self::ServiceCredential(credential) => !credential.hash.is_empty(),
-            // The owner of an identity provider can use it to gain access.
-            Self::OidcProvider(_) | Self::SamlProvider(_) => true,
             _ => false,
         }
     }

@@ -1,7 +1,7 @@
-//! The ARNs of an account's entities and resources, and the principals in its trust policies.
+//! The ARNs of an account's entities and resources, and the principals in policies.
 //!
-//! Trust policies are bound to unique IDs, not names. A principal that is deleted and recreated
-//! with the same name has a new ID and is no longer trusted.
+//! Trust and resource policies are bound to unique IDs, not names. A principal that is deleted and
+//! recreated with the same name has a new ID, so their statements no longer apply to it.
 
 use std::{
     borrow::Cow,
@@ -14,7 +14,10 @@ use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 use super::policy_cache::CacheKey;
 use crate::{
     AccountState, EntityKind, ResourceKind,
-    record::{Policy, Role, TrustedPrincipal, resource::credentials::split_owned_name},
+    record::{
+        Policy, Role, TrustedPrincipal, registered_resource::ResourcePolicy,
+        resource::credentials::split_owned_name,
+    },
 };
 
 /// Unique ID prefixes of users and roles.
@@ -37,7 +40,25 @@ pub fn account_of(name: &str) -> Option<AccountId> {
     Arn::parse(name).ok()?.account_id()
 }
 
+/// Parses a policy and replaces each principal in `bound` with its unique ID.
+fn parse_bound(text: &str, kind: PolicyKind, bound: &[TrustedPrincipal]) -> Option<PolicyDocument> {
+    let document = PolicyDocument::parse(text, kind).ok()?;
+    Some(document.with_renamed_principals(|name| Some(&*bound.iter().find(|p| p.name == name)?.id)))
+}
+
+impl ResourcePolicy {
+    /// Returns the document with unique IDs as its principals.
+    pub(crate) fn bound_document(&self) -> Option<PolicyDocument> {
+        parse_bound(&self.document, PolicyKind::Resource, &self.principals)
+    }
+}
+
 impl Role {
+    /// Returns the trust policy with unique IDs as its principals.
+    pub(crate) fn bound_trust_policy(&self) -> Option<PolicyDocument> {
+        parse_bound(&self.trust_policy, PolicyKind::Trust, &self.trusted)
+    }
+
     /// Returns the unique ID binding of a principal in the trust policy.
     pub fn trusted_principal(&self, name: &str) -> Option<&TrustedPrincipal> {
         self.trusted.iter().find(|trusted| trusted.name == name)
@@ -61,9 +82,7 @@ impl TrustState {
     /// Returns `None` if this build cannot parse the policy, in which case it trusts no principal.
     pub(super) fn compiled(&self, role: &Role) -> Option<Arc<CompiledPolicy>> {
         self.cache_key.get_or_compile(|| {
-            let document = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust).ok()?;
-            let by_id =
-                document.with_renamed_principals(|name| Some(&*role.trusted_principal(name)?.id));
+            let by_id = role.bound_trust_policy()?;
             let source = PolicySource::Trust(role.name.as_str().into());
             Some(Arc::new(CompiledPolicy::compile(source, &by_id)))
         })

@@ -18,7 +18,7 @@ use super::{
     evaluate::{Verdict, implicit_deny},
     evaluation, invalid,
 };
-use crate::{Caller, Reason, ServiceError, View};
+use crate::{Caller, Reason, ServiceError, View, trusted::is_foreign_id};
 
 const PASS_ROLE: &str = "iam:passrole";
 const CREATE_BUCKET: &str = "s3:createbucket";
@@ -156,7 +156,8 @@ fn decide_once(
         budget,
         ..Request::new(principal, &action, request.resource, &context)
     };
-    let policy = target.registered.and_then(|found| applicable_policy(found, principal, &action));
+    let policy =
+        target.registered.and_then(|found| applicable_policy(view, found, principal, &action));
     let decision = match signer {
         Some(signer) => signer.resolved.authorize_with_resource_policy(policy, &request),
         None => {
@@ -196,6 +197,7 @@ fn missing_keys(
 /// Returns the resource's policy, unless `principal` is exempt from it or may not use it. A policy
 /// applies only to actions of the resource's service, even if it names `*`.
 pub(super) fn applicable_policy<'r>(
+    view: &View,
     resource: &'r RegisteredResource,
     principal: &Principal,
     action: &Action,
@@ -203,7 +205,9 @@ pub(super) fn applicable_policy<'r>(
     let is_ignored = if principal.account == Some(resource.owner()) {
         principal.kind == PrincipalKind::Root && BUCKET_POLICY_ACTIONS.contains(&action.lower())
     } else {
-        resource.restricts_public_access()
+        let bound = resource.record().policy.as_ref().map_or(&[][..], |p| &p.principals);
+        let has_foreign_id = |account| is_foreign_id(view, bound, account, &principal.entity_id);
+        resource.restricts_public_access() || principal.account.is_some_and(has_foreign_id)
     };
     let is_of_service = resource.record().arn.split(':').nth(2) == Some(action.service());
     resource.policy().filter(|_| is_of_service && !is_ignored)

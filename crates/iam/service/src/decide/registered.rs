@@ -86,7 +86,7 @@ impl Evaluation<'_> {
         }
         facts.policy_must_allow = self.action.service() == "kms";
         let policies = PolicySet {
-            resource: applicable_policy(resource, &principal, &self.action).cloned(),
+            resource: applicable_policy(self.view, resource, &principal, &self.action).cloned(),
             ..self.subject.policies.clone()
         };
         let request =

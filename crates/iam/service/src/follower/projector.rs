@@ -11,7 +11,7 @@ use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, DirectoryState, Key,
     node_local::{Quarantine, quarantine_claims},
-    registered_resource::Registration,
+    registered_resource::{Registration, ResourcePolicy},
 };
 use tidegate_replica::{GroupId, Origin};
 
@@ -108,7 +108,7 @@ fn changed_resources(old: &DirectoryState, new: &DirectoryState, owner: AccountI
             arn: record.arn.clone(),
             owner: record.owner,
             state: record.state,
-            policy: record.policy.clone(),
+            policy: record.policy.clone().map(|p| ResourcePolicy { authors: Vec::new(), ..p }),
             public_access_block: record.public_access_block,
             ..Registration::default()
         });

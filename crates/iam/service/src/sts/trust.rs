@@ -77,7 +77,8 @@ impl<'a> TargetRole<'a> {
         let find = || {
             let (EntityKind::Role, name) = state.find_entity_by_arn(arn)? else { return None };
             let role = &state.role(name)?.value;
-            if owner != account && is_foreign_id(view, role, account, &principal.entity_id) {
+            if owner != account && is_foreign_id(view, &role.trusted, account, &principal.entity_id)
+            {
                 return None;
             }
             Some(Self { state, role, arn, trust: state.trust(&role.name)? })

@@ -88,11 +88,17 @@ impl Caller {
         Self { kind, name: name.into(), principal, open }
     }
 
+    /// Returns `true` if a policy names this caller only by its unique ID. In a policy that was
+    /// read from a cluster, such a principal has been deleted.
+    pub fn is_unique_id(&self) -> bool {
+        self.name == self.principal.entity_id
+    }
+
     /// Returns `true` if this caller stands for the members of `class`.
     pub(crate) fn represents(&self, class: &CallerClass) -> bool {
         let (own, other) = (&self.principal, &class.caller.principal);
         match self.kind {
-            _ if self.name == own.entity_id => own.entity_id == other.entity_id,
+            _ if self.is_unique_id() => own.entity_id == other.entity_id,
             CallerKind::AnyAccount => class.caller.open == Unknowns::Account,
             CallerKind::Account if own.canonical_user_id.is_some() => {
                 own.canonical_user_id == other.canonical_user_id
@@ -114,7 +120,7 @@ impl Caller {
     /// `*` if its account is too.
     pub(crate) fn generalized(&self) -> Self {
         match (self.open, self.principal.account) {
-            _ if self.name == self.principal.entity_id => self.clone(),
+            _ if self.is_unique_id() => self.clone(),
             (Unknowns::Account, _) => {
                 Self { kind: CallerKind::AnyAccount, name: "*".into(), ..self.clone() }
             }

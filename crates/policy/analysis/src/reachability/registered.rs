@@ -63,6 +63,7 @@ impl Registered {
         let target = self.target(action, resource);
         let with_policy = Target { policy: self.policy.as_ref(), ..target };
         let mut rows = who_can_while(account, &with_policy, should_continue);
+        rows.retain(|row| !row.caller.is_unique_id());
         let pattern = Glob::new(&action.to_ascii_lowercase());
         let is_exempt = Glob::new(resource).covers(&Glob::new(&self.arn))
             && self.service() == "s3"

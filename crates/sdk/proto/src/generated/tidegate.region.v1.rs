@@ -72,7 +72,7 @@ pub struct RemainingAccess {
     /// Human-readable description.
     #[prost(string, tag = "1")]
     pub description: ::prost::alloc::string::String,
-    /// The command that revokes it.
+    /// The command that revokes it or, for a policy, shows it.
     #[prost(string, tag = "2")]
     pub command: ::prost::alloc::string::String,
 }

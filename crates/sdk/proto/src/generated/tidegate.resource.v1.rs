@@ -18,7 +18,8 @@ pub struct Resource {
     /// When the resource was claimed or adopted.
     #[prost(message, optional, tag = "5")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// The resource policy, or empty if there is none. Only `GetResource` returns it.
+    /// The resource policy, or empty if there is none. Only `GetResource` returns it. Users and roles
+    /// appear with their current ARN, or with their unique ID if they were deleted.
     #[prost(string, tag = "6")]
     pub policy: ::prost::alloc::string::String,
     /// True if the resource has a policy that could not be proved to grant no public access.
@@ -210,9 +211,13 @@ pub struct PutResourcePolicyRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
-    /// The policy document, as JSON.
+    /// The policy document, as JSON. The users and roles that it names must exist, and are bound to
+    /// their unique IDs.
     #[prost(string, tag = "6")]
     pub policy: ::prost::alloc::string::String,
+    /// Only validate the policy. The resource need not be registered, and the response is empty.
+    #[prost(bool, tag = "15")]
+    pub validate_only: bool,
 }
 /// Response message for `PutResourcePolicy`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

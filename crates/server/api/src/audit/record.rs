@@ -25,7 +25,7 @@ use tidegate_audit::{
 };
 use tidegate_audit_log::{
     Payer,
-    administrator::{flag_administrator_change, flag_command},
+    administrator::{flag_administrator_change, flag_command, flag_external_access},
     over_budget,
 };
 use tidegate_authn::merkle;
@@ -327,6 +327,7 @@ impl AuditRecord {
     /// Adds the alarm facts that depend on the command.
     fn flag_command(&self, event: &mut Event, envelope: &Envelope) {
         let view = self.api.cluster.views.load();
+        flag_external_access(event, &view, envelope);
         let id = tidegate_base::AccountId::from_u64(envelope.account).ok();
         let account = id.and_then(|id| view.account(id).ok());
         if let Some((account, command)) = account.zip(envelope.command.as_ref()) {

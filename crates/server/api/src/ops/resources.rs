@@ -1,28 +1,28 @@
 //! The registry of resources behind a gateway. Only the operator's account can change it, and every
 //! account can read its own entries.
 
+mod policy;
+
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_gateway_protocol::registry::Change;
 use tidegate_model::{
-    Command, RegisteredResource, Rejection, Reply, check_resource_policy,
+    Command, RegisteredResource, Reply,
     registered_resource::{
         ChangeRegistration, ClaimState, PublicAccessBlock, Registration, RegistrationChange,
         ResourceArn, ResourcePolicy,
     },
 };
-use tidegate_policy::{PolicyKind, aws};
-use tidegate_policy_analysis::checks::{self, CheckError, CheckResult};
 use tidegate_proto::{
     common::v1::ResponseMetadata, gateway::v1::SignedRequest, resource::v1 as pb,
 };
 use tidegate_replica::GroupId;
-use tidegate_service::{check, is_operator};
+use tidegate_service::{check, display_resource_policy, is_operator, policy_authors};
 
 use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
 use crate::{
     context::{ClusterContext, Context},
     error::ApiError,
-    operation::{Flag, Queue},
+    operation::Flag,
 };
 
 /// The action that lets an operator write without a client's request.
@@ -95,6 +95,8 @@ struct Write<'a> {
     owner: AccountId,
     /// True if the caller needs [`BYPASS`].
     is_bypass: bool,
+    /// The lineage of the gateway's client or, without one, of the caller.
+    authors: Vec<String>,
 }
 
 impl<'a> Write<'a> {
@@ -103,7 +105,8 @@ impl<'a> Write<'a> {
         let owner = parse_account_id(account_id)?;
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
         charge(cx, Some(owner))?;
-        Ok(Self { cx, arn: ResourceArn::parse(arn)?, owner, is_bypass: false })
+        let authors = policy_authors(cx.caller()?, owner);
+        Ok(Self { cx, arn: ResourceArn::parse(arn)?, owner, is_bypass: false, authors })
     }
 
     /// Like [`Self::new`], and requires that a client asked for `change`, that it needs no client,
@@ -128,7 +131,9 @@ impl<'a> Write<'a> {
                 return Err(wire::no_such("claim of the resource", arn));
             }
             let client = signed_request::verify(cx, signed, (arn, owner), current, change);
-            charge(cx, Some(Box::pin(client).await?.account))?;
+            let client = Box::pin(client).await?;
+            charge(cx, Some(client.account))?;
+            write.authors = policy_authors(&client, owner);
         } else if !is_cleanup(&write.arn, claim, change) {
             cx.authorize(BYPASS, &cx.account_arn(owner))?;
             // This is the operator's own work, which a tenant's share must not block.
@@ -144,7 +149,7 @@ impl<'a> Write<'a> {
         claim_id: String,
         change: RegistrationChange,
     ) -> Result<(Option<pb::Resource>, Option<ResponseMetadata>), ApiError> {
-        let Self { cx, arn, owner, is_bypass } = self;
+        let Self { cx, arn, owner, is_bypass, .. } = self;
         if !(1..=CLAIM_ID_BYTES_MAX).contains(&claim_id.len()) {
             return Err(ApiError::invalid("claim_id must be the ID of the resource's claim"));
         }
@@ -238,20 +243,17 @@ pub(crate) async fn put_policy(
     cx: &ClusterContext,
     request: pb::PutResourcePolicyRequest,
 ) -> Result<pb::PutResourcePolicyResponse, ApiError> {
-    let write =
+    if request.validate_only {
+        let write = Write::new(cx, &request.arn, &request.account_id)?;
+        policy::bind(cx, &write.arn, write.owner, &request.policy).await?;
+        return Ok(pb::PutResourcePolicyResponse::default());
+    }
+    let mut write =
         Write::justified(cx, target!(request), Change::Policy(Some(&request.policy))).await?;
-    let document = request.policy;
-    check_resource_policy(&write.arn, &document)?;
-    aws::check(&document, PolicyKind::Resource).map_err(|error| Rejection::malformed(&error))?;
-    let analysis = cx.limits().queues.run(Queue::Analysis, write.owner, |_| async move {
-        // The result does not depend on the resource type. An unknown result counts as public.
-        let is_public = !matches!(
-            checks::no_public_access(&document, "AWS::S3::Bucket"),
-            Ok(CheckResult::Pass) | Err(CheckError::NoAllowStatement)
-        );
-        ResourcePolicy { document, is_public }
-    });
-    let change = RegistrationChange::Policy(analysis.await?);
+    let bound = policy::bind(cx, &write.arn, write.owner, &request.policy).await?;
+    let analyzed = policy::analyze(cx, write.owner, bound).await?;
+    let authors = core::mem::take(&mut write.authors);
+    let change = RegistrationChange::Policy(ResourcePolicy { authors, ..analyzed });
     let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::PutResourcePolicyResponse { resource, metadata })
 }
@@ -317,7 +319,7 @@ pub(crate) async fn get(
         .record();
     Ok(pb::GetResourceResponse {
         resource: Some(pb::Resource {
-            policy: record.document().to_owned(),
+            policy: display_resource_policy(&view, record),
             ..to_resource(record)
         }),
         consistency_metadata: wire::read_metadata(cx)?,

@@ -37,6 +37,7 @@ const ADVICE: [(&str, &str); 17] = [
     ("AdministratorChanged", "Confirm that the change was intended."),
     ("AdministratorCredentialsChanged", "Confirm the change with the administrator."),
     ("ControlWeakened", "Run tidegate compliance controls show, and confirm the change."),
+    ("ExternalAccessGranted", "Review the policy, and confirm that the access was intended."),
     (
         "ManyAccessDenials",
         "Review the denied requests on the Audit page, and quarantine any leaked key.",

@@ -193,7 +193,7 @@ fn receipt(ctx: &PageContext<'_>, responses: Vec<pb::QuarantineResponse>) -> Det
         .map(|access| {
             Row::new(
                 "Still valid",
-                format!("{}. To revoke it, run: {}", access.description, access.command),
+                format!("{}. To revoke or review it, run: {}", access.description, access.command),
             )
         })
         .collect();

@@ -31,8 +31,10 @@ fn root(arn: &str, account: &str) -> String {
     format!("arn:{}:iam::{account}:root", field(arn, 1))
 }
 
-/// Returns a revision ID, which changes whenever the text does.
+/// Returns a revision ID, which changes whenever the text does. A policy that is read back has the
+/// same one as when it was written, although its account IDs have become ARNs.
 pub(super) fn revision(text: &str) -> String {
+    let text = tidegate_policy::expand_account_principals(text, "aws");
     hex::encode(digest(&SHA256, text.as_bytes())).chars().take(32).collect()
 }
 

@@ -25,7 +25,10 @@ use crate::{
         mfa::{MfaDevice, hardware_serial},
         resource::{AccountAlias, Resource, ResourceBody, credentials::split_owned_name},
     },
-    state::resources::{EC2, instance_entity_id, instance_role, trusts_service},
+    state::{
+        authors,
+        resources::{EC2, instance_entity_id, instance_role, trusts_service},
+    },
     validate,
 };
 
@@ -266,7 +269,12 @@ impl Apply for ChangeResource {
         if kind == ResourceKind::PasswordPolicy && resource.body != old.value.body {
             resource.created = cx.time;
         }
-        if matches!(
+        let is_provider = matches!(kind, ResourceKind::OidcProvider | ResourceKind::SamlProvider);
+        if is_provider && !matches!(change, ResourceChange::Remove(_)) {
+            // The change keeps the URL, client IDs or keys that earlier callers chose.
+            let latest = cx.account.trace_creators(cx.creators.clone());
+            resource.creators = authors::merge(latest, &resource.creators);
+        } else if matches!(
             change,
             ResourceChange::Update(Resource { body: Some(new), .. }) if new.has_new_secret()
         ) {
@@ -380,7 +388,13 @@ impl ApplyContext<'_> {
             ResourceKind::Instance => new.path.clone(),
             _ => String::new(),
         };
-        let creators = if body.has_new_secret() { self.creators.clone() } else { Vec::new() };
+        let creators = match body {
+            ResourceBody::OidcProvider(_) | ResourceBody::SamlProvider(_) => {
+                self.account.trace_creators(self.creators.clone())
+            }
+            _ if body.has_new_secret() => self.creators.clone(),
+            _ => Vec::new(),
+        };
         let mut resource = Resource { path, created: self.time, creators, ..new.clone() };
         if let Some(ResourceBody::Instance(instance)) = resource.body.as_mut() {
             let entity = instance_entity_id(self.account, instance);

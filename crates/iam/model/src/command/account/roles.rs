@@ -10,7 +10,10 @@ use crate::{
     AccountState, EntityKind, Key, Quota, Rejection, Reply, RequiredPermission, TargetResource,
     command::content::Content,
     record::{Role, Tag, TrustedPrincipal},
-    state::arns::{account_of, is_entity},
+    state::{
+        arns::{account_of, is_entity},
+        authors,
+    },
     validate,
 };
 
@@ -86,6 +89,7 @@ impl Apply for CreateRole {
             boundary: self.boundary.clone(),
             tags: self.tags.clone(),
             trusted,
+            trust_authors: cx.account.trace_creators(cx.creators.clone()),
         };
         cx.changes.put(Key::Role(cx.account_id, lower), &role);
         Ok(Reply::Role(role))
@@ -138,6 +142,11 @@ impl Apply for UpdateRole {
             let trust = cx.trust_policy(&self.trust_policy)?;
             role.trusted = cx.resolve_trusted_principals(&trust, &self.principals)?;
             role.trust_policy.clone_from(&self.trust_policy);
+            role.trust_authors = authors::after_replacement(
+                cx.account.id(),
+                (old.value.bound_trust_policy(), &old.value.trust_authors),
+                (role.bound_trust_policy(), cx.account.trace_creators(cx.creators.clone())),
+            );
         }
         if let Some(description) = &self.description {
             validate::description(description)?;

@@ -1,6 +1,7 @@
 //! The registry of resources behind a gateway. ADR 30 describes the protocol for claims.
 
 use prost::{Message, Oneof};
+use tidegate_base::AccountId;
 use tidegate_policy::{ActionBlock, PolicyKind, ResourceBlock};
 
 use super::{ApplyToDirectory, DirectoryContext};
@@ -11,6 +12,7 @@ use crate::{
         ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX, Registration,
         ResourcePolicy, arn::ResourceArn,
     },
+    state::authors,
     validate,
 };
 
@@ -71,7 +73,7 @@ impl ApplyToDirectory for ChangeRegistration {
         cx.changes.put(key, &record);
         // The reply is kept in an idempotency record, which must stay small.
         if let Some(policy) = &mut record.policy {
-            policy.document = String::new();
+            *policy = ResourcePolicy { is_public: policy.is_public, ..ResourcePolicy::default() };
         }
         Ok(Reply::Registration(record))
     }
@@ -80,6 +82,10 @@ impl ApplyToDirectory for ChangeRegistration {
         match &mut self.change {
             Some(RegistrationChange::Claim(_)) => self.claim_id.clear(),
             Some(RegistrationChange::MarkDeleted(id) | RegistrationChange::Renew(id)) => id.clear(),
+            Some(RegistrationChange::Policy(policy)) => {
+                policy.principals.clear();
+                policy.authors.clear();
+            }
             _ => {}
         }
     }
@@ -261,12 +267,19 @@ impl DirectoryContext<'_> {
             let message = "Public policies are blocked by the BlockPublicPolicy setting.";
             return Err(Rejection::new(RejectionKind::UnmodifiableEntity, message));
         }
+        let mut policy = policy.clone();
+        if let (Some(old), Ok(owner)) = (&record.policy, AccountId::from_u64(record.owner)) {
+            let new = (policy.bound_document(), policy.authors);
+            policy.authors =
+                authors::after_replacement(owner, (old.bound_document(), &old.authors), new);
+        }
+        let size = |record: &Registration| record.policy.as_ref().map_or(0, Message::encoded_len);
         let owned = self.directory.registry.by_owner.get(&record.owner).into_iter().flatten();
-        let used: usize = owned.map(|(_, resource)| resource.record().document().len()).sum();
-        if used + policy.document.len() > POLICY_BYTES_MAX + record.document().len() {
+        let used: usize = owned.map(|(_, resource)| size(resource.record())).sum();
+        if used + policy.encoded_len() > POLICY_BYTES_MAX + size(&record) {
             return Err(Rejection::limit("ResourcePolicyBytesPerAccount", POLICY_BYTES_MAX));
         }
-        Ok(Registration { policy: Some(policy.clone()), ..record })
+        Ok(Registration { policy: Some(policy), ..record })
     }
 }
 

@@ -18,6 +18,8 @@ const INHERITED_PREFIX: &str = "origin:";
 const INHERITED_MAX: usize = 64;
 /// Maximum number of entries that one search visits.
 const ORIGINS_MAX: usize = 1_024;
+/// Maximum length of the result of [`AccountState::trace_creators`].
+const CREATORS_MAX: usize = 256;
 /// Replaces the origins that exceed a limit.
 const UNKNOWN: &str = "unknown";
 
@@ -105,6 +107,27 @@ impl AccountState {
         // replaced. The root user is omitted because it is behind nearly every user.
         origins.retain(|origin| ![author, ROOT_ENTITY, UNKNOWN].contains(&origin.as_str()));
         to_inherited(&origins)
+    }
+
+    /// Extends a lineage, transitively, with the creators of the access keys and passwords in it.
+    /// Call it when the lineage is recorded, because those credentials can be deleted later.
+    pub fn trace_creators(&self, mut creators: Vec<String>) -> Vec<String> {
+        let mut next = 0;
+        while let Some(entry) = creators.get(next) {
+            let key = self.access_key(entry).map(|key| &key.creators);
+            let user = sign_in_session_name(&creators).and(self.user_name(entry));
+            let password = user.and_then(|user| match user {
+                "" => self.sign_in_state(user).map(|root| &root.password_creators),
+                _ => self.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators),
+            });
+            for creator in key.into_iter().chain(password).flatten() {
+                if creators.len() < CREATORS_MAX && !creators.contains(creator) {
+                    creators.push(creator.clone());
+                }
+            }
+            next += 1;
+        }
+        creators
     }
 
     /// Returns the creators that a credential inherits if a caller with `lineage` creates it.

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use tidegate_base::AccountId;
-use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource};
+use tidegate_policy::{CompiledPolicy, PolicySource};
 
 use crate::{
     BadRecord, DirectoryState,
     record::registered_resource::{ClaimState, Registration, arn::ResourceArn},
-    validate,
 };
 
 /// A registration with its compiled policy.
@@ -31,7 +30,7 @@ impl RegisteredResource {
         let owner = AccountId::from_u64(record.owner).map_err(|e| BadRecord(e.to_string()))?;
         let policy = record.policy.as_ref().and_then(|policy| {
             let source = PolicySource::Resource(record.arn.as_str().into());
-            validate::compile_policy(&policy.document, PolicyKind::Resource, source)
+            Some(Arc::new(CompiledPolicy::compile(source, &policy.bound_document()?)))
         });
         Ok(Self { record, owner, policy })
     }
@@ -53,7 +52,7 @@ impl RegisteredResource {
             && self.record.policy.is_some() == self.policy.is_some()
     }
 
-    /// Returns the resource policy.
+    /// Returns the resource policy, which matches users and roles by unique ID.
     pub fn policy(&self) -> Option<&Arc<CompiledPolicy>> {
         self.policy.as_ref()
     }

@@ -210,7 +210,7 @@ fn apply(world: &mut World, stream: &mut Stream, step: &Step) {
             world.put(key, &Resource { name, body, ..Resource::default() });
         }
         Step::Bucket { owner, is_active, has_policy } => {
-            let policy = ResourcePolicy { document: BUCKET_POLICY.into(), is_public: false };
+            let policy = ResourcePolicy { document: BUCKET_POLICY.into(), ..Default::default() };
             let bucket = owner.map(|owner| Registration {
                 arn: "arn:aws:s3:::photos".into(),
                 owner,

@@ -14,7 +14,7 @@ use tidegate_gateway_protocol::{
 };
 use tidegate_model::registered_resource::{ClaimState, Registration};
 use tidegate_proto::{decision::v1::ContextEntry, gateway::v1 as pb};
-use tidegate_service::{Caller, Reason, ServiceError, check};
+use tidegate_service::{Caller, Reason, ServiceError, check, display_resource_policy};
 
 use super::{to_client_request, to_request};
 use crate::{
@@ -76,11 +76,14 @@ pub(crate) async fn verify(
         Failure::Client(error) | Failure::Node(error) => error,
     })?;
 
+    // The gateway edits the policy as `GetResource` shows it.
+    let view = cx.current_view()?;
+    let policy = current.map(|found| display_resource_policy(&view, found));
     let write = Write {
         arn,
         owner: owner.as_str(),
         is_active: current.is_some_and(|found| found.state() == ClaimState::Active),
-        policy: current.map(Registration::document).filter(|policy| !policy.is_empty()),
+        policy: policy.as_deref().filter(|policy| !policy.is_empty()),
         change,
     };
     let account = client.signer.as_ref().map_or("", |signer| signer.account.as_str());

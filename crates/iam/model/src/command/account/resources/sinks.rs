@@ -4,13 +4,12 @@ use core::cmp::Reverse;
 
 use super::already_exists;
 use crate::{
-    AccountState, Key, Rejection, Reply, ResourceKind,
+    Key, Rejection, Reply, ResourceKind,
     command::{
         ResourceChange,
         account::{ApplyContext, ApplyResult, kind_mismatch},
     },
     no_such_resource,
-    record::sign_in::sign_in_session_name,
     record::{
         node_local::Quarantine,
         resource::{
@@ -21,29 +20,7 @@ use crate::{
     state::node_local::status::QuarantineSubject,
 };
 
-/// Maximum length of the result of [`with_creators`].
-const CREATORS_MAX: usize = 256;
 const KIND: ResourceKind = ResourceKind::AuditSink;
-
-/// Extends a lineage, transitively, with the creators of the access keys and passwords in it.
-fn with_creators(account: &AccountState, mut creators: Vec<String>) -> Vec<String> {
-    let mut next = 0;
-    while let Some(entry) = creators.get(next) {
-        let key = account.access_key(entry).map(|key| &key.creators);
-        let user = sign_in_session_name(&creators).and(account.user_name(entry));
-        let password = user.and_then(|user| match user {
-            "" => account.sign_in_state(user).map(|root| &root.password_creators),
-            _ => account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.creators),
-        });
-        for creator in key.into_iter().chain(password).flatten() {
-            if creators.len() < CREATORS_MAX && !creators.contains(creator) {
-                creators.push(creator.clone());
-            }
-        }
-        next += 1;
-    }
-    creators
-}
 
 impl ApplyContext<'_> {
     pub(super) fn change_sink(&mut self, name: &str, change: &ResourceChange) -> ApplyResult {
@@ -69,7 +46,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::limit(quota, max));
         }
         self.prune_deleted_sinks(DELETED_SINKS_MAX);
-        let creators = self.sink_creators();
+        let creators = self.account.trace_creators(self.creators.clone());
         let suspended_by = self.suspending_quarantine(&creators, &[], &[]).unwrap_or_default();
         let body = Some(ResourceBody::AuditSink(AuditSink { suspended_by, ..sink.clone() }));
         Ok(self.put_resource(KIND, Resource { created: self.time, creators, body, ..new.clone() }))
@@ -140,11 +117,5 @@ impl ApplyContext<'_> {
                 self.changes.delete(Key::Resource(self.account_id, KIND, name));
             }
         }
-    }
-
-    /// Returns the caller's lineage and, transitively, the creators of the access keys and
-    /// passwords in it. They are resolved now, because those credentials can be deleted later.
-    fn sink_creators(&self) -> Vec<String> {
-        with_creators(self.account, self.creators.clone())
     }
 }

@@ -60,7 +60,7 @@ fn policy(resource: &str, is_public: bool, padding: usize) -> RegistrationChange
     let (grant, padding) =
         (r#""Effect":"Allow","Principal":"*","Action":"s3:*""#, " ".repeat(padding));
     let document = format!(r#"{{"Statement":{{{grant},{padding}"Resource":"{resource}"}}}}"#);
-    RegistrationChange::Policy(ResourcePolicy { document, is_public })
+    RegistrationChange::Policy(ResourcePolicy { document, is_public, ..Default::default() })
 }
 
 #[test]

@@ -1,0 +1,100 @@
+//! Access that a trust or resource policy grants outside its account. Alarms and quarantines use
+//! the same rule.
+
+use tidegate_base::AccountId;
+use tidegate_model::{
+    Command, EntityKind,
+    node_local::QuarantineSubject,
+    record::TrustedPrincipal,
+    registered_resource::{ChangeRegistration, RegistrationChange},
+    trusted::{account_of, is_entity},
+};
+use tidegate_policy::{PolicyDocument, PolicyKind};
+
+use crate::{Caller, View, quarantine_status::rebase_lineage, trusted::with_current_names};
+
+/// Maximum number of grantees that a description names.
+const NAMED_MAX: usize = 3;
+
+/// A change that opens a role or a resource to principals outside its account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExternalGrant {
+    /// The account of the role or resource.
+    pub owner: AccountId,
+    /// The ARN of the role or resource.
+    pub arn: String,
+    /// A human-readable list of the principals.
+    pub grantees: String,
+}
+
+/// Describes the principals outside `owner` that a policy grants access to, if there are any: other
+/// accounts and their principals, identity providers, and everyone. Unique ids are skipped, so
+/// `text` must name other accounts' principals by ARN unless they were deleted.
+pub(crate) fn external_grantees(text: &str, kind: PolicyKind, owner: AccountId) -> Option<String> {
+    let mut grantees = PolicyDocument::parse(text, kind).ok()?.grantees(owner);
+    grantees.retain(|name| match account_of(name) {
+        Some(account) => account != owner || is_provider(name),
+        None => !is_entity(name),
+    });
+    let describe = |name: &String| match name.parse::<AccountId>() {
+        Ok(account) => format!("account {account}"),
+        Err(_) if name == "*" => "any principal".to_owned(),
+        Err(_) => format!("{name:.200}"),
+    };
+    let mut names: Vec<String> = grantees.iter().take(NAMED_MAX).map(describe).collect();
+    if grantees.len() > NAMED_MAX {
+        names.push(format!("{} more", grantees.len() - NAMED_MAX));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn is_provider(arn: &str) -> bool {
+    let resource = arn.splitn(6, ':').last().unwrap_or_default();
+    resource.starts_with("oidc-provider/") || resource.starts_with("saml-provider/")
+}
+
+/// Returns the access from outside that `command` grants or keeps. `account` is the account that
+/// the command is applied to, if it is not for the directory.
+pub fn external_grant(view: &View, account: u64, command: &Command) -> Option<ExternalGrant> {
+    let of_role = |name: &str, path: Option<&str>, text: &str, bound: &[TrustedPrincipal]| {
+        let owner = AccountId::from_u64(account).ok()?;
+        let text = with_current_names(view, text, bound);
+        let grantees = external_grantees(&text, PolicyKind::Trust, owner)?;
+        let state = view.account(owner).ok()?;
+        let path = path.or_else(|| Some(&*state.role(name)?.value.path));
+        let path = path.filter(|path| !path.is_empty()).unwrap_or("/");
+        Some(ExternalGrant { owner, arn: state.arn(EntityKind::Role, path, name), grantees })
+    };
+    match command {
+        Command::CreateRole(c) => of_role(&c.name, Some(&c.path), &c.trust_policy, &c.principals),
+        Command::UpdateRole(c) => of_role(&c.name, None, &c.trust_policy, &c.principals),
+        Command::ChangeRegistration(c) => of_resource(view, c),
+        _ => None,
+    }
+}
+
+fn of_resource(view: &View, c: &ChangeRegistration) -> Option<ExternalGrant> {
+    let policy = match c.change.as_ref()? {
+        RegistrationChange::Policy(policy) => policy,
+        RegistrationChange::PublicAccessBlock(block) if block.restrict_public_buckets => {
+            return None;
+        }
+        // Without `RestrictPublicBuckets`, a public policy takes effect.
+        RegistrationChange::PublicAccessBlock(_)
+        | RegistrationChange::RemovePublicAccessBlock(_) => {
+            let record = view.directory.registered_resource(&c.arn)?.record();
+            record.policy.as_ref().filter(|policy| policy.is_public)?
+        }
+        _ => return None,
+    };
+    let owner = AccountId::from_u64(c.owner).ok()?;
+    let grantees = external_grantees(&policy.document, PolicyKind::Resource, owner)?;
+    Some(ExternalGrant { owner, arn: c.arn.clone(), grantees })
+}
+
+/// Returns the authors to record for a policy that `caller` writes on a resource of `owner`.
+pub fn policy_authors(caller: &Caller, owner: AccountId) -> Vec<String> {
+    let lineage =
+        QuarantineSubject::from_caller(&caller.reference, &caller.resolved).child_lineage();
+    rebase_lineage(caller.state.trace_creators(lineage), caller.account.as_u64(), owner.as_u64())
+}

@@ -1,0 +1,76 @@
+//! The resource policies and trust policies that a quarantine's target wrote.
+//!
+//! A policy can also have legitimate grants and denies, so the suggested command shows it instead
+//! of deleting it.
+
+use tidegate_base::shell::Command;
+use tidegate_model::{
+    AccountState, RequiredPermission, TargetResource, authors::UNTRACED, node_local::Quarantine,
+};
+use tidegate_policy::PolicyKind;
+
+use super::{ResidualAccess, is_created_by};
+use crate::{
+    Caller, View,
+    authenticate::{check, check_permissions},
+    display_resource_policy, display_role,
+    external_access::external_grantees,
+};
+
+/// Returns how the target is related to a policy with these authors, if it may be one of them.
+fn authorship(
+    quarantine: &Quarantine,
+    state: &AccountState,
+    authors: &[String],
+) -> Option<&'static str> {
+    let account = state.id().as_u64();
+    if is_created_by(quarantine, account, authors) {
+        return Some("");
+    }
+    let is_untraced = account == quarantine.account && authors.iter().any(|a| a == UNTRACED);
+    is_untraced.then_some(" (not traced to the target: it has too many authors)")
+}
+
+/// Returns the roles that trust principals outside their account.
+pub(super) fn roles<'a>(
+    view: &'a View,
+    quarantine: &'a Quarantine,
+    caller: &'a Caller,
+    state: &'a AccountState,
+) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
+    state.roles().map(|role| &role.value).filter_map(move |role| {
+        let note = authorship(quarantine, state, &role.trust_authors)?;
+        let (name, text) = (&role.name, display_role(view, role).trust_policy);
+        let grantees = external_grantees(&text, PolicyKind::Trust, state.id())?;
+        let needed = RequiredPermission::new("iam:GetRole", TargetResource::role(state, name));
+        Some(check_permissions(caller, &[needed]).is_ok().then(|| ResidualAccess {
+            description: format!("trust policy of role {name}, which trusts {grantees}{note}"),
+            command: Command::new("tidegate role get").arg(name).to_string(),
+        }))
+    })
+}
+
+/// Returns the resource policies that grant access outside their account if `is_external`, and the
+/// others if not.
+pub(super) fn resources<'a>(
+    view: &'a View,
+    quarantine: &'a Quarantine,
+    caller: &'a Caller,
+    state: &'a AccountState,
+    is_external: bool,
+) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
+    view.directory.registered_resources(Some(state.id())).filter_map(move |(_, resource)| {
+        let record = resource.record();
+        let note = authorship(quarantine, state, &record.policy.as_ref()?.authors)?;
+        let (arn, text) = (&record.arn, display_resource_policy(view, record));
+        let grants = match external_grantees(&text, PolicyKind::Resource, state.id()) {
+            Some(grantees) if is_external => format!(", which grants access to {grantees}"),
+            None if !is_external => String::new(),
+            _ => return None,
+        };
+        Some(check(caller, "tidegate:GetResource", "*").is_ok().then(|| ResidualAccess {
+            description: format!("policy of {arn}{grants}{note}"),
+            command: Command::new("tidegate resource get").arg(arn).to_string(),
+        }))
+    })
+}
