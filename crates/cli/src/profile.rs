@@ -4,7 +4,8 @@
 //! user selects it. The profile alone says which nodes are read replicas, because a node could lie.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write as _},
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Once,
@@ -241,7 +242,9 @@ fn warn_about_replicas(selected: &[&Endpoint]) {
     let names = replicas(selected.iter().copied());
     if !names.is_empty() {
         WARNING.call_once(|| {
-            eprintln!(
+            let names = tidegate_base::text::escape(&names);
+            let _ = writeln!(
+                io::stderr(),
                 "warning: using read replica {names}. A compromised replica can reuse the \
                  credentials that it receives."
             );

@@ -92,7 +92,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,

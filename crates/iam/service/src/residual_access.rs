@@ -270,8 +270,8 @@ fn sign_in_credentials(
     found
 }
 
-/// Returns the audit sinks, policies and credentials that a quarantine's target left behind and that
-/// the quarantine does not cover, across the accounts in the caller's scope. Returns at most
+/// Returns the audit sinks, policies and credentials that a quarantine's target left behind and
+/// that the quarantine does not cover, across the accounts in the caller's scope. Returns at most
 /// [`RESIDUAL_ACCESS_MAX`] of them, followed by notes on those that are omitted.
 pub fn residual_access(
     view: &View,

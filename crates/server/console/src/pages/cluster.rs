@@ -22,7 +22,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 17] = [
+const ADVICE: [(&str, &str); 18] = [
     ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
