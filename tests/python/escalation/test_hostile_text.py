@@ -105,7 +105,7 @@ ECHOES = {
     "sign-in": "delete-provider put-provider root-password set-rules",
     "sink": "create delete",
     "user": "attach attached clear-boundary create delete delete-policy detach disable enable "
-    "policies put-policy set set-boundary update",
+    "policies put-policy require-mfa set set-boundary update",
 }
 # Commands, and groups of commands, that the two lists do not cover.
 OTHERS = {
