@@ -67,6 +67,7 @@ fn golden_peer_messages_round_trip() {
         Format::message::<peer::BlockRef>(),
         Format::message::<peer::PullAuditLogRequest>(),
         Format::message::<peer::PullAuditLogResponse>(),
+        Format::message::<peer::AuditAllowance>(),
         Format::message::<peer::ReadClockRequest>(),
         Format::message::<peer::ReadClockResponse>(),
         Format::message::<peer::ReadVoterStatusRequest>(),
