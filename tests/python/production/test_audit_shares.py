@@ -97,7 +97,7 @@ def test_many_accounts_and_their_reserves_leave_room_for_the_others(cluster):
 def test_denied_requests_cost_neither_their_account_nor_their_target(cluster):
     caller, target = Tenant(cluster), Tenant(cluster)
     sts = cluster.client("sts", keys=caller.user().keys)
-    for _ in range(800):
+    for _ in range(300):
         role = f"arn:aws:iam::{target.id}:role/{os.urandom(200).hex()}/{unique('role')}"
         assert "AccessDenied" in error_of(sts.assume_role, RoleArn=role, RoleSessionName="visit")
     cluster.restart(1, args=SMALL)
@@ -111,4 +111,5 @@ def test_denied_requests_cost_neither_their_account_nor_their_target(cluster):
         records = json.loads(cluster.tidegate("--at", "n1", *args, "-o", "json").stdout)["Records"]
         return sum(int(r["additionalEventData"][fact]) if fact else 1 for r in records)
 
-    assert count("AssumeRole", None) + count("RequestsNotRecorded", "count") == 800
+    recorded, counted = count("AssumeRole", None), count("RequestsNotRecorded", "count")
+    assert recorded and counted and recorded + counted == 300

@@ -28,15 +28,22 @@ def sink_settings(name: str, kind: str, address, node: int = 1, **more) -> str:
 
 
 def large_change(iam) -> None:
-    """Makes a change whose record has 2 KB of random text."""
-    statement = {"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Sid": os.urandom(900).hex()}
+    """Makes a change whose record has 9 KB of random text."""
+    statement = {
+        "Effect": "Deny",
+        "Action": "s3:*",
+        "Resource": "*",
+        "Sid": os.urandom(4_500).hex(),
+    }
     document = json.dumps({"Version": "2012-10-17", "Statement": statement})
-    parameters = {"UserName": "filler", "PolicyName": "filler", "PolicyDocument": document}
+    parameters = {"RoleName": "filler", "PolicyName": "filler", "PolicyDocument": document}
     try:
-        iam.put_user_policy(**parameters)
+        iam.put_role_policy(**parameters)
     except iam.exceptions.NoSuchEntityException:
-        iam.create_user(UserName="filler")
-        iam.put_user_policy(**parameters)
+        nobody = {"Effect": "Deny", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}
+        trust = json.dumps({"Version": "2012-10-17", "Statement": nobody})
+        iam.create_role(RoleName="filler", AssumeRolePolicyDocument=trust)
+        iam.put_role_policy(**parameters)
 
 
 def fill_share(*clients) -> None:
@@ -44,7 +51,7 @@ def fill_share(*clients) -> None:
     turns = itertools.cycle(clients)
 
     def accepted() -> int:
-        for count in range(2_000):
+        for count in range(500):
             try:
                 large_change(next(turns))
             except ClientError as error:
