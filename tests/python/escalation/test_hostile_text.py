@@ -58,13 +58,14 @@ READS = {
     "policy compare": "{empty} {file}",
     "policy context-keys": "{file}",
     "policy entities": "{policy}",
-    "policy explain": "s3:GetObject {object} --identity {file}",
+    "policy explain": "s3:GetObject {object} --identity {file} --principal {user}",
     "policy external": "--account {details} --registry",
     "policy get": "{policy}",
     "policy get-version": "{policy} v1",
     "policy lint": "{file}",
     "policy list": "--scope Local",
-    "policy simulate": "--action s3:GetObject --resource {object} --identity {file}",
+    "policy simulate": "--action s3:GetObject --resource {object} --identity {file} "
+    "--principal {user}",
     "policy what-can": "--account {details} {user}",
     "policy who-can": "--account {details} s3:GetObject {object}",
     "propagation followers": "",
@@ -221,7 +222,10 @@ def test_quoted_text_is_escaped(cluster, hostile, noun):
         # This text has no line break, which a local error keeps in the user's own arguments.
         args = [word if word.startswith("--") else TEXTS[3] for word in words]
         assert_inert(run(cluster, *command, *args).stdout)
-    assert "FORGED" in run(cluster, "service", "get", TEXTS[0]).stderr
+
+
+def test_message_from_a_node_is_one_line(cluster):
+    assert "\\r\\nFORGED" in run(cluster, "instance", "deregister", TEXTS[0]).stderr
 
 
 def test_json_and_yaml_are_lossless(cluster, hostile):

@@ -1312,7 +1312,8 @@ pub struct ReviewAccess {
     /// The ARN of its permissions boundary, if any.
     #[prost(string, tag = "4")]
     pub permissions_boundary: ::prost::alloc::string::String,
-    /// A role's trust policy, shortened to 8,192 characters.
+    /// A role's trust policy, without the whitespace between tokens. If it still exceeds 8,192
+    /// characters, it also loses the whitespace in its strings and starts with `[truncated`.
     #[prost(string, tag = "5")]
     pub trust_policy: ::prost::alloc::string::String,
     /// Its active access keys.
