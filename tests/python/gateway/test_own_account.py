@@ -117,9 +117,9 @@ def test_authzen(world, agent):
     context = {KEY: world.tenant.id}
     body = authzen.evaluation(world.reader.name, GET, resource=resource, context=context)
     node = authzen.Client(world.gateway_cluster, keys=world.tenant.root.keys)
-    assert node.decide(body, base="/authzen")
-    assert json.loads(agent.request("/authzen/access/v1/evaluation", body)[1])["decision"]
-    assert node.post(body | {"context": {KEY: 12}}, base="/authzen").status_code == 400
+    assert node.decide(body, base="")
+    assert json.loads(agent.request("/access/v1/evaluation", body)[1])["decision"]
+    assert node.post(body | {"context": {KEY: 12}}, base="").status_code == 400
 
 
 def test_the_statement_needs_no_permission_and_does_not_affect_the_gateway(world, gateway):

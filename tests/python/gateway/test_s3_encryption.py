@@ -157,7 +157,8 @@ def test_a_lock_that_would_be_ignored_is_rejected(s3):
     mode, date = {"ObjectLockMode": "COMPLIANCE"}, {"ObjectLockRetainUntilDate": "2100-01-01"}
     assert_error("NotImplemented", 501, s3.create_multipart_upload, **key, **mode, **date)
     assert_error("InvalidArgument", 400, s3.put_object, **key, **mode)
-    s3.put_object(**key, **mode, **date)
+    digest = base64.b64encode(hashlib.md5(b"").digest()).decode()
+    s3.put_object(**key, **mode, **date, ContentMD5=digest)
 
 
 @pytest.mark.parametrize(
