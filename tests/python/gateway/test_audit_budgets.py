@@ -75,7 +75,7 @@ def test_look_ups_for_anonymous_clients_cost_the_owner_nothing(gateway):
     tenant = Tenant(gateway.cluster)
     bucket = gateway.create_bucket(tenant.root)
     expected = {"x-amz-expected-bucket-owner": tenant.id}
-    assert {gateway.request(None, "GET", f"/{bucket}", expected).status for _ in range(2_000)} == {
+    assert {gateway.request(None, "GET", f"/{bucket}", expected).status for _ in range(4_000)} == {
         403
     }
     assert gateway.request(tenant.root, "GET", f"/{bucket}?publicAccessBlock").status == 200
