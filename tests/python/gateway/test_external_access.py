@@ -118,3 +118,11 @@ def test_a_quarantine_lists_policies_and_trust(gateway, tenant, other_tenant, th
     words = left_behind(tenant, thief.key_id).replace(",", " ").replace(":", " ").split()
     assert {shared, edited, queue, created, opened, "id.example.com"} <= set(words), words
     assert not {repaired, unrelated, internal, partner} & set(words), words
+
+
+def test_a_rename_cannot_hide_outside_trust(tenant, other_tenant):
+    thief, accomplice = tenant.user(EVERYTHING), other_tenant.user()
+    role = create_role(tenant.cluster.client("iam", keys=thief.keys), accomplice.arn)
+    # A policy cannot name the new ARN.
+    other_tenant.iam.update_user(UserName=accomplice.name, NewPath="/*/")
+    assert role in left_behind(tenant, thief.arn).replace(",", " ").split()

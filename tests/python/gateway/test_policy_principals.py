@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tidegate import Client
+from tidegate import Client, TidegateError
 
 from support.agent import running_agent
 from support.gateway import Identity, policy, unique
@@ -152,15 +152,13 @@ def test_followers_and_analysis_agree(gateway, bucket, tenant, tmp_path):
     with running_agent(cluster, tenant.root.keys) as agent, Client(agent=agent.address) as client:
 
         def effect() -> str:
-            return client.check("s3:GetObject", bucket.object, principal=user.arn).effect
+            try:
+                return client.check("s3:GetObject", bucket.object, principal=user.arn).effect
+            except TidegateError as error:
+                return error.reason
 
         wait_until(lambda: effect() == "allow", "the agent allows the user")
         assert who_can() == {tenant.root.arn, user.arn}
         recreate(tenant, user)
-        marker = tenant.user({"Action": "docs:Read"})
-        wait_until(
-            lambda: client.check("docs:Read", "*", principal=marker.arn).effect == "allow",
-            "the agent has the new user",
-        )
-        assert effect() == "implicit_deny"
+        wait_until(lambda: effect() == "implicit_deny", "the agent denies the new user")
         assert who_can() == {tenant.root.arn}

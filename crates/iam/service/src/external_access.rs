@@ -11,7 +11,7 @@ use tidegate_model::{
 };
 use tidegate_policy::{PolicyDocument, PolicyKind};
 
-use crate::{Caller, View, quarantine_status::rebase_lineage, trusted::with_current_names};
+use crate::{Caller, View, quarantine_status::rebase_lineage, trusted::current_name};
 
 /// Maximum number of grantees that a description names.
 const NAMED_MAX: usize = 3;
@@ -28,10 +28,22 @@ pub struct ExternalGrant {
 }
 
 /// Describes the principals outside `owner` that a policy grants access to, if there are any: other
-/// accounts and their principals, identity providers, and everyone. Unique ids are skipped, so
-/// `text` must name other accounts' principals by ARN unless they were deleted.
-pub(crate) fn external_grantees(text: &str, kind: PolicyKind, owner: AccountId) -> Option<String> {
-    let mut grantees = PolicyDocument::parse(text, kind).ok()?.grantees(owner);
+/// accounts and their principals, identity providers, and everyone. Deleted principals are skipped.
+///
+/// `text` is the policy as written. Its displayed form is not always valid, because a rename can
+/// put a wildcard character into an ARN.
+pub(crate) fn external_grantees(
+    view: &View,
+    (text, bound): (&str, &[TrustedPrincipal]),
+    kind: PolicyKind,
+    owner: AccountId,
+) -> Option<String> {
+    let current = |name: String| {
+        let principal = bound.iter().find(|principal| principal.name == name);
+        principal.and_then(|principal| current_name(view, principal)).unwrap_or(name)
+    };
+    let written = PolicyDocument::parse(text, kind).ok()?.grantees(owner);
+    let mut grantees: Vec<String> = written.into_iter().map(current).collect();
     grantees.retain(|name| match account_of(name) {
         Some(account) => account != owner || is_provider(name),
         None => !is_entity(name),
@@ -58,8 +70,7 @@ fn is_provider(arn: &str) -> bool {
 pub fn external_grant(view: &View, account: u64, command: &Command) -> Option<ExternalGrant> {
     let of_role = |name: &str, path: Option<&str>, text: &str, bound: &[TrustedPrincipal]| {
         let owner = AccountId::from_u64(account).ok()?;
-        let text = with_current_names(view, text, bound);
-        let grantees = external_grantees(&text, PolicyKind::Trust, owner)?;
+        let grantees = external_grantees(view, (text, bound), PolicyKind::Trust, owner)?;
         let state = view.account(owner).ok()?;
         let path = path.or_else(|| Some(&*state.role(name)?.value.path));
         let path = path.filter(|path| !path.is_empty()).unwrap_or("/");
@@ -88,7 +99,8 @@ fn of_resource(view: &View, c: &ChangeRegistration) -> Option<ExternalGrant> {
         _ => return None,
     };
     let owner = AccountId::from_u64(c.owner).ok()?;
-    let grantees = external_grantees(&policy.document, PolicyKind::Resource, owner)?;
+    // The principals were bound in a strong read, which `view` may not include yet.
+    let grantees = external_grantees(view, (&policy.document, &[]), PolicyKind::Resource, owner)?;
     Some(ExternalGrant { owner, arn: c.arn.clone(), grantees })
 }
 

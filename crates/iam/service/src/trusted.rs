@@ -149,35 +149,32 @@ pub(crate) fn is_foreign_id(
     })
 }
 
-/// Rewrites a policy with the current names of its `bound` principals. The lookup returns `None` if
-/// it cannot determine the name, and `Some(None)` if the principal was deleted.
+/// Rewrites a policy with the names that `lookup` returns for its `bound` principals.
 fn display_policy(
     text: &str,
     bound: &[TrustedPrincipal],
-    current_name: impl Fn(&str, &str) -> Option<Option<String>>,
+    lookup: impl Fn(&TrustedPrincipal) -> Option<String>,
 ) -> String {
     if bound.is_empty() {
         return text.to_owned();
     }
     rename_principals(text, |name| {
-        let id = &bound.iter().find(|principal| principal.name == name)?.id;
-        current_name(name, id)
-            .map(|current_name| current_name.unwrap_or_else(|| id.clone()))
-            .filter(|current_name| current_name != name)
+        lookup(bound.iter().find(|principal| principal.name == name)?).filter(|new| new != name)
     })
 }
 
-/// Like [`display_policy`], with the names in all accounts of a view.
-pub(crate) fn with_current_names(view: &View, text: &str, bound: &[TrustedPrincipal]) -> String {
-    display_policy(text, bound, |name, id| {
-        let Some(account) = account_of(name) else { return Some(current_arn(view, id)) };
-        match view.account(account) {
-            Ok(account) => Some(account.name_of_principal(id)),
-            // The account exists but is unavailable at this node.
-            Err(_) if view.directory.account(account).is_some() => None,
-            Err(_) => Some(None),
-        }
-    })
+/// Looks up a bound principal in all accounts of a view. Returns its current ARN, its unique id if
+/// it was deleted, or `None` if this node cannot tell.
+pub(crate) fn current_name(view: &View, principal: &TrustedPrincipal) -> Option<String> {
+    let TrustedPrincipal { name, id } = principal;
+    let arn = match account_of(name).map(|account| (account, view.account(account))) {
+        None => current_arn(view, id),
+        Some((_, Ok(state))) => state.name_of_principal(id),
+        // The account exists but is unavailable at this node.
+        Some((account, Err(_))) if view.directory.account(account).is_some() => return None,
+        Some((_, Err(_))) => None,
+    };
+    Some(arn.unwrap_or_else(|| id.clone()))
 }
 
 /// Returns a role's trust policy for display. Principals in the role's own account appear with
@@ -185,16 +182,17 @@ pub(crate) fn with_current_names(view: &View, text: &str, bound: &[TrustedPrinci
 /// appears as the ARN of the account's root user.
 pub fn display_trust_policy(account: &AccountState, role: &Role) -> String {
     let is_local = |name: &str| account_of(name) == Some(account.id());
-    let text = display_policy(&role.trust_policy, &role.trusted, |name, id| {
-        is_local(name).then(|| account.name_of_principal(id))
-    });
+    let text =
+        display_policy(&role.trust_policy, &role.trusted, |TrustedPrincipal { name, id }| {
+            is_local(name).then(|| account.name_of_principal(id).unwrap_or_else(|| id.clone()))
+        });
     expand_account_principals(&text, account.partition())
 }
 
 /// Returns a role for display. Users and roles of all accounts appear in its trust policy as
 /// [`display_trust_policy`] describes.
 pub fn display_role(view: &View, role: &Role) -> Role {
-    let trust_policy = with_current_names(view, &role.trust_policy, &role.trusted);
+    let trust_policy = display_policy(&role.trust_policy, &role.trusted, |p| current_name(view, p));
     Role { trust_policy, ..role.clone() }
 }
 
@@ -202,6 +200,6 @@ pub fn display_role(view: &View, role: &Role) -> Role {
 /// all accounts appear as [`display_trust_policy`] describes.
 pub fn display_resource_policy(view: &View, resource: &Registration) -> String {
     let Some(policy) = &resource.policy else { return String::new() };
-    let text = with_current_names(view, &policy.document, &policy.principals);
+    let text = display_policy(&policy.document, &policy.principals, |p| current_name(view, p));
     expand_account_principals(&text, resource.arn.split(':').nth(1).unwrap_or_default())
 }

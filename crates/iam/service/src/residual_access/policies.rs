@@ -13,7 +13,6 @@ use super::{ResidualAccess, is_created_by};
 use crate::{
     Caller, View,
     authenticate::{check, check_permissions},
-    display_resource_policy, display_role,
     external_access::external_grantees,
 };
 
@@ -40,8 +39,8 @@ pub(super) fn roles<'a>(
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
     state.roles().map(|role| &role.value).filter_map(move |role| {
         let note = authorship(quarantine, state, &role.trust_authors)?;
-        let (name, text) = (&role.name, display_role(view, role).trust_policy);
-        let grantees = external_grantees(&text, PolicyKind::Trust, state.id())?;
+        let (name, policy) = (&role.name, (&*role.trust_policy, &*role.trusted));
+        let grantees = external_grantees(view, policy, PolicyKind::Trust, state.id())?;
         let needed = RequiredPermission::new("iam:GetRole", TargetResource::role(state, name));
         Some(check_permissions(caller, &[needed]).is_ok().then(|| ResidualAccess {
             description: format!("trust policy of role {name}, which trusts {grantees}{note}"),
@@ -60,10 +59,10 @@ pub(super) fn resources<'a>(
     is_external: bool,
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
     view.directory.registered_resources(Some(state.id())).filter_map(move |(_, resource)| {
-        let record = resource.record();
-        let note = authorship(quarantine, state, &record.policy.as_ref()?.authors)?;
-        let (arn, text) = (&record.arn, display_resource_policy(view, record));
-        let grants = match external_grantees(&text, PolicyKind::Resource, state.id()) {
+        let (arn, stored) = (&resource.record().arn, resource.record().policy.as_ref()?);
+        let note = authorship(quarantine, state, &stored.authors)?;
+        let policy = (&*stored.document, &*stored.principals);
+        let grants = match external_grantees(view, policy, PolicyKind::Resource, state.id()) {
             Some(grantees) if is_external => format!(", which grants access to {grantees}"),
             None if !is_external => String::new(),
             _ => return None,

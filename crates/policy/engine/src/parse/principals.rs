@@ -82,9 +82,12 @@ pub fn is_valid_principal(kind: &str, text: &str) -> bool {
 /// Valid lengths of a unique ID (AWS, IAM API, type `idType`).
 const UNIQUE_ID_LENGTHS: core::ops::RangeInclusive<usize> = 16..=128;
 
-/// Returns `true` for the unique ID of a user or role, which AWS stores in place of the ARN. Other
-/// entities, such as groups, are not principals.
+/// Returns `true` for the unique ID of a user, role or role session (`AROA...:name`), which AWS
+/// stores in place of the ARN. Other entities, such as groups, are not principals.
 fn is_unique_id(text: &str) -> bool {
+    let session =
+        text.split_once(':').filter(|(id, name)| id.starts_with("AROA") && !name.is_empty());
+    let text = session.map_or(text, |(id, _)| id);
     UNIQUE_ID_LENGTHS.contains(&text.len())
         && (text.starts_with("AIDA") || text.starts_with("AROA"))
         && text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit())

@@ -162,7 +162,12 @@ fn with_id(class: &CallerClass, id: &str) -> Option<CallerClass> {
     if class.has_known_id || principal.entity_id.get(..4)? != id.get(..4)? {
         return None;
     }
-    principal.user_id = principal.user_id.replace(&*principal.entity_id, id).into();
+    // The ID of a session already has the session's name.
+    principal.user_id = if id.contains(':') {
+        id.into()
+    } else {
+        principal.user_id.replace(&*principal.entity_id, id).into()
+    };
     principal.entity_id = id.into();
     (class.caller.name, class.has_known_id) = (id.into(), true);
     Some(class)

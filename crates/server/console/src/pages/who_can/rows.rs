@@ -89,7 +89,7 @@ impl RowBuilder<'_> {
             CallerKind::Role => (short, "Role"),
             CallerKind::RoleSession => (arn, "Role session"),
             CallerKind::FederatedUser => (short, "Federated user"),
-            CallerKind::Account => (arn, "Any principal"),
+            CallerKind::Account => (arn.split(':').nth(4).unwrap_or(arn), "Any principal"),
             CallerKind::Service => (arn, "Service"),
             CallerKind::Provider => (arn, "Users of an identity provider"),
         };
