@@ -123,7 +123,9 @@ class Matrix:
         )
         variants = {"original": parameters} | spelling_variants(parameters)
         method = grpc_methods().get(operation)
-        if method and "validate_only" in method.input_type.fields_by_name:
+        # A gateway validates a policy before it has a client's request to present.
+        is_for_writes = action == "tidegate:BypassClientSignature"
+        if method and "validate_only" in method.input_type.fields_by_name and not is_for_writes:
             variants["validate_only"] = parameters | {"validate_only": True}
         for label, variant in variants.items():
             response = user.call(operation, variant)
