@@ -40,6 +40,13 @@ def create_selected_bucket(gateway, tenant) -> str:
     return bucket
 
 
+def make_public(gateway, tenant, bucket: str) -> None:
+    owner = gateway.client("s3", tenant.root)
+    owner.delete_public_access_block(Bucket=bucket)
+    public = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}/*"}
+    owner.put_bucket_policy(Bucket=bucket, Policy=policy(public))
+
+
 def check_recorded(gateway, tenant, who, bucket: str) -> None:
     response = gateway.request(who, "GET", f"/{bucket}/card")
     assert response.status == 200, response
@@ -57,10 +64,7 @@ def check_recorded(gateway, tenant, who, bucket: str) -> None:
 def test_denied_flood_does_not_hide_later_reads(gateway, is_signed):
     tenant = Tenant(gateway.cluster)
     bucket, attacker = create_selected_bucket(gateway, tenant), tenant.user() if is_signed else None
-    owner = gateway.client("s3", tenant.root)
-    owner.delete_public_access_block(Bucket=bucket)
-    public = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}/*"}
-    owner.put_bucket_policy(Bucket=bucket, Policy=policy(public))
+    make_public(gateway, tenant, bucket)
     for _ in range(200):
         objects = "".join(f"<Object><Key>{os.urandom(490).hex()}</Key></Object>" for _ in range(8))
         body = f"<Delete>{objects}</Delete>".encode()
@@ -74,11 +78,11 @@ def test_denied_flood_does_not_hide_later_reads(gateway, is_signed):
 def test_look_ups_for_anonymous_clients_cost_the_owner_nothing(gateway):
     tenant = Tenant(gateway.cluster)
     bucket = gateway.create_bucket(tenant.root)
-    expected = {"x-amz-expected-bucket-owner": tenant.id}
-    assert {gateway.request(None, "GET", f"/{bucket}", expected).status for _ in range(4_000)} == {
-        403
-    }
-    assert gateway.request(tenant.root, "GET", f"/{bucket}?publicAccessBlock").status == 200
+    make_public(gateway, tenant, bucket)
+    wrong = {"x-amz-expected-bucket-owner": "000000000001"}
+    for _ in range(3_000):
+        assert gateway.request(None, "GET", f"/{bucket}/key", wrong).status == 403
+    assert gateway.request(tenant.root, "GET", f"/{bucket}?policy").status == 200
     gateway.create_bucket(tenant.root)
 
 
