@@ -136,7 +136,8 @@ def test_missing_permission_is_reported_before_the_first_change(account):
     cases.append(("tidegate:SetUserMfaRequirement", account.create_user, {"require_mfa": "true"}))
     browser = account.user("lim")
     for action, create, fields in cases:
-        document = policy({"Action": ["*", "tidegate:*"]}, {"Effect": "Deny", "Action": action})
+        allow = {"Action": ["*", "tidegate:*"], "Resource": "*"}
+        document = policy(allow, {"Effect": "Deny", "Action": action, "Resource": "*"})
         account.iam.put_user_policy(UserName="lim", PolicyName="own", PolicyDocument=document)
         assert f"requires {action}" in failure(create("denied", browser=browser, **fields))
     assert_error("NoSuchEntity", 404, lambda: account.iam.get_user(UserName="denied"))
