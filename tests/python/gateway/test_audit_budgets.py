@@ -6,6 +6,7 @@ import os
 import pytest
 
 from support.audit import fill_share
+from support.callers import Connection, Key
 from support.cluster import dev_cluster
 from support.gateway import Tenant, policy, running_gateway, unique
 from support.wait import wait_until
@@ -84,6 +85,31 @@ def test_look_ups_for_anonymous_clients_cost_the_owner_nothing(gateway):
         assert gateway.request(None, "GET", f"/{bucket}/key", wrong).status == 403
     assert gateway.request(tenant.root, "GET", f"/{bucket}?policy").status == 200
     gateway.create_bucket(tenant.root)
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_gateway_key_cannot_charge_the_account_that_it_names(gateway, is_accepted):
+    tenant, connection = Tenant(gateway.cluster), Connection(gateway.cluster)
+    thief = connection.caller(Key(*gateway.user.keys))
+    queue = {"arn": f"arn:aws:sqs:us-east-1:{tenant.id}:jobs", "account_id": tenant.id}
+    found = connection.operator.call_ok("ResourceService/AdoptResource", **queue)["resource"]
+    claim = queue | {"claim_id": found["claim_id"]}
+    put = {"policy": policy({"Principal": "*", "Action": "sqs:*"})}
+    rejected = [
+        ("PutResourcePolicy", put | {"validate_only": True}, "ok"),
+        ("PutResourcePolicy", put, "ACCESS_DENIED"),
+        ("ReleaseResource", {"claim_id": "other", "only_if_pending": True}, "NO_SUCH_ENTITY"),
+    ]
+    calls = [("ActivateResource", {}, "ok")] * 1_300 if is_accepted else rejected * 300
+    for method, request, code in calls:
+        assert thief.call(f"ResourceService/{method}", claim | request).code == code
+
+    gateway.create_bucket(tenant.root)
+    search = ["audit", "search", "--denied", "--principal", gateway.user.name]
+    if not is_accepted:
+        wait_until(
+            lambda: "PutResourcePolicy" in gateway.cluster.tidegate(*search).stdout, "a denial"
+        )
 
 
 def test_selected_request_fails_if_it_cannot_be_recorded(gateway):

@@ -417,7 +417,9 @@ impl Backlog {
         let Payer { account, principal, credential, reserve, charge, time, .. } = payer;
         let bytes = encoded.len();
         if charge == Charge::Lookup {
-            if self.is_idle()
+            if event.is_denied() {
+                self.push_denial(event);
+            } else if self.is_idle()
                 && self.shares.room(Pool::Public, account) == Room::Ample
                 && self.draw_ration(reserve, bytes, time)
             {

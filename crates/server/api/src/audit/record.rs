@@ -89,6 +89,8 @@ struct Draft {
     second_operation: Option<Operation>,
     /// See [`AuditRecord::attribute_to_client`].
     is_delegated: bool,
+    /// See [`AuditRecord::charge_as_lookup`].
+    is_lookup: bool,
 }
 
 /// The budget that an event counts against.
@@ -288,7 +290,7 @@ impl AuditRecord {
     /// `DiskFull` if this node cannot write audit records; `LimitExceeded` if the entry has no room
     /// for the whole event.
     pub(crate) fn log_entry(&self, envelope: &Envelope) -> Result<Bytes, ServiceError> {
-        if !carries_event(envelope) {
+        if !carries_event(envelope) || self.with_draft(|draft| draft.is_lookup) == Some(true) {
             return Ok(envelope.to_bytes());
         }
         self.check_size()?;
@@ -404,7 +406,7 @@ impl AuditRecord {
         let must_persist = failure.is_none()
             && (is_session
                 || draft.returns_secret
-                || !(draft.event.read_only || draft.is_in_log_entry));
+                || !(draft.event.read_only || draft.is_lookup || draft.is_in_log_entry));
         let persisted = match (must_persist && is_session).then(|| self.check_room_for(&mut draft))
         {
             Some(Err(error)) => Err(error),

@@ -16,7 +16,9 @@ use tidegate_proto::{
     common::v1::ResponseMetadata, gateway::v1::SignedRequest, resource::v1 as pb,
 };
 use tidegate_replica::GroupId;
-use tidegate_service::{check, display_resource_policy, is_operator, policy_authors};
+use tidegate_service::{
+    Reason, ServiceError, check, display_resource_policy, is_operator, policy_authors,
+};
 
 use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
 use crate::{
@@ -32,25 +34,19 @@ const CLAIM_ID_BYTES_MAX: usize = 64;
 /// Distinguishes the limit on concurrent look-ups of an account's resources from that on changes.
 const LOOKUP_KEY: u64 = 1 << 63;
 
-/// Applies the limits of the resource's owner to an operator's request, and the caller's own to any
-/// other. One gateway serves every account, so they would all share its limits.
-fn charge(cx: &Context, owner: Option<AccountId>) -> Result<(), ApiError> {
+/// Applies the limit on concurrent requests of the resource's owner to an operator's request, and
+/// the caller's own to any other. One gateway serves every account, so they would all share its
+/// limit. Returns the account whose limit applies.
+fn limit(cx: &Context, owner: Option<AccountId>) -> Result<AccountId, ApiError> {
     let (view, caller) = (cx.current_view()?, cx.caller()?);
-    let owner = owner.filter(|owner| {
-        *owner != caller.account
-            && is_operator(&view, caller)
-            && view.directory.account(*owner).is_some()
-    });
-    let mut key = owner.unwrap_or(caller.account).as_u64();
-    if cx.operation().has(Flag::Lookup) {
-        // Any client of a gateway can cause these, so they must cost the owner nothing.
-        key |= LOOKUP_KEY;
-    } else if let Some(owner) = owner {
-        cx.audit().charge_to(owner.as_u64())?;
-    }
-    let permit = cx.limits().registry_calls.try_acquire(key);
+    let account = owner
+        .filter(|owner| is_operator(&view, caller) && view.directory.account(*owner).is_some())
+        .unwrap_or(caller.account);
+    // Any client of a gateway can cause look-ups, so they must cost the owner nothing.
+    let kind = if cx.operation().has(Flag::Lookup) { LOOKUP_KEY } else { 0 };
+    let permit = cx.limits().registry_calls.try_acquire(account.as_u64() | kind);
     cx.hold(permit.ok_or_else(ApiError::throttled)?);
-    Ok(())
+    Ok(account)
 }
 
 /// Returns true if a change needs no client, because it cannot affect anyone's access. `claim` is
@@ -95,6 +91,10 @@ struct Write<'a> {
     owner: AccountId,
     /// True if the caller needs [`BYPASS`].
     is_bypass: bool,
+    /// The state of the presented claim, if the write is cleanup.
+    cleanup: Option<ClaimState>,
+    /// The account that pays for cleanup: the owner, if it still exists.
+    payer: AccountId,
     /// The lineage of the gateway's client or, without one, of the caller.
     authors: Vec<String>,
 }
@@ -104,9 +104,11 @@ impl<'a> Write<'a> {
     fn new(cx: &'a ClusterContext, arn: &'a str, account_id: &str) -> Result<Self, ApiError> {
         let owner = parse_account_id(account_id)?;
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
-        charge(cx, Some(owner))?;
-        let authors = policy_authors(cx.caller()?, owner);
-        Ok(Self { cx, arn: ResourceArn::parse(arn)?, owner, is_bypass: false, authors })
+        // The caller can name any owner, so nobody pays until the write is known to be justified.
+        cx.audit().charge_as_lookup();
+        let payer = limit(cx, Some(owner))?;
+        let (arn, authors) = (ResourceArn::parse(arn)?, policy_authors(cx.caller()?, owner));
+        Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors })
     }
 
     /// Like [`Self::new`], and requires that a client asked for `change`, that it needs no client,
@@ -132,9 +134,12 @@ impl<'a> Write<'a> {
             }
             let client = signed_request::verify(cx, signed, (arn, owner), current, change);
             let client = Box::pin(client).await?;
-            charge(cx, Some(client.account))?;
+            cx.audit().charge_to(client.account.as_u64())?;
+            limit(cx, Some(client.account))?;
             write.authors = policy_authors(&client, owner);
-        } else if !is_cleanup(&write.arn, claim, change) {
+        } else if is_cleanup(&write.arn, claim, change) {
+            write.cleanup = claim.map(Registration::state);
+        } else {
             cx.authorize(BYPASS, &cx.account_arn(owner))?;
             // This is the operator's own work, which a tenant's share must not block.
             cx.audit().charge_to(cx.caller()?.account.as_u64())?;
@@ -143,12 +148,31 @@ impl<'a> Write<'a> {
         Ok(write)
     }
 
+    /// Charges the owner for cleanup that changes its claim. Other cleanup can be repeated at will,
+    /// and remains a look-up. It cannot take effect later, because a claim's state only advances.
+    fn charge_cleanup(&self, change: &RegistrationChange) -> Result<(), ServiceError> {
+        use RegistrationChange::{Activate, Confirm, Release};
+        match (change, self.cleanup) {
+            (Confirm(_) | Release(_), Some(ClaimState::Pending))
+            | (Activate(_), Some(ClaimState::Creating)) => {
+                self.cx.audit().charge_to(self.payer.as_u64())
+            }
+            // After a concurrent confirmation, this would take effect without a record.
+            (Activate(_), Some(ClaimState::Pending)) => {
+                let message = format!("The resource {} is pending.", self.arn.as_str());
+                Err(ServiceError::new(Reason::ConcurrentModification, message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Authorizes again after a strong read, and commits the change.
     async fn commit(
         self,
         claim_id: String,
         change: RegistrationChange,
     ) -> Result<(Option<pb::Resource>, Option<ResponseMetadata>), ApiError> {
+        self.charge_cleanup(&change)?;
         let Self { cx, arn, owner, is_bypass, .. } = self;
         if !(1..=CLAIM_ID_BYTES_MAX).contains(&claim_id.len()) {
             return Err(ApiError::invalid("claim_id must be the ID of the resource's claim"));
@@ -189,6 +213,7 @@ pub(crate) async fn adopt(
     request: pb::AdoptResourceRequest,
 ) -> Result<pb::AdoptResourceResponse, ApiError> {
     let write = Write::new(cx, &request.arn, &request.account_id)?;
+    cx.audit().charge_to(cx.caller()?.account.as_u64())?;
     let (resource, metadata) =
         write.commit(hex::encode(cx.random_id()), RegistrationChange::Claim(true)).await?;
     Ok(pb::AdoptResourceResponse { resource, metadata })
@@ -305,7 +330,7 @@ pub(crate) async fn get(
         .directory
         .registered_resource(arn.as_str())
         .map(RegisteredResource::owner);
-    charge(cx, owner.or_else(|| AccountId::in_arn(arn.as_str())))?;
+    limit(cx, owner.or_else(|| AccountId::in_arn(arn.as_str())))?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let caller = cx.caller()?;
     let found = view.directory.registered_resource(arn.as_str());
@@ -332,7 +357,7 @@ pub(crate) async fn list(
 ) -> Result<pb::ListResourcesResponse, ApiError> {
     let action = "tidegate:ListResources";
     cx.authorize(action, "*")?;
-    charge(cx, parse_account_id(&request.account_id).ok())?;
+    limit(cx, parse_account_id(&request.account_id).ok())?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let caller = cx.caller()?;
     let owner = if request.account_id.is_empty() {

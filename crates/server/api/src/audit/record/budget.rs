@@ -17,6 +17,12 @@ impl AuditRecord {
         self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Containment))
     }
 
+    /// Treats a gateway's write like a look-up until [`Self::charge_to`] names a payer. It must not
+    /// change anything before then, because its record is not committed with it and may be dropped.
+    pub(crate) fn charge_as_lookup(&self) {
+        self.with_draft(|draft| draft.is_lookup = true);
+    }
+
     /// Charges the record to the budgets of `account`, on whose behalf the caller acts. The record
     /// stays in the caller's log.
     ///
@@ -30,7 +36,7 @@ impl AuditRecord {
             let is_admitted = self.admits(payer, identity);
             draft.attribution =
                 if is_admitted { Attribution::Caller(payer) } else { Attribution::Unknown };
-            draft.event.payer = account;
+            (draft.event.payer, draft.is_lookup) = (account, false);
             is_admitted
         });
         if is_admitted == Some(false) { Err(over_budget()) } else { Ok(()) }
@@ -98,10 +104,8 @@ impl AuditRecord {
             draft.event.abridge();
         }
         let (operation, event) = (self.operation(), &draft.event);
-        if operation.has(Flag::Lookup)
-            && !event.is_denied()
-            && event.account == self.api.audit_log.operator()
-        {
+        let is_lookup = draft.is_lookup || (operation.has(Flag::Lookup) && !event.is_denied());
+        if is_lookup && event.account == self.api.audit_log.operator() {
             payer.lookup()
         } else if is_rejected || operation.has(Flag::NoPermission) {
             payer.unprivileged()
