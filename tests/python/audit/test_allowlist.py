@@ -11,9 +11,9 @@ ALLOWLIST = set((REPOSITORY / "crates/audit/events/src/allowlist.txt").read_text
 OMITTED = set(
     """
     addPrivateKey address authenticationCode1 authenticationCode2 base32Seed certificateBody
-    certificateChain clientSecret encodedMessage instanceSecret marker newPassword oldPassword
-    operation pageToken password privateKey referer removePrivateKey sAMLAssertion sSHPublicKeyBody
-    secret sourceIp token tokenCode tokens userAgent webIdentityToken
+    certificateChain clientSecret domains encodedMessage instanceSecret marker method newPassword
+    oldPassword operation pageToken password privateKey referer removePrivateKey sAMLAssertion
+    sSHPublicKeyBody secret sourceIp target token tokenCode tokens userAgent webIdentityToken
     """.split()
 )
 

@@ -214,7 +214,8 @@ fn describe_event(record: &Value) -> Result<String, BoxError> {
     let mut out = format!("{} by {}\n", text_at(record, "/eventName"), caller(record));
     let fields = [
         ("time", "/eventTime"),
-        ("id", "/requestID"),
+        ("id", "/eventID"),
+        ("req id", "/requestID"),
         ("source", "/sourceIPAddress"),
         ("client", "/userAgent"),
         ("key", "/userIdentity/accessKeyId"),

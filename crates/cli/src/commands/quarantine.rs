@@ -151,7 +151,13 @@ fn format_event(update: QuarantineResponse) -> String {
     match update.event {
         Some(Event::Accepted(q)) => {
             let until = format_time(q.expire_date.as_ref());
-            let Quarantine { quarantine_id, target_arn, node, remaining, .. } = q;
+            let Quarantine { quarantine_id, target_arn, access_key_id, node, remaining, .. } = q;
+            // A temporary key's ARN already ends with its ID.
+            let target = if target_arn.ends_with(&access_key_id) {
+                target_arn
+            } else {
+                format!("key {access_key_id} of {target_arn}")
+            };
             let survivors = remaining
                 .iter()
                 .map(|r| format!("    {}: {}\n", escape(&r.description), escape(&r.command)));
@@ -162,7 +168,7 @@ fn format_event(update: QuarantineResponse) -> String {
                 "  created by the target and still active:\n"
             };
             format!(
-                "quarantine {quarantine_id} of {target_arn} until {until}\n  persisted and \
+                "quarantine {quarantine_id} of {target} until {until}\n  persisted and \
                  enforced on {node}\n{heading}{survivors}"
             )
         }
