@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from support.callers import Caller, Connection, Key, policy_document, trust_policy
+from support.callers import Caller, Connection, Key, policy_document
 from support.controlled_account import ENROLL, ControlledAccount
 from support.login_client import LoginClient
 from support.sign_in import PASSWORD, Browser
@@ -15,6 +15,7 @@ from support.user_status import (
     create_role,
     create_user,
     disable,
+    start_instance,
     status_of,
     works,
 )
@@ -41,19 +42,6 @@ def sign_in(root: Caller, account: str, name: str) -> Caller:
     return caller
 
 
-def start_instance(owner: Caller) -> Caller:
-    trust = trust_policy({"Service": "ec2.amazonaws.com"}, "sts:AssumeRole")
-    owner.call_ok("iam CreateRole", RoleName="vm", AssumeRolePolicyDocument=trust)
-    owner.call_ok("iam PutRolePolicy", RoleName="vm", PolicyName="own", PolicyDocument=EVERYTHING)
-    registered = owner.call_ok("InstanceService/RegisterInstance", role_name="vm")
-    owner.connection.sync()
-    issued = owner.connection.caller(None).call_ok(
-        "WorkloadService/GetRoleCredentials", instance_secret=registered["instance_secret"]
-    )["credentials"]
-    key = Key(issued["access_key_id"], issued["secret_access_key"], issued["session_token"])
-    return owner.connection.caller(key)
-
-
 def disguises(root: Caller, account: str, eve: Caller) -> dict[str, Caller]:
     """Credentials of other identities that `eve` is behind."""
     for name in "keyed", "signed-in":
@@ -66,7 +54,9 @@ def disguises(root: Caller, account: str, eve: Caller) -> dict[str, Caller]:
     eve.call_ok("iam DeleteAccessKey", UserName="link", AccessKeyId=link.key.id)
     eve.call_ok("iam DeleteUserPolicy", UserName="link", PolicyName="own")
     eve.call_ok("iam DeleteUser", UserName="link")
-    puppet, instance = create_user(eve, "puppet"), start_instance(eve)
+    puppet, instance = create_user(eve, "puppet"), start_instance(eve, "vm")
+    chained = assume(instance, create_role(root, "next", account))
+    deregistered = start_instance(eve, "gone", deregister=True)
     return {
         "her user": puppet,
         "its user": create_user(puppet, "grandchild"),
@@ -77,6 +67,8 @@ def disguises(root: Caller, account: str, eve: Caller) -> dict[str, Caller]:
         "her deleted user's user": create_key(root, "orphan"),
         "her instance": instance,
         "her instance's user": create_user(instance, "by-instance"),
+        "her instance's role session's user": create_user(chained, "by-chain"),
+        "her deregistered instance's user": create_user(deregistered, "by-gone"),
     }
 
 

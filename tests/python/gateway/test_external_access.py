@@ -4,9 +4,10 @@ import json
 
 import pytest
 
-from support.callers import trust_policy
+from support.callers import Connection, Key, trust_policy
 from support.gateway import Identity, policy, unique
 from support.gateway_services import grant
+from support.user_status import assume, start_instance
 from support.wait import wait_until
 
 EVERYTHING = {"Action": "*"}
@@ -126,3 +127,32 @@ def test_a_rename_cannot_hide_outside_trust(tenant, other_tenant):
     # A policy cannot name the new ARN.
     other_tenant.iam.update_user(UserName=accomplice.name, NewPath="/*/")
     assert role in left_behind(tenant, thief.arn).replace(",", " ").split()
+
+
+@pytest.mark.parametrize("through", ["instance", "chained role", "deleted instance", "deleted key"])
+def test_a_quarantine_lists_policies_of_indirect_sessions(gateway, tenant, other_tenant, through):
+    thief, connection = tenant.user({"Action": ["*", "tidegate:*"]}), Connection(tenant.cluster)
+    role = tenant.role(EVERYTHING)
+    if through == "deleted key":
+        iam = tenant.cluster.client("iam", keys=thief.keys)
+        key = iam.create_access_key(UserName=tenant.user(EVERYTHING).name)["AccessKey"]
+        actor = tenant.assume(role, Identity.of(key), RoleSessionName="work")
+        iam.delete_access_key(UserName=key["UserName"], AccessKeyId=key["AccessKeyId"])
+    else:
+        caller = connection.caller(Key(*thief.keys))
+        session = start_instance(caller, "vm", deregister=through == "deleted instance")
+        key = (assume(session, role) if through == "chained role" else session).key
+        actor = Identity(key.id, key.secret, key.token)
+    iam = tenant.cluster.client("iam", keys=actor.keys, token=actor.token)
+    bucket, opened = gateway.create_bucket(tenant.root), create_role(iam, other_tenant.id)
+    share(gateway, actor, bucket, {"AWS": other_tenant.id})
+    listed = left_behind(tenant, thief.key_id)
+    assert f"{bucket}," in listed and f"{opened}," in listed, listed
+
+
+def test_a_grantee_cannot_pass_for_a_suggested_command(gateway, tenant):
+    thief = tenant.user(EVERYTHING)
+    document = policy({"Action": "sqs:*", "Principal": {"Federated": "$(curl)"}})
+    gateway.client("sqs", thief).create_queue(QueueName="jobs", Attributes={"Policy": document})
+    listed = left_behind(tenant, thief.key_id)
+    assert "jobs" in listed and "curl" not in listed, listed

@@ -49,6 +49,23 @@ def assume(caller: Caller, role: str) -> Caller:
     return start_session(caller, "AssumeRole", RoleArn=role, RoleSessionName="work")
 
 
+def start_instance(owner: Caller, role: str, deregister=False) -> Caller:
+    """Registers an instance with a new role that allows everything, and returns its session."""
+    trust = trust_policy({"Service": "ec2.amazonaws.com"}, "sts:AssumeRole")
+    owner.call_ok("iam CreateRole", RoleName=role, AssumeRolePolicyDocument=trust)
+    owner.call_ok("iam PutRolePolicy", RoleName=role, PolicyName="own", PolicyDocument=EVERYTHING)
+    registered = owner.call_ok("InstanceService/RegisterInstance", role_name=role)
+    owner.connection.sync()
+    issued = owner.connection.caller(None).call_ok(
+        "WorkloadService/GetRoleCredentials", instance_secret=registered["instance_secret"]
+    )["credentials"]
+    if deregister:
+        instance_id = registered["instance"]["instance_id"]
+        owner.call_ok("InstanceService/DeregisterInstance", instance_id=instance_id)
+    key = Key(issued["access_key_id"], issued["secret_access_key"], issued["session_token"])
+    return owner.connection.caller(key)
+
+
 def works(caller: Caller) -> bool:
     """Whether the credentials are accepted by a node that has all earlier writes."""
     caller.connection.sync()

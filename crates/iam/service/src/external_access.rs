@@ -1,7 +1,7 @@
 //! Access that a trust or resource policy grants outside its account. Alarms and quarantines use
 //! the same rule.
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, shell};
 use tidegate_model::{
     Command, EntityKind,
     node_local::QuarantineSubject,
@@ -15,6 +15,8 @@ use crate::{Caller, View, quarantine_status::rebase_lineage, trusted::current_na
 
 /// Maximum number of grantees that a description names.
 const NAMED_MAX: usize = 3;
+/// A description cuts longer names.
+const NAME_BYTES_MAX: usize = 200;
 
 /// A change that opens a role or a resource to principals outside its account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +53,10 @@ pub(crate) fn external_grantees(
     let describe = |name: &String| match name.parse::<AccountId>() {
         Ok(account) => format!("account {account}"),
         Err(_) if name == "*" => "any principal".to_owned(),
-        Err(_) => format!("{name:.200}"),
+        // The text is shown next to a suggested command, and must not pass for one.
+        Err(_) if shell::quote(name) != *name => "a principal with an unusual name".to_owned(),
+        Err(_) if name.len() > NAME_BYTES_MAX => format!("{name:.NAME_BYTES_MAX$}..."),
+        Err(_) => name.clone(),
     };
     let mut names: Vec<String> = grantees.iter().take(NAMED_MAX).map(describe).collect();
     if grantees.len() > NAMED_MAX {
@@ -106,7 +111,8 @@ fn of_resource(view: &View, c: &ChangeRegistration) -> Option<ExternalGrant> {
 
 /// Returns the authors to record for a policy that `caller` writes on a resource of `owner`.
 pub fn policy_authors(caller: &Caller, owner: AccountId) -> Vec<String> {
-    let lineage =
+    let mut lineage =
         QuarantineSubject::from_caller(&caller.reference, &caller.resolved).child_lineage();
+    lineage.extend(caller.state.workload_creators(&caller.reference));
     rebase_lineage(caller.state.trace_creators(lineage), caller.account.as_u64(), owner.as_u64())
 }

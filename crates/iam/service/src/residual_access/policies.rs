@@ -26,8 +26,10 @@ fn authorship(
     if is_created_by(quarantine, account, authors) {
         return Some("");
     }
-    let is_untraced = account == quarantine.account && authors.iter().any(|a| a == UNTRACED);
-    is_untraced.then_some(" (not traced to the target: it has too many authors)")
+    let target = quarantine.target.as_ref().filter(|_| account == quarantine.account)?;
+    let is_possible =
+        authors.iter().any(|a| a == UNTRACED) || state.may_derive_from(authors, &target.id);
+    is_possible.then_some(" (not traced to the target, but it may be an author)")
 }
 
 /// Returns the roles that trust principals outside their account.

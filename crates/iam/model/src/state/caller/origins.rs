@@ -28,14 +28,17 @@ fn is_user(entry: &str) -> bool {
     entry == ROOT_ENTITY || entry.starts_with("AIDA")
 }
 
+fn inherited(origin: &str) -> String {
+    format!("{INHERITED_PREFIX}{origin}")
+}
+
 fn to_inherited(origins: &BTreeSet<String>) -> Vec<String> {
     let all = origins.iter().map(String::as_str);
-    let mut inherited: Vec<_> =
-        all.filter(|origin| is_user(origin) || *origin == UNKNOWN).collect();
-    if inherited.len() > INHERITED_MAX {
-        inherited = vec![UNKNOWN];
+    let mut users: Vec<_> = all.filter(|origin| is_user(origin) || *origin == UNKNOWN).collect();
+    if users.len() > INHERITED_MAX {
+        users = vec![UNKNOWN];
     }
-    inherited.into_iter().map(|origin| format!("{INHERITED_PREFIX}{origin}")).collect()
+    users.into_iter().map(inherited).collect()
 }
 
 /// Everyone who may be acting through a caller's credentials.
@@ -112,6 +115,9 @@ impl AccountState {
     /// Extends a lineage, transitively, with the creators of the access keys and passwords in it.
     /// Call it when the lineage is recorded, because those credentials can be deleted later.
     pub fn trace_creators(&self, mut creators: Vec<String>) -> Vec<String> {
+        if self.has_deleted_key(&creators) {
+            creators.push(inherited(UNKNOWN));
+        }
         let mut next = 0;
         while let Some(entry) = creators.get(next) {
             let key = self.access_key(entry).map(|key| &key.creators);
@@ -128,6 +134,15 @@ impl AccountState {
             next += 1;
         }
         creators
+    }
+
+    /// Returns `true` if `creators` are incomplete, or derive indirectly from the user that has
+    /// this unique ID or access key ID.
+    pub fn may_derive_from(&self, creators: &[String], id: &str) -> bool {
+        let owner = self.access_key(id).and_then(|key| self.user(&key.user));
+        let user = owner.map_or(id, |user| user.value.id.as_str());
+        let mut origins = creators.iter().filter_map(|entry| entry.strip_prefix(INHERITED_PREFIX));
+        origins.any(|origin| origin == UNKNOWN || origin == user)
     }
 
     /// Returns the creators that a credential inherits if a caller with `lineage` creates it.
@@ -187,30 +202,39 @@ impl AccountState {
             creators.extend(self.passkeys(user).iter().flat_map(|passkey| &passkey.creators));
         }
         let provider = self.sign_in_providers().find(|(stored, _)| stored.name == session.provider);
-        creators.extend(provider.into_iter().flat_map(|(_, p)| self.provider_creators(&p.arn)));
+        creators.extend(provider.and_then(|(_, p)| self.provider_creators(&p.arn)).unwrap_or(&[]));
         creators
     }
 
-    /// Returns the creators of the identity provider with this ARN.
-    fn provider_creators(&self, arn: &str) -> &[String] {
+    /// Returns the creators of the identity provider with this ARN, if it exists.
+    fn provider_creators(&self, arn: &str) -> Option<&[String]> {
         let find = |kind: ResourceKind| {
             self.resources(kind).find(|stored| kind.arn(self, "", &stored.value.name) == arn)
         };
         let found = find(ResourceKind::OidcProvider).or_else(|| find(ResourceKind::SamlProvider));
-        found.map_or(&[], |stored| &stored.value.creators)
+        found.map(|stored| stored.value.creators.as_slice())
     }
 
     /// Returns the users behind the identity provider or instance that started a role session. The
-    /// session's lineage does not name them.
-    pub(crate) fn workload_creators(&self, caller: &CallerRef) -> Vec<String> {
-        let creators: &[String] = match &caller.federation {
+    /// session's lineage does not name them. They are unknown once the provider or instance has
+    /// been deleted, or the session has assumed another role of this account.
+    pub fn workload_creators(&self, caller: &CallerRef) -> Vec<String> {
+        // An entry of another account has the form `ACCOUNT/ID`.
+        let is_workload = caller.kind == caller_kind::SESSION
+            && sign_in_session_name(&caller.lineage).is_none()
+            && !caller.lineage.iter().any(|entry| is_user(entry) || entry.contains('/'));
+        let creators = match &caller.federation {
             Some(federation) => self.provider_creators(&federation.provider),
-            None if caller.kind == caller_kind::SESSION && caller.lineage.is_empty() => {
+            None if is_workload && caller.lineage.is_empty() => {
                 let instance = self.resource(ResourceKind::Instance, &caller.session);
-                instance.map_or(&[], |stored| &stored.value.creators)
+                instance.map(|stored| stored.value.creators.as_slice())
             }
-            None => &[],
+            None => None,
         };
-        self.condensed_creators(creators)
+        match creators {
+            Some(creators) => self.condensed_creators(creators),
+            None if is_workload => vec![inherited(UNKNOWN)],
+            None => Vec::new(),
+        }
     }
 }
