@@ -9,7 +9,6 @@ from support.controlled_account import ENROLL, ControlledAccount
 from support.login_client import LoginClient
 from support.sign_in import PASSWORD, Browser
 from support.user_status import (
-    EVERYTHING,
     assume,
     change,
     create_role,
