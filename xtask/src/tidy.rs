@@ -131,7 +131,8 @@ fn task_locals(sources: &[Source]) -> Vec<String> {
 /// Returns the name of the module that a line declares.
 fn declared_module(line: &str) -> Option<&str> {
     let line = line.trim_start();
-    let line = line.strip_prefix("pub(crate) ").or(line.strip_prefix("pub ")).unwrap_or(line);
+    let visibilities = ["pub(crate) ", "pub(super) ", "pub "];
+    let line = visibilities.iter().find_map(|prefix| line.strip_prefix(prefix)).unwrap_or(line);
     line.strip_prefix("mod ")?.strip_suffix(';')
 }
 

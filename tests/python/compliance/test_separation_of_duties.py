@@ -57,17 +57,17 @@ def disguises(root: Caller, account: str, eve: Caller) -> dict[str, Caller]:
     chained = assume(instance, create_role(root, "next", account))
     deregistered = start_instance(eve, "gone", deregister=True)
     return {
-        "her user": puppet,
+        "eve's user": puppet,
         "its user": create_user(puppet, "grandchild"),
         "its role session": assume(puppet, create_role(root, "other", account)),
         "another user's key": create_key(eve, "keyed"),
         "another user's password": sign_in(root, account, "signed-in"),
-        "her role session's user": create_key(root, "by-role"),
-        "her deleted user's user": create_key(root, "orphan"),
-        "her instance": instance,
-        "her instance's user": create_user(instance, "by-instance"),
-        "her instance's role session's user": create_user(chained, "by-chain"),
-        "her deregistered instance's user": create_user(deregistered, "by-gone"),
+        "eve's role session's user": create_key(root, "by-role"),
+        "eve's deleted user's user": create_key(root, "orphan"),
+        "eve's instance": instance,
+        "eve's instance's user": create_user(instance, "by-instance"),
+        "eve's instance's role session's user": create_user(chained, "by-chain"),
+        "eve's deregistered instance's user": create_user(deregistered, "by-gone"),
     }
 
 
@@ -76,7 +76,7 @@ def scene(cluster):
     """The root user, an independent administrator, and the credentials that `eve` controls."""
     root, account = Connection(cluster).create_account("separation-of-duties")
     eve = create_user(root, "eve")
-    own = {"her key": eve, "her role session": assume(eve, create_role(root, "own", account))}
+    own = {"eve's key": eve, "eve's role session": assume(eve, create_role(root, "own", account))}
     return root, create_user(root, "bob"), own | disguises(root, account, eve)
 
 
@@ -96,7 +96,7 @@ def not_refused(callers: dict[str, Caller], attempt) -> list[str]:
 )
 def test_only_an_independent_caller_relaxes_a_status(scene, operation, strict, relaxed):
     _, bob, callers = scene
-    assert change(callers["her key"], operation, "eve", **strict).ok
+    assert change(callers["eve's key"], operation, "eve", **strict).ok
     assert not not_refused(callers, lambda caller: change(caller, operation, "EVE", **relaxed))
     assert change(bob, operation, "eve", **relaxed).ok
 

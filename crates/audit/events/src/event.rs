@@ -5,7 +5,27 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tidegate_authn::{is_own_service, merkle};
 
-use crate::Pool;
+/// A part of the log. Each account has a separate allowance in each pool. The discriminants are
+/// stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+pub enum Pool {
+    /// The account's share: the accepted requests of its principals.
+    Share = 0,
+    /// Requests that were rejected or need no permission, and reads beyond the share.
+    Rejected = 1,
+    /// Requests that were rejected and have no caller in any account.
+    Anonymous = 2,
+    /// Anonymous requests that a policy allowed, and the look-ups of gateways.
+    Public = 3,
+    /// Requests that revoke access, beyond the share.
+    Reserve = 4,
+    /// The operator's work, beyond the share.
+    Operator = 5,
+    /// Alarms that no request has caused.
+    Reports = 6,
+    /// Counts of the requests that have no record of their own.
+    Summaries = 7,
+}
 
 /// The fact that names the rule of an alarm.
 pub const RULE: &str = "rule";

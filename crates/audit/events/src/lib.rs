@@ -41,9 +41,8 @@ pub use block::{
     UnsealedEvents,
 };
 pub use codec::InvalidBlock;
-pub use cost::Pool;
 pub use event::{
-    Check, Event, Identity, OUTCOME, PermissionChange, resource_type, truncate_text, uuid,
+    Check, Event, Identity, OUTCOME, PermissionChange, Pool, resource_type, truncate_text, uuid,
 };
 pub use failures::{AuthenticationFailure, FailureCounts};
 pub use filter::{Attribute, BlockIndex, Filter, id_term};

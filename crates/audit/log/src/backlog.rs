@@ -32,7 +32,7 @@ const SMALL_RESERVE_FRACTION: u64 = 8_192;
 /// The smallest reserve. It is enough to list and disable a few access keys.
 const RESERVE_BYTES_MIN: u64 = 32 << 10;
 /// The nominal size of a request that revokes access while its caller is throttled.
-const CONTAINMENT_BYTES: usize = 1 << 10;
+const REVOCATION_BYTES: usize = 1 << 10;
 
 /// A token bucket of bytes per owner. An empty bucket refills in one day.
 #[derive(Debug)]
@@ -224,7 +224,7 @@ pub(crate) struct Backlog {
     /// use up the pool for the whole retention period.
     rations: Budget,
     /// Requests that revoke access, by throttled user or role.
-    containment: Budget,
+    revocation: Budget,
     pub(crate) shares: Shares,
     pub(crate) unrecorded: Unrecorded,
     /// Requests throttled since the last alarm, by account.
@@ -259,7 +259,7 @@ impl Backlog {
             },
             anonymous: Budget::new(daily_bytes_max.div_ceil(64)),
             rations: Budget::new(small),
-            containment: Budget::new(small),
+            revocation: Budget::new(small),
             shares: Shares::default(),
             unrecorded: Unrecorded::default(),
         }
@@ -272,10 +272,10 @@ impl Backlog {
         &mut self,
         payer: Payer,
         identity: &Identity,
-        is_containment: bool,
+        is_revocation: bool,
     ) -> bool {
         let Payer { account, principal, credential, charge, time, .. } = payer;
-        let is_exempt = identity.kind == "Root" || is_containment;
+        let is_exempt = identity.kind == "Root" || is_revocation;
         let is_rationed = || {
             self.shares.room(Pool::Rejected, account) != Room::Ample
                 && !self.rations.has_room(bucket_key((Pool::Rejected, payer.reserve)), time)
@@ -288,8 +288,8 @@ impl Backlog {
         {
             return true;
         }
-        if is_containment && self.containment.has_room(principal, time) {
-            self.containment.spend(principal, CONTAINMENT_BYTES, time);
+        if is_revocation && self.revocation.has_room(principal, time) {
+            self.revocation.spend(principal, REVOCATION_BYTES, time);
             return true;
         }
         *self.throttled.entry(account).or_default() += 1;
@@ -303,7 +303,7 @@ impl Backlog {
         self.denials.principals.sweep(now);
         self.anonymous.sweep(now);
         self.rations.sweep(now);
-        self.containment.sweep(now);
+        self.revocation.sweep(now);
         for reserve in self.accepted.reserves.iter_mut().chain(&mut self.unprivileged.reserves) {
             reserve.principals.sweep(now);
         }

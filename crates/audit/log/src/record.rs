@@ -35,10 +35,10 @@ fn over_share(account: u64) -> ServiceError {
 }
 
 impl AuditLog {
-    /// Returns true if the caller's daily budget has room for another event. `is_containment` is
+    /// Returns true if the caller's daily budget has room for another event. `is_revocation` is
     /// true if the operation can revoke access.
-    pub fn admits(&self, payer: Payer, identity: &Identity, is_containment: bool) -> bool {
-        self.backlog.lock().admits(payer, identity, is_containment)
+    pub fn admits(&self, payer: Payer, identity: &Identity, is_revocation: bool) -> bool {
+        self.backlog.lock().admits(payer, identity, is_revocation)
     }
 
     /// Returns the pool that pays for a change or a session of `account`. `is_stored_here` is false

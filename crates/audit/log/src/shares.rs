@@ -71,7 +71,7 @@ pub struct Purpose {
     /// The caller is in the operator's account, and administers it or the cluster.
     pub is_operator: bool,
     /// The request revokes access.
-    pub is_containment: bool,
+    pub is_revocation: bool,
     /// The request issues credentials.
     pub is_session: bool,
 }
@@ -196,16 +196,16 @@ impl Shares {
 
     /// Returns the reserve that pays for a request when its account's share cannot.
     pub(crate) fn reserve_for(&self, account: u64, purpose: Purpose) -> Option<Pool> {
-        let Purpose { is_administrator, is_operator, is_containment, is_session } = purpose;
+        let Purpose { is_administrator, is_operator, is_revocation, is_session } = purpose;
         if is_operator && self.room(Pool::Operator, account) != Room::Exhausted {
             return Some(Pool::Operator);
         }
         let is_entitled = match self.room(Pool::Reserve, account) {
             // An administrator may need to sign in first.
-            Room::Ample => is_containment || (is_administrator && is_session),
+            Room::Ample => is_revocation || (is_administrator && is_session),
             // A stolen key that can manage only itself must not be able to take the rest.
-            Room::Low => is_containment && is_administrator,
-            Room::Exhausted => is_containment && is_administrator && is_operator,
+            Room::Low => is_revocation && is_administrator,
+            Room::Exhausted => is_revocation && is_administrator && is_operator,
         };
         is_entitled.then_some(Pool::Reserve)
     }

@@ -103,7 +103,7 @@ pub enum Flag {
     /// small budget of their own.
     Lookup,
     /// Revokes access or recovers the cluster, and so may use the audit log's reserve.
-    Containment,
+    Revocation,
     /// Any authenticated caller may call it.
     NoPermission,
     /// The handler needs cluster state to authorize the request, for example a role's trust

@@ -58,7 +58,7 @@ fn other_pools_do_not_reduce_a_share() {
 #[test]
 fn end_of_the_reserve_is_for_administrators() {
     let mut shares = empty();
-    let revoke = Purpose { is_containment: true, ..Purpose::default() };
+    let revoke = Purpose { is_revocation: true, ..Purpose::default() };
     let administrator = Purpose { is_administrator: true, ..Purpose::default() };
     let purposes = [
         administrator,

@@ -131,8 +131,8 @@ operations! {
         ListRolePolicies => inline::list_role, Read;
 
         CreateAccessKey => access_keys::create, Write;
-        UpdateAccessKey => access_keys::update, Write, Containment;
-        DeleteAccessKey => access_keys::delete, Write, Containment;
+        UpdateAccessKey => access_keys::update, Write, Revocation;
+        DeleteAccessKey => access_keys::delete, Write, Revocation;
         ListAccessKeys => access_keys::list, Read;
         GetAccessKeyLastUsed => access_keys::last_used, Read;
 
@@ -177,7 +177,7 @@ operations! {
         CreateLoginProfile => login_profiles::create, Write;
         GetLoginProfile => login_profiles::get, Read;
         UpdateLoginProfile => login_profiles::update, Write;
-        DeleteLoginProfile => login_profiles::delete, Write, Containment;
+        DeleteLoginProfile => login_profiles::delete, Write, Revocation;
         ChangePassword => login_profiles::change_password, Write;
 
         CreateVirtualMFADevice => mfa::create, Write;

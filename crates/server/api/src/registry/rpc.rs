@@ -131,7 +131,7 @@ operations! {
     iam.SignInService {
         Tidegate GetSignInProfile => unary sign_in::get_profile, Read;
         Tidegate ListSessions => unary sign_in::list_sessions, Read;
-        Tidegate RevokeSessions => unary sign_in::revoke_sessions, Write, Containment;
+        Tidegate RevokeSessions => unary sign_in::revoke_sessions, Write, Revocation;
         Tidegate UnlockUser => unary sign_in::unlock_user, Write;
         Tidegate SetRootPassword => unary sign_in::set_root_password, Write;
         Tidegate CancelRootRecovery => unary sign_in::cancel_root_recovery, Write;
@@ -141,7 +141,7 @@ operations! {
         Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
     }
     compliance.UserStatusService {
-        Tidegate DisableUser => unary compliance::users::disable, Write, Containment;
+        Tidegate DisableUser => unary compliance::users::disable, Write, Revocation;
         Tidegate EnableUser => unary compliance::users::enable, Write;
         Tidegate UpdateUserStatus => unary compliance::users::update, Write;
         Tidegate SetUserMfaRequirement => unary compliance::users::set_mfa_requirement, Write;
@@ -165,11 +165,11 @@ operations! {
     }
     region.QuarantineService {
         Tidegate Quarantine =>
-            streaming quarantine::create, Write, CustomAuthorization, Containment;
+            streaming quarantine::create, Write, CustomAuthorization, Revocation;
         Tidegate ListQuarantines => unary quarantine::list, Read, CustomAuthorization;
         Tidegate LiftQuarantine => unary quarantine::lift, Write, CustomAuthorization;
         Tidegate RevokeSessionsBefore =>
-            unary quarantine::revoke_sessions_before, Write, CustomAuthorization, Containment;
+            unary quarantine::revoke_sessions_before, Write, CustomAuthorization, Revocation;
     }
     compliance.ControlService {
         Tidegate GetControls => unary compliance::controls::get, Read;
@@ -201,7 +201,7 @@ operations! {
     workload.InstanceService {
         Tidegate RegisterInstance => unary workload::register_instance, Write;
         Tidegate ListInstances => unary workload::list_instances, Read;
-        Tidegate DeregisterInstance => unary workload::deregister_instance, Write, Containment;
+        Tidegate DeregisterInstance => unary workload::deregister_instance, Write, Revocation;
     }
     workload.WorkloadService {
         Tidegate GetRoleCredentials => unary workload::get_role_credentials,
@@ -215,9 +215,9 @@ operations! {
         Tidegate AdoptResource => unary resources::adopt, Write, Delegated;
         Tidegate PutResourcePolicy => unary resources::put_policy, Write, Delegated;
         Tidegate DeleteResourcePolicy =>
-            unary resources::delete_policy, Write, Delegated, Containment;
+            unary resources::delete_policy, Write, Delegated, Revocation;
         Tidegate PutPublicAccessBlock =>
-            unary resources::put_public_access_block, Write, Delegated, Containment;
+            unary resources::put_public_access_block, Write, Delegated, Revocation;
         Tidegate GetResource => unary resources::get, Read, Delegated, Lookup;
         Tidegate ListResources => unary resources::list, Read, Delegated, Lookup;
     }
@@ -244,7 +244,7 @@ operations! {
         Tidegate ResetGroupTime => unary group_time::reset, Write;
         Tidegate AddGroup => unary membership::add_group, Write;
         Tidegate MigrateAccount => unary membership::migrate_account, Write;
-        Tidegate RecoverCluster => unary recovery::recover_cluster, Write, Containment;
+        Tidegate RecoverCluster => unary recovery::recover_cluster, Write, Revocation;
         Tidegate RecoverClusterWithKey =>
             unary recovery::recover_cluster_with_key, Write, Unsigned;
     }
@@ -254,7 +254,7 @@ operations! {
         Tidegate RegisterNode => unary cluster::register_node, Write;
         Tidegate ChangeVoters => unary cluster::change_voters, Write;
         Tidegate RemoveNode => unary cluster::remove_node, Write;
-        Tidegate SetIssuing => unary cluster::set_issuing, Write, Containment;
+        Tidegate SetIssuing => unary cluster::set_issuing, Write, Revocation;
         Tidegate CreateBackup => streaming backup::create, Write, OmitResponse;
         Tidegate RecordBackup => unary backup::record, Write;
         Tidegate SetClock => unary development::set_clock, Write;

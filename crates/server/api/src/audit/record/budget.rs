@@ -14,7 +14,7 @@ use crate::{
 impl AuditRecord {
     /// Returns true if the payer's daily budgets have room for the request.
     pub(super) fn admits(&self, payer: Payer, identity: &Identity) -> bool {
-        self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Containment))
+        self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Revocation))
     }
 
     /// Treats a gateway's write like a look-up until [`Self::charge_to`] names a payer. It must not
@@ -92,7 +92,7 @@ impl AuditRecord {
             is_operator: event.paying_account() == self.api.audit_log.operator()
                 && (is_administrator
                     || (operation.service == Service::Tidegate && !draft.is_delegated)),
-            is_containment: operation.has(Flag::Containment) && !draft.request.is_activation(),
+            is_revocation: operation.has(Flag::Revocation) && !draft.request.is_activation(),
             is_session: operation.kind == Kind::Session,
         }
     }
