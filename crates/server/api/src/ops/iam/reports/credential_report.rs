@@ -216,13 +216,16 @@ mod tests {
             columns in prop::collection::vec("([,\"\r\n\\x00\u{ffff} ]|\\PC){0,6}", 2..6),
         ) {
             let text = csv_line(&columns) + "\n";
-            let (mut bytes, mut ends) = ([0; 256], [0; 64]);
+            let (mut bytes, mut ends) = ([0; 1024], [0; 64]);
             let (_, read, _, count) =
                 csv_core::Reader::new().read_record(text.as_bytes(), &mut bytes, &mut ends);
             prop_assert_eq!((read, count), (text.len(), columns.len()));
             let starts = [0].into_iter().chain(ends);
             for ((start, end), column) in starts.zip(ends).zip(&columns) {
-                prop_assert_eq!(&bytes[start..end], column.as_bytes());
+                // Formulas and control characters are defused.
+                let cell = tidegate_compliance::render::csv_cell(column);
+                let expected = cell[1..cell.len() - 1].replace("\"\"", "\"");
+                prop_assert_eq!(&bytes[start..end], expected.as_bytes());
             }
         }
     }
