@@ -118,7 +118,7 @@ def test_exceptions_and_reviews_use_the_same_definition(scene):
         assert bob.call(*request).ok
 
 
-def test_a_disabled_user_is_not_enabled_by_what_she_left_behind(tenant):
+def test_a_disabled_user_is_not_enabled_by_what_they_left_behind(tenant):
     root, account = tenant
     callers = disguises(root, account, create_user(root, "eve"))
     disable(root, "eve")
@@ -126,7 +126,7 @@ def test_a_disabled_user_is_not_enabled_by_what_she_left_behind(tenant):
     assert change(create_user(root, "bob"), "EnableUser", "eve").ok
 
 
-def test_a_user_does_not_remove_her_last_device_through_another(cluster):
+def test_a_user_does_not_remove_their_last_device_through_another(cluster):
     account = ControlledAccount(cluster)
     root = account.connection.caller(Key(*account.keys))
     puppet = create_user(create_user(root, "eve", password=True), "puppet")
@@ -137,7 +137,7 @@ def test_a_user_does_not_remove_her_last_device_through_another(cluster):
     assert create_user(root, "bob").call("iam DeactivateMFADevice", device).ok
 
 
-def test_an_operator_does_not_lift_her_quarantine_through_another(cluster):
+def test_an_operator_does_not_lift_their_quarantine_through_another(cluster):
     connection = Connection(cluster)
     eve, bob = (create_user(connection.operator, f"lifter-{name}") for name in ("eve", "bob"))
     puppet = create_user(eve, "lifter-puppet")

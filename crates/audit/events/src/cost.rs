@@ -1,34 +1,13 @@
-//! Who pays for the space that an event takes in the log.
-
-use std::collections::BTreeMap;
+//! The space that each payer's events take in the log.
 
 use prost::Message as _;
 
-use crate::{DecodedBlock, Event, Pool};
+use crate::{DecodedBlock, Pool};
 
 /// Approximate size of a block's own rows in the archive.
 const BLOCK_ROWS_BYTES: usize = 160;
 /// Approximate size of one term in the search index.
 const TERM_BYTES: usize = 32;
-
-impl Event {
-    /// Returns the account that pays for the event.
-    pub fn paying_account(&self) -> u64 {
-        if self.payer == 0 { self.account } else { self.payer }
-    }
-}
-
-/// The number and encoded size of a block's events, by pool and paying account.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Tally(BTreeMap<(Pool, u64), (usize, usize)>);
-
-impl Tally {
-    pub(crate) fn add(&mut self, event: &Event) {
-        let (count, bytes) = self.0.entry((event.pool(), event.paying_account())).or_default();
-        *count += 1;
-        *bytes += event.encoded_len();
-    }
-}
 
 impl DecodedBlock {
     /// Estimates the bytes that the block and its index take on disk, by pool and paying account.
@@ -51,7 +30,7 @@ impl DecodedBlock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Block;
+    use crate::{Block, Event};
 
     #[test]
     fn caller_pays_for_the_copy_in_another_account() {

@@ -325,6 +325,25 @@ impl Event {
     }
 }
 
+impl Event {
+    /// Returns the account that pays for the event.
+    pub fn paying_account(&self) -> u64 {
+        if self.payer == 0 { self.account } else { self.payer }
+    }
+}
+
+/// The number and encoded size of a block's events, by pool and paying account.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tally(pub(crate) BTreeMap<(Pool, u64), (usize, usize)>);
+
+impl Tally {
+    pub(crate) fn add(&mut self, event: &Event) {
+        let (count, bytes) = self.0.entry((event.pool(), event.paying_account())).or_default();
+        *count += 1;
+        *bytes += prost::Message::encoded_len(event);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Event, cost::Tally, event::short_name, record::source, resource_type, uuid};
+use crate::{
+    Event,
+    event::{Tally, short_name},
+    record::source,
+    resource_type, uuid,
+};
 
 /// A searchable attribute of an event. The discriminants are part of the stored terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
