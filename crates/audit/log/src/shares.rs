@@ -39,7 +39,7 @@ pub(crate) enum Room {
     Exhausted,
 }
 
-/// What one account uses and may use in one pool.
+/// An account's usage and limit in one pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowance {
     /// The pool.

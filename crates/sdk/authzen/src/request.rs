@@ -13,8 +13,8 @@ use crate::{
     quote,
 };
 
-/// The global condition keys that a context may set. They describe the request or name the owner
-/// of a resource whose ARN has no account. None describes the principal.
+/// The global condition keys that a context may set. They describe the request or the resource's
+/// owner, if its ARN has no account. Keys that describe the principal are excluded.
 const GLOBAL_KEYS: [&str; 7] = [
     "aws:Referer",
     "aws:RequestedRegion",

@@ -1,7 +1,7 @@
 //! The resource policies and trust policies that a quarantine's target wrote.
 //!
-//! A policy can also have legitimate grants and denies, so the suggested command shows it instead
-//! of deleting it.
+//! The suggested command only displays a policy, because deleting the policy would also remove its
+//! legitimate grants and denies.
 
 use tidegate_base::shell::Command;
 use tidegate_model::{

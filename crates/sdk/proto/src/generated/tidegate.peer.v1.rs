@@ -594,7 +594,7 @@ pub struct PullAuditLogResponse {
     #[prost(message, repeated, tag = "5")]
     pub strained: ::prost::alloc::vec::Vec<AuditAllowance>,
 }
-/// What one account uses and may use in one pool of the audit log.
+/// An account's usage and limit in one pool of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditAllowance {
     /// The pool, as numbered in audit events.
