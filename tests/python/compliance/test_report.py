@@ -119,6 +119,17 @@ def test_each_sink_has_its_requirement(admin, receiver):
     expect(admin)
 
 
+def test_sink_does_not_inherit_the_status_of_its_predecessor(admin, receiver):
+    expect(admin)
+    admin.call_ok("AuditService/DeleteSink", sink_name="bucket")
+    create_bucket_sink(admin, "http://127.0.0.1:1")
+    status = findings(admin)["10.3.4"]["status"]
+    admin.call_ok("AuditService/DeleteSink", sink_name="bucket")
+    create_bucket_sink(admin, receiver)
+    expect(admin)
+    assert not status.endswith("PASS")
+
+
 def test_report_is_unknown_without_permission_to_read_the_log(cluster, admin):
     auditor = service_user(admin, "auditor", "tidegate:GetComplianceReport")
     expect(auditor, unknown=LOGGED + SINKS)

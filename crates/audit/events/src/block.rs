@@ -102,6 +102,8 @@ crate::messages! {
         error: String = (string, tag = "10");
         /// True if the sink receives only alarms.
         alarms_only: bool = (bool, tag = "11");
+        /// The unique ID of an account's sink. Empty for an operator sink.
+        sink_id: String = (string, tag = "12");
     }
 }
 

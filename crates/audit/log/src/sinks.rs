@@ -133,11 +133,11 @@ pub async fn statuses(
         }
         all.push((node, status));
     }
-    let exists = |name: &str| {
-        view.account(account)
-            .is_ok_and(|state| state.sinks().any(|(stored, _)| stored.name == name))
+    // A new sink may have taken the name of a deleted one, whose status says nothing about it.
+    let exists = |id: &str| {
+        view.account(account).is_ok_and(|state| state.sinks().any(|(stored, _)| stored.id == id))
     };
-    all.retain(|(_, status)| status.account == 0 || exists(&status.name));
+    all.retain(|(_, status)| status.account == 0 || exists(&status.sink_id));
     Ok(all)
 }
 

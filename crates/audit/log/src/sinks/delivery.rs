@@ -500,6 +500,7 @@ fn initial_status(log: &AuditLog, sink: &Sink) -> SinkStatus {
         prefix,
         region: log.cluster.region.to_string(),
         alarms_only: sink.target.alarms_only,
+        sink_id: sink.resource_id.clone(),
         ..SinkStatus::default()
     }
 }
