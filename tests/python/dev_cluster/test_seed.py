@@ -215,3 +215,11 @@ def test_backups_to_an_s3_bucket(tidegate, cluster, s3_url):
     assert [one["Key"] for one in bucket.list_objects_v2(Bucket="vault")["Contents"]][-1:] == [
         "tide/notes.txt"
     ]
+
+
+def test_last_accessed_reports_include_managed_policies_of_another_partition(fresh):
+    iam = fresh.client("iam", keys=CHINA_ROOT)
+    arn = "arn:aws-cn:iam::444455556666:user/li"
+    found = iam.list_policies_granting_service_access(Arn=arn, ServiceNamespaces=["iam"])
+    [service] = found["PoliciesGrantingServiceAccess"]
+    assert [policy["PolicyName"] for policy in service["Policies"]] == ["IAMReadOnlyAccess"]

@@ -95,7 +95,7 @@ pub struct AuditLog {
     /// The next sequence number. Locked while a block is written, to keep blocks in order.
     pub(crate) sequence: Mutex<u64>,
     /// Whether the previous run ended without writing all of its events.
-    pub(crate) had_unclean_shutdown: bool,
+    pub had_unclean_shutdown: bool,
     /// Whether writes to the archive are failing.
     pub(crate) is_failing: AtomicBool,
     /// Whether the archive has reached `audit.bytes_max`.

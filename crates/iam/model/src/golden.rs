@@ -97,6 +97,7 @@ fn golden_records_round_trip() {
         }
     }
     forms.push(Format::message::<node_local::LastUsed>());
+    forms.push(Format::message::<node_local::FollowerReport>());
     forms.push(Format::message::<node_local::UsageCheckpoint>());
     assert_eq!(mismatches("records", &forms), [""; 0]);
 }
@@ -117,6 +118,7 @@ fn golden_keys_round_trip() {
         NodeLocalKey::SessionRevocation(7, name()),
         NodeLocalKey::LastUsed(7, name()),
         NodeLocalKey::UsageCheckpoint,
+        NodeLocalKey::FollowerReport(7, name()),
     ];
     let sample_keys = sample_keys.iter().filter_map(|key| key.encode(node)).map(Vec::from);
     let rewrite = |bytes: &[u8]| {

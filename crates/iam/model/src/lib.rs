@@ -122,7 +122,7 @@ pub mod mfa {
 /// Records that any node can write without consensus: quarantines, session revocations and uses.
 pub mod node_local {
     pub use crate::{
-        record::node_local::{checkpoint::*, key::*, *},
+        record::node_local::{checkpoint::*, follower::*, key::*, *},
         state::node_local::{rules::*, status::*, *},
     };
 }

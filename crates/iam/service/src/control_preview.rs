@@ -35,8 +35,10 @@ fn date(millis: u64) -> String {
 
 fn describe_inactive(entry: &Inactive<'_>) -> Option<String> {
     let used = match entry.activity.last_used {
-        Some(time) => format!("last used on {}", date(time)),
-        None => "no recorded use".to_owned(),
+        Some(time) if entry.activity.is_complete => format!("last used on {}", date(time)),
+        Some(time) => format!("last used on {} or later", date(time)),
+        None if entry.activity.is_complete => "no recorded use".to_owned(),
+        None => "last use unknown".to_owned(),
     };
     match entry.stage {
         Stage::Excepted => None,

@@ -9,7 +9,7 @@ mod plan;
 use tidegate_model::{
     AccountState,
     compliance::{Control, Controls, InactivityWarning},
-    node_local::UNTRACKED_USE,
+    node_local::LastUsed,
     record::{AccessKey, Role, User},
 };
 
@@ -26,8 +26,25 @@ const MINUTE_MILLIS: u64 = 60_000;
 pub struct Activity {
     /// The last known use, or `None` if there was none in the last 400 days.
     pub last_used: Option<u64>,
-    /// `false` if there may have been a later use: a node has not reported, or data was lost.
+    /// `false` if there may have been a later use: a node or a follower has not reported, or data
+    /// was lost or has expired.
     pub is_complete: bool,
+}
+
+/// The last-used record of a user, role or access key, or the meaning of its absence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastUse<'a> {
+    /// The last known use.
+    Recorded(&'a LastUsed),
+    /// It has not been used since it was created.
+    Never,
+    /// No use is recorded, but there may have been one.
+    Unknown,
+}
+
+impl LastUse<'_> {
+    /// The text that reports show in place of a time, region or service that is not known.
+    pub const UNKNOWN: &'static str = "unknown";
 }
 
 /// How far the inactivity control has progressed for a user or key.
@@ -93,10 +110,8 @@ impl<'a> AccountActivity<'a> {
         coverage: Coverage,
         now: u64,
     ) -> Self {
-        let mut activity = Self { view, account, coverage, now };
-        let untracked = activity.recorded_use(UNTRACKED_USE).map_or(0, end_of_minute);
-        activity.coverage.lost_until = activity.coverage.lost_until.max(untracked);
-        activity
+        let coverage = coverage.for_account(view, account.id().as_u64(), now);
+        Self { view, account, coverage, now }
     }
 
     /// Returns how complete the account's last-used data is.
@@ -111,7 +126,19 @@ impl<'a> AccountActivity<'a> {
         self.activity(self.recorded_use(&user.id).max(signed_in), user.created)
     }
 
-    /// Returns the last request that a session of a role made.
+    /// Returns the record of the user, role or access key with this ID and creation time.
+    pub fn last_use(&self, id: &str, created: u64) -> LastUse<'a> {
+        match self.view.region.usage(self.now).last_used(self.account.id().as_u64(), id) {
+            Some(used) => LastUse::Recorded(used),
+            // A record that is dated in the future is still a use.
+            None if self.recorded_use(id).is_none() && self.coverage.is_complete_since(created) => {
+                LastUse::Never
+            }
+            None => LastUse::Unknown,
+        }
+    }
+
+    /// Returns when a role was last assumed, made a request or was the subject of a decision.
     pub fn role(&self, role: &Role) -> Activity {
         self.activity(self.recorded_use(&role.id), role.created)
     }
@@ -139,10 +166,9 @@ impl<'a> AccountActivity<'a> {
         all
     }
 
-    /// Returns `true` if a node's missing data delays the next step for `entry`.
+    /// Returns `true` if missing data delays the next step for `entry`.
     pub fn is_blocked(&self, entry: &Inactive<'_>) -> bool {
-        matches!(entry.stage, Stage::WarningDue | Stage::Overdue)
-            && !self.coverage.missing_nodes.is_empty()
+        matches!(entry.stage, Stage::WarningDue | Stage::Overdue) && self.coverage.is_waiting()
     }
 
     fn recorded_use(&self, id: &str) -> Option<u64> {
@@ -156,7 +182,8 @@ impl<'a> AccountActivity<'a> {
     }
 
     fn idle_since(&self, user: &User, key: Option<&AccessKey>) -> u64 {
-        let used = self.recorded_use(key.map_or(&user.id, |key| &key.id)).map_or(0, end_of_minute);
+        let id = key.map_or(&user.id, |key| &key.id);
+        let used = coverage::end_of_use(self.view, self.account.id().as_u64(), id);
         used.max(self.account.inactivity_restart(user, key, self.now)).max(self.coverage.lost_until)
     }
 
@@ -220,9 +247,4 @@ impl<'a> AccountActivity<'a> {
             }
         }
     }
-}
-
-/// Uses are recorded by the minute. Rounding up ensures that a period is never too short.
-fn end_of_minute(start: u64) -> u64 {
-    start.saturating_add(MINUTE_MILLIS - 1)
 }

@@ -68,6 +68,7 @@ impl Builder {
             fold: Fold::default(),
             cursor: Bytes::new(),
             generation: 0,
+            streams: 0,
             accepted_generation: None,
         };
         tokio::spawn(task.run());

@@ -19,7 +19,7 @@ const PINGS_MAX: usize = 64;
 /// Maximum number of tokens that callers can wait for at once.
 pub(crate) const AWAITED_TOKENS_MAX: usize = 1_024;
 /// How long uses are collected before they are reported, unless they fill a message.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A caller's question whether the follower's state covers a token.
 #[derive(Debug)]
@@ -40,10 +40,13 @@ pub(crate) struct Exchange {
     acknowledgment: u64,
     waiters: BTreeMap<String, Vec<oneshot::Sender<bool>>>,
     unsent_tokens: Vec<String>,
+    /// The rest of a report that takes several messages.
+    unsent_uses: Uses,
     /// Reported uses. The node has received them once a checkpoint names `uses_ping`.
-    pub(crate) unconfirmed_uses: Vec<Use>,
-    uses_ping: u64,
-    last_report: Moment,
+    unconfirmed_uses: Vec<Use>,
+    uses_ping: Option<u64>,
+    last_report: Option<Moment>,
+    has_sent_final_report: bool,
 }
 
 impl Exchange {
@@ -57,8 +60,10 @@ impl Exchange {
             waiters: BTreeMap::new(),
             unsent_tokens: Vec::new(),
             unconfirmed_uses: Vec::new(),
-            uses_ping: 0,
-            last_report: now,
+            unsent_uses: Uses::default(),
+            uses_ping: None,
+            last_report: None,
+            has_sent_final_report: false,
         }
     }
 
@@ -66,7 +71,7 @@ impl Exchange {
         self.is_ping_due || self.acknowledgment != 0 || !self.unsent_tokens.is_empty()
     }
 
-    /// Returns the next message. With `flush`, it reports uses without waiting for more.
+    /// Returns the next message. With `flush`, `uses` has stopped growing and the report is final.
     pub(crate) fn next_message(
         &mut self,
         uses: &mut Uses,
@@ -79,19 +84,14 @@ impl Exchange {
             tokens: self.unsent_tokens.drain(..count).collect(),
             ..FollowRequest::default()
         };
-        let is_report_due = flush
-            || uses.len() >= USES_PER_MESSAGE_MAX
-            || now.monotonic >= self.last_report.monotonic + REPORT_INTERVAL;
-        if is_report_due && self.unconfirmed_uses.is_empty() {
-            self.unconfirmed_uses = uses.take();
-            (self.uses_ping, self.last_report) = (self.last_ping + 1, now);
-            let to_wire = |(entity, service): &Use| pb::Use {
-                entity_id: entity.to_string(),
-                service: (*service).to_owned(),
-            };
-            message.uses = self.unconfirmed_uses.iter().map(to_wire).collect();
+        if self.uses_ping.is_none() && !self.has_sent_final_report {
+            self.add_uses(&mut message, uses, flush, now);
         }
-        if core::mem::take(&mut self.is_ping_due) || !message.uses.is_empty() {
+        let needs_confirmation = !message.uses.is_empty() || message.closing;
+        if needs_confirmation {
+            self.uses_ping = Some(self.last_ping + 1);
+        }
+        if core::mem::take(&mut self.is_ping_due) || needs_confirmation {
             self.last_ping += 1;
             message.ping = self.last_ping;
             if self.pings.len() < PINGS_MAX {
@@ -101,9 +101,47 @@ impl Exchange {
         message
     }
 
+    /// Continues the current report, or starts one if it is due.
+    fn add_uses(&mut self, message: &mut FollowRequest, uses: &mut Uses, flush: bool, now: Moment) {
+        if self.unsent_uses.is_empty() {
+            let is_due = flush
+                || uses.len() >= USES_PER_MESSAGE_MAX
+                || self
+                    .last_report
+                    .is_none_or(|last| now.monotonic >= last.monotonic + REPORT_INTERVAL);
+            if !is_due {
+                return;
+            }
+            (self.unsent_uses, self.last_report) = (core::mem::take(uses), Some(now));
+        }
+        self.unconfirmed_uses = self.unsent_uses.take();
+        let to_wire = |(entity, service): &Use| pb::Use {
+            entity_id: entity.to_string(),
+            service: (*service).to_owned(),
+        };
+        message.uses = self.unconfirmed_uses.iter().map(to_wire).collect();
+        message.uses_complete = self.unsent_uses.is_empty();
+        message.closing = flush && message.uses_complete && uses.is_empty();
+        self.has_sent_final_report = message.closing;
+    }
+
+    /// Returns true once the node has received the final report.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.has_sent_final_report && self.uses_ping.is_none()
+    }
+
+    /// Puts back the uses that the node may not have received, for the next stream.
+    pub(crate) fn return_uses(&mut self, uses: &mut Uses) {
+        while !self.unconfirmed_uses.is_empty() || !self.unsent_uses.is_empty() {
+            for used in core::mem::replace(&mut self.unconfirmed_uses, self.unsent_uses.take()) {
+                uses.insert(used);
+            }
+        }
+    }
+
     /// Records that the node has received `ping`. Returns a moment no later than its send time.
     pub(crate) fn confirm(&mut self, ping: u64) -> Option<Moment> {
-        if ping >= self.uses_ping {
+        if self.uses_ping.take_if(|needed| ping >= *needed).is_some() {
             self.unconfirmed_uses.clear();
         }
         while self.pings.get(1).is_some_and(|(number, _)| *number <= ping) {
@@ -178,14 +216,34 @@ mod tests {
         let (at, mut uses) = (clock(), Uses::default());
         let mut exchange = Exchange::new(at(0));
         uses.insert(("AIDA1".into(), "s3"));
-        assert!(exchange.next_message(&mut uses, false, at(9)).uses.is_empty());
         let report = exchange.next_message(&mut uses, false, at(10));
         assert_eq!((report.uses.len(), report.ping), (1, 1));
         uses.insert(("AIDA2".into(), "s3"));
         exchange.confirm(0);
         assert!(exchange.next_message(&mut uses, true, at(11)).uses.is_empty());
         exchange.confirm(1);
-        assert_eq!(exchange.next_message(&mut uses, true, at(11)).uses[0].entity_id, "AIDA2");
+        let last = exchange.next_message(&mut uses, true, at(11));
+        assert_eq!((last.uses[0].entity_id.as_str(), last.closing), ("AIDA2", true));
+        assert!(!exchange.is_finished());
+        exchange.confirm(last.ping);
+        assert!(exchange.is_finished());
+    }
+
+    #[test]
+    fn a_report_is_complete_only_with_its_last_message() {
+        let (at, mut uses) = (clock(), Uses::default());
+        let mut exchange = Exchange::new(at(0));
+        for number in 0..=USES_PER_MESSAGE_MAX {
+            uses.insert((format!("AIDA{number}").into(), "s3"));
+        }
+        assert!(!exchange.next_message(&mut uses, false, at(0)).uses_complete);
+        exchange.return_uses(&mut uses);
+        assert_eq!(uses.len(), USES_PER_MESSAGE_MAX + 1);
+        let mut exchange = Exchange::new(at(0));
+        let first = exchange.next_message(&mut uses, false, at(0));
+        exchange.confirm(first.ping);
+        let last = exchange.next_message(&mut uses, false, at(0));
+        assert_eq!((last.uses.len(), last.uses_complete, last.closing), (1, true, false));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use tidegate_client::{CallError, Client};
-use tidegate_decision_protocol::parse_duration;
+use tidegate_decision_protocol::{duration, parse_duration};
 use tidegate_proto::follower::v1::{
     self as pb, FollowRequest, FollowResponse, follow_response::Event,
 };
@@ -74,6 +74,8 @@ pub(crate) struct Task {
     /// Identifies the follower on all its streams.
     pub(crate) id: String,
     pub(crate) name: String,
+    /// The number of streams that it has opened.
+    pub(crate) streams: u64,
     /// Counts changes of the credentials. It also signals a shutdown, and closes when the last
     /// handle is dropped.
     pub(crate) control: watch::Receiver<u64>,
@@ -129,9 +131,7 @@ impl Task {
             };
             let result = self.follow(&client, node, &mut progress).await;
             self.shared.is_connected.store(false, Ordering::Release);
-            for used in progress.exchange.unconfirmed_uses.drain(..) {
-                self.shared.uses.lock().insert(used);
-            }
+            progress.exchange.return_uses(&mut self.shared.uses.lock());
             if let Err(status) = result {
                 self.record_failure(&client, node, status, &progress);
                 let was_established =
@@ -187,7 +187,9 @@ impl Task {
         self.fold.restart();
         let (sender, receiver) = mpsc::channel(4);
         let (id, name, cursor) = (self.id.clone(), self.name.clone(), self.cursor.clone());
-        let start = Some(pb::Start { name, cursor, id });
+        self.streams += 1;
+        let max_staleness = Some(duration(self.shared.max_staleness));
+        let start = Some(pb::Start { name, cursor, id, stream: self.streams, max_staleness });
         let _ = sender.try_send(FollowRequest { start, ..FollowRequest::default() });
         let open = timeout(OPEN_TIMEOUT, client.follow(node, ReceiverStream::new(receiver)));
         let mut responses = tokio::select! {
@@ -217,7 +219,7 @@ impl Task {
         loop {
             let timeout = if progress.has_checkpoint { SILENCE_TIMEOUT } else { SNAPSHOT_TIMEOUT };
             let exchange = &mut progress.exchange;
-            if flush && exchange.unconfirmed_uses.is_empty() && self.shared.uses.lock().len() == 0 {
+            if exchange.is_finished() {
                 return Ok(());
             }
             tokio::select! {

@@ -24,6 +24,10 @@ impl Uses {
         self.0.len()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Removes as many uses as fit in one message.
     pub(crate) fn take(&mut self) -> Vec<Use> {
         core::iter::from_fn(|| self.0.pop_first()).take(USES_PER_MESSAGE_MAX).collect()

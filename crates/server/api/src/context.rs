@@ -9,6 +9,7 @@ mod authorize;
 mod commit;
 mod paging;
 mod resource;
+mod usage;
 
 use std::{
     ops::Deref,

@@ -1,18 +1,28 @@
 //! Last-used data for access keys, users, roles and services: collected in memory from requests,
-//! and written to the node-local log once a minute.
+//! and written to the node-local log. A first use is written within a second, and a repeated one
+//! within a minute.
 
 mod accesses;
+mod followers;
 mod writer;
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use tidegate_authn::Session;
 use tidegate_base::UnixMillis;
-use tidegate_model::{command::caller_kind, node_local::UNTRACKED_USE};
-use tidegate_policy::{Principal, PrincipalKind};
+use tidegate_model::{
+    command::caller_kind,
+    node_local::{FollowerReport, UNTRACKED_USE},
+};
+use tidegate_policy::Principal;
 use tidegate_service::Caller;
 
-pub use self::{accesses::Accesses, writer::run};
+pub(crate) use self::followers::FollowerStream;
+pub use self::{
+    accesses::Accesses,
+    writer::{run, shutdown},
+};
 
 /// Maximum number of access keys, users and roles buffered between flushes. Further uses are
 /// recorded only per account.
@@ -67,6 +77,10 @@ impl Buffer {
 #[derive(Debug, Default)]
 pub struct Usage {
     buffer: Mutex<Buffer>,
+    /// The reports that have not been written yet, by account and follower.
+    followers: Mutex<BTreeMap<(u64, String), FollowerReport>>,
+    /// Held while uses that were taken from the buffer are being written.
+    flushing: tokio::sync::Mutex<()>,
     /// The services and actions that each principal used.
     pub accesses: Accesses,
 }
@@ -84,20 +98,53 @@ impl Usage {
         let reference = &caller.reference;
         let credential = match reference.kind {
             // These temporary keys have no last-used data of their own.
-            caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION => None,
-            caller_kind::SESSION => Some((reference.account, reference.id.as_str())),
+            caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION | caller_kind::SESSION => {
+                None
+            }
             _ => Some((reference.account, reference.access_key.as_str())),
         };
         let mut buffer = self.buffer.lock();
-        for (account, id) in credential.into_iter().chain(users_behind(caller)) {
+        for (account, id) in credential.into_iter().chain(entities_behind(caller)) {
             buffer.record(account, id, now.0 / 60_000, service, region);
         }
     }
 
-    /// Records that the user behind a bearer token is active.
+    /// Like [`Self::record_credentials`], for the caller of a stream that can last for months.
+    /// `minute` is that of the stream's last record.
+    pub(crate) fn record_stream(
+        &self,
+        caller: &Caller,
+        service: &str,
+        minute: &mut u64,
+        now: UnixMillis,
+    ) {
+        if core::mem::replace(minute, now.0 / 60_000) != *minute {
+            self.record_credentials(caller, service, None, now);
+        }
+    }
+
+    /// Records that a session was issued, which is a use of its role or user.
+    pub(crate) fn record_session(&self, session: &Session, now: UnixMillis) {
+        if !session.role_id.is_empty() {
+            self.buffer.lock().record(
+                session.account,
+                &session.role_id,
+                now.0 / 60_000,
+                "sts",
+                None,
+            );
+        }
+    }
+
+    /// Returns the time of a use that has not been written yet.
+    pub(crate) fn buffered(&self, account: u64, id: &str) -> Option<u64> {
+        Some(self.buffer.lock().uses.get(&account)?.get(id)?.minute.saturating_mul(60_000))
+    }
+
+    /// Records that the user or role behind a bearer token is active.
     pub(crate) fn record_bearer(&self, caller: &Caller, now: UnixMillis) {
         let mut buffer = self.buffer.lock();
-        for (account, id) in users_behind(caller) {
+        for (account, id) in entities_behind(caller) {
             buffer.record(account, id, now.0 / 60_000, "", None);
         }
     }
@@ -115,19 +162,21 @@ impl Usage {
     ) {
         self.accesses.record_all(uses.clone(), now);
         let mut buffer = self.buffer.lock();
-        for (account, id) in uses.filter_map(|(principal, _)| user_of(principal)) {
+        for (account, id) in uses.filter_map(|(principal, _)| entity_of(principal)) {
             buffer.record(account, id, now.0 / 60_000, "", None);
         }
     }
 }
 
-fn user_of(principal: &Principal) -> Option<(u64, &str)> {
-    let account = principal.account.filter(|_| principal.kind == PrincipalKind::User)?;
+/// Returns the account and unique ID of a principal's user or role.
+fn entity_of(principal: &Principal) -> Option<(u64, &str)> {
+    let account = principal.account.filter(|_| !principal.entity_id.is_empty())?;
     Some((account.as_u64(), &*principal.entity_id))
 }
 
-/// Returns the account and unique ID of the user who is calling or who started the session.
-fn users_behind(caller: &Caller) -> impl Iterator<Item = (u64, &str)> {
+/// Returns the account and unique ID of the calling user or role, and of the user who started the
+/// session.
+fn entities_behind(caller: &Caller) -> impl Iterator<Item = (u64, &str)> {
     let reference = &caller.reference;
     let ancestors = reference.lineage.iter().chain([&reference.id]).filter_map(|entry| {
         let (account, id) = match entry.split_once('/') {
@@ -136,7 +185,7 @@ fn users_behind(caller: &Caller) -> impl Iterator<Item = (u64, &str)> {
         };
         id.starts_with(USER_ID_PREFIX).then_some((account, id))
     });
-    let own = user_of(&caller.resolved.principal);
+    let own = entity_of(&caller.resolved.principal);
     own.into_iter().chain(ancestors.filter(move |ancestor| Some(*ancestor) != own))
 }
 

@@ -7,7 +7,10 @@ use futures::future::BoxFuture;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{AccountState, Collection, EntityKind};
 use tidegate_policy::{Explanation, Organization, Principal, catalog::ServiceDefinitions};
-use tidegate_service::{AuthorizationRequest, AuthorizationResponse, ServiceError, View};
+use tidegate_service::{
+    AuthorizationRequest, AuthorizationResponse, ServiceError, View,
+    inactivity::{AccountActivity, Coverage, LastUse},
+};
 
 use crate::role_link::SwitchedRole;
 
@@ -262,18 +265,32 @@ pub struct Snapshot {
     pub(crate) account: Arc<AccountState>,
     // Private because it also contains other accounts.
     view: Arc<View>,
+    coverage: Coverage,
     now: UnixMillis,
 }
 
 impl Snapshot {
-    /// Creates a snapshot. `view` provides the last-used times.
-    pub fn new(account: Arc<AccountState>, view: Arc<View>, now: UnixMillis) -> Self {
-        Self { account, view, now }
+    /// Creates a snapshot. `view` provides the last-used times, and `coverage` their gaps.
+    pub fn new(
+        account: Arc<AccountState>,
+        view: Arc<View>,
+        coverage: Coverage,
+        now: UnixMillis,
+    ) -> Self {
+        Self { account, view, coverage, now }
     }
 
     /// Returns the account's organization, which is the whole cluster.
     pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
         self.view.organization()
+    }
+
+    /// Returns `true` if the user, role or access key with this ID and creation time has no
+    /// recorded use, but may have been used.
+    pub(crate) fn is_use_unknown(&self, id: &str, created: u64) -> bool {
+        let (coverage, now) = (self.coverage.clone(), self.now.0);
+        let activity = AccountActivity::with_coverage(&self.view, &self.account, coverage, now);
+        activity.last_use(id, created) == LastUse::Unknown
     }
 
     /// Returns when the access key or role with this ID was last used.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
-use tidegate_api::Api;
+use tidegate_api::{Api, usage};
 use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, propagation_delay::PropagationDelay};
@@ -198,6 +198,7 @@ impl Node {
             self.api.shutdown();
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
+            usage::shutdown(Arc::clone(&self.cluster), Arc::clone(&self.api.usage)).await;
             self.listeners.stop_peers();
             for group in self.cluster.groups() {
                 group.shutdown().await;

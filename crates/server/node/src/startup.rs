@@ -81,7 +81,8 @@ impl Node {
             for task in controllers.tasks(&cluster, topology, clock_alarms, &audit_log) {
                 supervisor.spawn(task.name, TaskKind::Controller, task.future);
             }
-            let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage));
+            let has_crashed = audit_log.had_unclean_shutdown;
+            let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage), has_crashed);
             supervisor.spawn("usage_writer", TaskKind::Service, task);
             let audit_writer = writer::Writer::default();
             let task = writer::run(Arc::clone(&audit_log), audit_writer.clone());

@@ -58,6 +58,12 @@ fn print_text(response: &pb::ListInactiveIdentitiesResponse) -> Result<(), BoxEr
             response.missing_nodes.join(", ")
         ))?;
     }
+    if response.missing_followers > 0 {
+        print(&format!(
+            "enforcement is blocked: followers or agents that have not reported their uses: {}\n",
+            response.missing_followers
+        ))?;
+    }
     if let Some(time) = response.data_lost_until {
         let time = prost_types::Timestamp { nanos: 0, ..time };
         print(&format!("last-used data was lost, so all periods restarted at {time}\n"))?;

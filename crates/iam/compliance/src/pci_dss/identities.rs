@@ -141,7 +141,7 @@ pub(super) fn inactivity(facts: &Facts) -> Verdict {
         let summary = format!("Unused users and access keys are disabled only after {days} days.");
         Verdict::fail(summary, SET_CONTROL)
     } else if let Some(gap) = &account.activity_gap {
-        Verdict::unknown(gap, "Run the report again when all nodes have reported their data.")
+        Verdict::unknown(gap, "Run the report again when all nodes and followers have reported.")
     } else if account.inactive.is_empty() {
         Verdict::pass(format!(
             "Users and access keys are disabled after {days} days without use. None is overdue."

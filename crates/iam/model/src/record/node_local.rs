@@ -11,6 +11,7 @@
 //! (`active_quarantines`), so their arrival order does not matter.
 
 pub(crate) mod checkpoint;
+pub(crate) mod follower;
 pub(crate) mod key;
 
 use prost::Message;

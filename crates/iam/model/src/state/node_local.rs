@@ -1,5 +1,6 @@
 //! The merged state of all nodes' local records.
 
+mod followers;
 pub(crate) mod rules;
 pub(crate) mod status;
 mod times;
@@ -24,6 +25,7 @@ use crate::{
     record::node_local::{
         CLOCK_SKEW_MAX_MILLIS, LastUsed, Quarantine, SessionRevocation,
         checkpoint::{StoredCheckpoint, UsageCheckpoint},
+        follower::FollowerReport,
         key::NodeLocalKey,
     },
 };
@@ -57,6 +59,8 @@ pub struct NodeLocalState {
     last_used: TimesByWriter<LastUsed>,
     /// Keyed by node and incarnation.
     checkpoints: OrdMap<(NodeId, u32), StoredCheckpoint>,
+    /// Keyed by account and follower.
+    followers: TimesByWriter<FollowerReport>,
 }
 
 /// Returns `true` if a quarantine that expires at `until` can be deleted, allowing for clock skew
@@ -120,6 +124,7 @@ impl Lattice for NodeLocalState {
         join(&mut self.quarantines, &other.quarantines);
         self.revocations.merge(&other.revocations);
         self.last_used.merge(&other.last_used);
+        self.followers.merge(&other.followers);
         for (writer, stored) in &other.checkpoints {
             self.raise_checkpoint(*writer, *stored);
         }
@@ -170,6 +175,9 @@ impl NodeLocalState {
             NodeLocalKey::LastUsed(account, cell) => {
                 self.last_used.raise(account, cell.into(), (node, 0), decode(value)?);
             }
+            NodeLocalKey::FollowerReport(account, id) => {
+                self.followers.raise(account, id.into(), (node, 0), decode(value)?);
+            }
             NodeLocalKey::UsageCheckpoint => {
                 let (sequence, checkpoint) =
                     (record.dot.sequence, *decode::<UsageCheckpoint>(value)?);
@@ -213,6 +221,9 @@ impl NodeLocalState {
             NodeLocalKey::LastUsed(account, cell) => decode(value).is_ok_and(|u: Arc<LastUsed>| {
                 is_last_use_obsolete(&u, exists(account, &cell), now)
             }),
+            NodeLocalKey::FollowerReport(..) => {
+                decode(value).is_ok_and(|r: Arc<FollowerReport>| followers::is_obsolete(&r, now))
+            }
             NodeLocalKey::UsageCheckpoint => false,
         }
     }
@@ -224,6 +235,7 @@ impl NodeLocalState {
         self.revocations.remove_where(|_, _, v| is_revocation_obsolete(v.before, now));
         self.last_used
             .remove_where(|account, cell, u| is_last_use_obsolete(u, exists(account, cell), now));
+        self.followers.remove_where(|_, _, report| followers::is_obsolete(report, now));
     }
 
     /// Returns an account's quarantines ordered by ID, including expired and lifted ones.

@@ -742,7 +742,7 @@ pub struct InactiveIdentity {
     /// The access key. Empty if this entry is about the user.
     #[prost(string, tag = "2")]
     pub access_key_id: ::prost::alloc::string::String,
-    /// `warning-due`, `warned`, `overdue`, `blocked` if the next step waits for a missing node, or an
+    /// `warning-due`, `warned`, `overdue`, `blocked` if the next step waits for missing data, or an
     /// exemption: `exception` or `last-administrator`.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
@@ -798,6 +798,9 @@ pub struct ListInactiveIdentitiesResponse {
     pub consistency_metadata: ::core::option::Option<
         super::super::common::v1::ConsistencyMetadata,
     >,
+    /// The number of followers and agents that have uses to report. They block enforcement too.
+    #[prost(uint32, tag = "8")]
+    pub missing_followers: u32,
 }
 /// Generated client implementations.
 pub mod inactivity_service_client {
@@ -1345,6 +1348,9 @@ pub struct ReviewUsage {
     /// The services that it is known to have used. Empty once the review is closed.
     #[prost(string, repeated, tag = "3")]
     pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// True if the filter has `unused_days` and no activity in that period can be missing.
+    #[prost(bool, tag = "4")]
+    pub known_unused: bool,
 }
 /// One identity in a review.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1413,7 +1419,7 @@ pub struct ReviewFilter {
     /// Only administrators.
     #[prost(bool, tag = "7")]
     pub administrator: bool,
-    /// Only identities with no known activity in this many days. Check `usage.complete`.
+    /// Only identities with no known activity in this many days. Check `usage.known_unused`.
     #[prost(uint32, tag = "8")]
     pub unused_days: u32,
     /// Only users that have a password and no MFA.

@@ -19,6 +19,14 @@ pub struct FollowRequest {
     /// Uses for last-used data, at most 1,000.
     #[prost(message, repeated, tag = "5")]
     pub uses: ::prost::alloc::vec::Vec<Use>,
+    /// True if `uses` ends a report of all decisions up to some moment in this stream. Until the first
+    /// such message, the activity in the account counts as unknown.
+    #[prost(bool, tag = "6")]
+    pub uses_complete: bool,
+    /// With `uses_complete`, true if the follower has stopped deciding and has no more to report. If a
+    /// stream ends without this, the activity is unknown until the follower reports on a new one.
+    #[prost(bool, tag = "7")]
+    pub closing: bool,
 }
 /// The parameters of a stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -35,6 +43,12 @@ pub struct Start {
     /// Keep it secret. Lists and waits show the first 32 hexadecimal digits of its SHA-256 digest.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
+    /// Counts the streams with this `id`. A report on a stream covers those with lower numbers.
+    #[prost(uint64, tag = "4")]
+    pub stream: u64,
+    /// How long the follower keeps deciding without a stream. If it is unset, 25 hours are assumed.
+    #[prost(message, optional, tag = "5")]
+    pub max_staleness: ::core::option::Option<::prost_types::Duration>,
 }
 /// A principal that the follower has decided a request for.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -121,14 +121,14 @@ pub struct Role {
     /// Entity version, for optimistic concurrency control.
     #[prost(string, tag = "11")]
     pub etag: ::prost::alloc::string::String,
-    /// Last use of a session of this role. Unset if this node knows of none in the last 400 days.
+    /// Last use of this role. Unset if it has never been used.
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
 }
 /// The last use of a role or access key, to the minute. Nodes exchange this once a minute.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LastUsed {
-    /// Time of last use.
+    /// Time of last use. Unset if it is not known whether there was one; `region` is then `unknown`.
     #[prost(message, optional, tag = "1")]
     pub date: ::core::option::Option<::prost_types::Timestamp>,
     /// The region that was called.
@@ -210,7 +210,7 @@ pub struct AccessKey {
     /// Creation time.
     #[prost(message, optional, tag = "4")]
     pub create_date: ::core::option::Option<::prost_types::Timestamp>,
-    /// Last use of the key. Unset if this node knows of none in the last 400 days.
+    /// Last use of the key. Unset if it has never been used.
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
 }

@@ -25,7 +25,7 @@ const GAPS_HEADER: HeaderName = HeaderName::from_static("x-tidegate-gaps");
 /// The response header that has the time before which a search knows of no events.
 const COVERED_SINCE_HEADER: HeaderName = HeaderName::from_static("x-tidegate-covered-since");
 /// The response header that lists other reasons why events may be missing.
-const CAVEATS_HEADER: HeaderName = HeaderName::from_static("x-tidegate-caveats");
+pub(super) const CAVEATS_HEADER: HeaderName = HeaderName::from_static("x-tidegate-caveats");
 /// The name of the placeholder trail that is reported when no sink writes files.
 const DEFAULT_TRAIL: &str = "tidegate";
 /// Maximum events per page, as in AWS.

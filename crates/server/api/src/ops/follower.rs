@@ -9,6 +9,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tidegate_authn::payload_hash;
+use tidegate_decision_protocol::parse_duration;
+use tidegate_model::node_local::FollowerReport;
 use tidegate_net::platform::random_id;
 use tidegate_proto::follower::v1 as pb;
 use tidegate_service::follower::{Cursor, NAME_BYTES_MAX};
@@ -22,6 +24,7 @@ use crate::{
     context::ClusterContext,
     error::ApiError,
     followers::{FollowerStatus, SentView},
+    usage::FollowerStream,
 };
 
 const ACTION: &str = "tidegate:Follow";
@@ -51,7 +54,7 @@ pub(crate) async fn follow(
     let slot = api.followers.admit(caller.account)?;
     let first = tokio::time::timeout(START_TIMEOUT, input.next()).await.ok().flatten();
     let mut first = first.transpose()?.unwrap_or_default();
-    let Some(pb::Start { name, cursor, id }) = first.start.take() else {
+    let Some(pb::Start { name, cursor, id, stream, max_staleness }) = first.start.take() else {
         return Err(ApiError::invalid("the stream must begin with a message that has `start`"));
     };
     let is_valid = |text: &str| {
@@ -69,8 +72,22 @@ pub(crate) async fn follow(
 
     // Waits rely on the stream being registered before it reads the view of its first update.
     let stream_id = hex::encode(random_id(cluster.platform.as_ref()));
+    let follower_id = if id.is_empty() { stream_id.clone() } else { public_id(&id) };
+    let max_staleness = max_staleness.and_then(|limit| parse_duration(&limit).ok());
+    let max_staleness = max_staleness.and_then(|limit| limit.as_millis().try_into().ok());
+    let reports = FollowerStream::new(
+        Arc::clone(&api.usage),
+        Arc::clone(&cluster.platform),
+        (caller.account.as_u64(), follower_id.clone()),
+        FollowerReport {
+            stream,
+            phase: 0,
+            time: 0,
+            max_staleness: max_staleness.unwrap_or(u64::MAX),
+        },
+    );
     let registered = api.followers.register(FollowerStatus {
-        follower_id: if id.is_empty() { stream_id.clone() } else { public_id(&id) },
+        follower_id,
         id: stream_id,
         name,
         account: caller.account,
@@ -79,7 +96,7 @@ pub(crate) async fn follow(
     });
     // The response is not polled while the follower reads nothing, so only a task can time out.
     let (output, messages) = mpsc::channel(1);
-    let session = Session::new(Arc::clone(api), caller, cursor, registered, input, output);
+    let session = Session::new(Arc::clone(api), caller, cursor, registered, reports, input, output);
     let ((finish, finished), (reading, read)) = (oneshot::channel(), oneshot::channel::<()>());
     let connection = cx.head().source.connection.clone();
     tokio::spawn(async move {

@@ -132,6 +132,7 @@ pub(crate) fn credentials(
     token: &str,
 ) -> Result<Fields, ApiError> {
     cx.prefer_voter_for(session)?;
+    cx.record_session(session);
     Ok(Fields::new()
         .with("AccessKeyId", &*session.access_key_id)
         .with("SecretAccessKey", session.secret.expose())

@@ -107,6 +107,7 @@ pub(crate) async fn get_role_credentials(
     let issued = issued?;
     let session = &issued.session;
     cx.prefer_voter_for(session)?;
+    cx.record_session(session);
     let (instance_profile_arn, instance_profile_id) = issued.profile;
     Ok(pb::GetRoleCredentialsResponse {
         duration_seconds: u32::try_from(session.expires.saturating_sub(now.0) / 1_000)

@@ -4,19 +4,20 @@
 //! missing or misdated. A use that cannot be written stays in the buffer.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, NodeStatus, clock::OFFSET_MAX, clock_status};
 use tidegate_model::{
     AccountState,
     compliance::Control,
     node_local::{
-        CHECKPOINT_MILLIS_MAX, CHECKPOINT_MILLIS_MIN, LastUsed, NodeLocalKey, UsageCheckpoint,
+        CHECKPOINT_MILLIS_MAX, CHECKPOINT_MILLIS_MIN, CRASH_RECORD, FollowerReport, LastUsed,
+        NodeLocalKey, UsageCheckpoint,
     },
 };
 use tidegate_replica::Origin;
@@ -26,11 +27,16 @@ use super::{ENTRIES_MAX, Usage};
 
 const TICK: Duration = Duration::from_secs(1);
 const FLUSH_INTERVAL: Duration = Duration::from_mins(1);
-/// If the inactivity control is on, a use that is this much later than the recorded one is written
-/// at the next tick. This limits how much a crash can shorten an inactivity period.
+/// A use that is this much later than the recorded one is written at the next tick. This limits how
+/// long something that is in use appears unused, and how much a crash can lose.
 const URGENT_MINUTES: u64 = 60;
 /// Records per write. Kept small so that a quarantine queued after the write is not delayed.
 const BATCH_SIZE: usize = 256;
+/// Maximum number of an account's current and recent followers that have reports. A further one is
+/// given up on as soon as it is detached.
+const TRACKED_FOLLOWERS_MAX: usize = 4_096;
+/// How long the last flush may delay a shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Writer {
     cluster: Arc<Cluster>,
@@ -47,23 +53,35 @@ struct Writer {
     is_failing: bool,
 }
 
-/// Writes the collected data until the node stops. A crash loses at most one interval.
-pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>) {
-    let platform = &cluster.platform;
-    let flushed = (platform.monotonic(), platform.wall().0);
-    let ticked = (platform.monotonic(), platform.real_wall().0);
-    let mut writer = Writer {
-        cluster,
-        usage,
-        flushed,
-        ticked,
-        is_misdated: false,
-        is_checkpoint_due: true,
-        is_failing: false,
-    };
+/// Writes the collected data until the node stops. `has_crashed` is `true` if the previous run
+/// ended without a shutdown.
+pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>, has_crashed: bool) {
+    let now = cluster.platform.wall().0;
+    if has_crashed {
+        let (account, name) = CRASH_RECORD;
+        usage.buffer.lock().record(account, name, now / 60_000, "", None);
+    }
+    usage.detach_followers(&cluster.views.load(), cluster.me, now);
+    let mut writer = Writer::new(cluster, Arc::clone(&usage));
     loop {
         tokio::time::sleep(TICK).await;
+        let _flushing = usage.flushing.lock().await;
         writer.tick().await;
+    }
+}
+
+/// Writes what is still buffered. The node must have stopped serving requests.
+pub async fn shutdown(cluster: Arc<Cluster>, usage: Arc<Usage>) {
+    let writer = Writer::new(cluster, Arc::clone(&usage));
+    let flush = async {
+        let _flushing = usage.flushing.lock().await;
+        if writer.can_write() {
+            writer.flush(writer.cluster.platform.wall().0, true).await;
+            writer.flush_accesses().await;
+        }
+    };
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, flush).await.is_err() {
+        tracing::warn!("timed out writing last-used data");
     }
 }
 
@@ -72,14 +90,33 @@ fn is_enforced(account: &AccountState) -> bool {
 }
 
 impl Writer {
+    fn new(cluster: Arc<Cluster>, usage: Arc<Usage>) -> Self {
+        let platform = &cluster.platform;
+        let flushed = (platform.monotonic(), platform.wall().0);
+        let ticked = (platform.monotonic(), platform.real_wall().0);
+        Self {
+            cluster,
+            usage,
+            flushed,
+            ticked,
+            is_misdated: false,
+            is_checkpoint_due: true,
+            is_failing: false,
+        }
+    }
+
+    fn can_write(&self) -> bool {
+        // A leaving node must still report the uses that it served.
+        let is_leaving = self.cluster.status() == NodeStatus::Leaving
+            && !self.cluster.store_incomplete().load(Ordering::Acquire);
+        is_leaving || self.cluster.check_ready().is_ok()
+    }
+
     async fn tick(&mut self) {
         let cluster = Arc::clone(&self.cluster);
         let (monotonic, now) = (cluster.platform.monotonic(), cluster.platform.wall().0);
         let is_confirmed = self.check_clock(now);
-        // A leaving node must still report the uses that it served.
-        let is_leaving = cluster.status() == NodeStatus::Leaving
-            && !cluster.store_incomplete().load(Ordering::Acquire);
-        if self.is_misdated || (cluster.check_ready().is_err() && !is_leaving) {
+        if self.is_misdated || !self.can_write() {
             return;
         }
         // The second condition follows the development clock.
@@ -89,6 +126,9 @@ impl Writer {
             (self.flushed, self.is_checkpoint_due) = ((monotonic, now), true);
         }
         let is_due = is_confirmed && core::mem::take(&mut self.is_checkpoint_due);
+        if is_due {
+            self.usage.expire_followers(&cluster.views.load(), now);
+        }
         let checkpoint = if is_due { self.next_checkpoint(now).await } else { None };
         if !is_periodic && checkpoint.is_none() && (self.is_failing || !self.has_urgent_use(now)) {
             return;
@@ -101,9 +141,14 @@ impl Writer {
             self.append(&[(NodeLocalKey::UsageCheckpoint, value)]).await;
         }
         if is_periodic {
-            let view = cluster.views.load();
-            self.append(&self.usage.accesses.take(&view, &cluster.region.to_string())).await;
+            self.flush_accesses().await;
         }
+    }
+
+    async fn flush_accesses(&self) {
+        let region = self.cluster.region.to_string();
+        let writes = self.usage.accesses.take(&self.cluster.views.load(), &region);
+        self.append(&writes).await;
     }
 
     /// Returns `true` if the voters confirm this node's clock. After the clock was wrong or has
@@ -150,17 +195,18 @@ impl Writer {
         let is_filling = self.usage.buffer.lock().count >= ENTRIES_MAX / 2;
         let view = self.cluster.views.load();
         let recent = (now / 60_000).saturating_sub(URGENT_MINUTES);
-        added.into_iter().any(|(number, id)| {
-            let account = AccountId::from_u64(number).ok().and_then(|id| view.account(id).ok());
-            is_filling
-                || account.is_some_and(|account| is_enforced(account))
-                    && !is_recorded(&view, number, &id, recent)
-        })
+        let has_reports = !self.usage.followers.lock().is_empty();
+        has_reports
+            || added
+                .iter()
+                .any(|(account, id)| is_filling || !is_recorded(&view, *account, id, recent))
     }
 
     /// Writes the buffered uses, and returns `true` if all of them are in the log. If the clock is
     /// unconfirmed, they also stay in the buffer, so that their times can still be corrected.
     async fn flush(&self, now: u64, is_confirmed: bool) -> bool {
+        // A report covers the uses that were buffered before it, so it is read first.
+        let reports = self.usage.followers.lock().clone();
         let taken = core::mem::take(&mut *self.usage.buffer.lock()).uses;
         let mut uses: Vec<_> = taken
             .iter()
@@ -193,10 +239,39 @@ impl Writer {
                 buffer.added.truncate(added);
             }
         }
-        if !is_complete {
+        if is_complete {
+            self.flush_reports(reports).await;
+        } else {
             tracing::warn!("last-used data is incomplete; inactive users cannot be disabled");
         }
         is_complete
+    }
+
+    /// Writes reports about followers, and gives up on those for which there is no room.
+    async fn flush_reports(&self, reports: BTreeMap<(u64, String), FollowerReport>) {
+        let (view, mut writes) = (self.cluster.views.load(), Vec::new());
+        let mut counts = BTreeMap::new();
+        for ((account, id), report) in &reports {
+            let count =
+                counts.entry(*account).or_insert_with(|| view.region.follower_count(*account));
+            let is_new = view.region.follower_report(*account, id).is_none();
+            *count += usize::from(is_new);
+            if !is_new || *count <= TRACKED_FOLLOWERS_MAX {
+                let key = NodeLocalKey::FollowerReport(*account, id.clone());
+                writes.push((key, report.encode_to_vec().into()));
+            }
+        }
+        self.append(&writes).await;
+        let view = self.cluster.views.load();
+        for ((account, id), report) in &reports {
+            if view.region.follower_report(*account, id).is_none_or(|stored| stored < *report) {
+                self.usage.give_up_on(*account, *report);
+            }
+        }
+        self.usage
+            .followers
+            .lock()
+            .retain(|follower, report| reports.get(follower) != Some(report));
     }
 
     async fn append(&self, writes: &[(NodeLocalKey, Bytes)]) {

@@ -4,6 +4,8 @@ use tidegate_base::UnixMillis;
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use super::{create::password::sign_in_link, user_status::MFA_ACTION};
+use tidegate_service::inactivity::LastUse;
+
 use crate::{
     audit_log::{self, Event},
     command::Command,
@@ -111,6 +113,7 @@ async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&
     {
         let used = response.child("AccessKeyLastUsed");
         details.push(match used.time("LastUsedDate") {
+            None if used.get("Region") == LastUse::UNKNOWN => "Last use unknown.".to_owned(),
             None => "No recorded use.".to_owned(),
             time => format!("Last used {} with {}.", ctx.ago(time), used.get("ServiceName")),
         });

@@ -358,7 +358,17 @@ impl<'a> Entity<'a> {
                     .warning_if(humanize::is_old(time, ctx.viewer.now), "No recent use recorded."),
             )
         };
-        Ok(catalog::services().iter().filter_map(used).collect())
+        // This includes the services that are not in the catalog.
+        let overall = match snapshot.last_used(id) {
+            None => {
+                let created = self.details().time("CreateDate").map_or(0, |time| time.0);
+                let is_unknown = snapshot.is_use_unknown(id, created);
+                is_unknown.then(|| "Unknown, because last-used data is incomplete.".to_owned())
+            }
+            time => Some(ctx.ago(time)),
+        };
+        let overall = overall.map(|text| Row::new("Any service", text));
+        Ok(overall.into_iter().chain(catalog::services().iter().filter_map(used)).collect())
     }
 
     /// Lists a role's recent sessions. Sessions are not stored, so they come from the audit log.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use tidegate_base::UnixMillis;
 use tidegate_model::{EntityKind, compliance::UserStatus};
+use tidegate_service::inactivity::LastUse;
 
 use super::listing::{self, ListEntry, Manager};
 use crate::{
@@ -106,6 +107,9 @@ fn cells(
     let guarded = |column, action, text| {
         cell(column, if ctx.is_allowed(action, &arn) { text } else { format!("requires {action}") })
     };
+    let last_used = |time: Option<UnixMillis>, is_unknown: bool| {
+        if time.is_none() && is_unknown { LastUse::UNKNOWN.to_owned() } else { ctx.ago(time) }
+    };
     let mut cells = vec![match kind {
         Kind::User => {
             let groups = account.groups_of(name).filter_map(|group| account.group(group));
@@ -123,7 +127,10 @@ fn cells(
                 humanize::join_names(&names),
             )
         }
-        Kind::Role => guarded("Last used", "iam:GetRole", ctx.ago(snapshot.last_used(entry.id))),
+        Kind::Role => {
+            let is_unknown = snapshot.is_use_unknown(entry.id, entry.created.map_or(0, |t| t.0));
+            guarded("Last used", "iam:GetRole", last_used(snapshot.last_used(entry.id), is_unknown))
+        }
         Kind::Policy => {
             cell("Attached to", humanize::count(account.policy_usage(&arn).0, "identity"))
         }
@@ -133,14 +140,16 @@ fn cells(
     }
     if has_report {
         let user = CredentialSummary::new(snapshot, name);
-        let key_age = |time| if user.oldest_key.is_some() { ctx.ago(time) } else { String::new() };
+        let if_key = |text| if user.oldest_key.is_some() { text } else { String::new() };
+        let is_unknown =
+            account.access_keys(name).any(|key| snapshot.is_use_unknown(&key.id, key.created));
         cells.extend([
             cell("MFA", if user.has_mfa { "Enabled" } else { "None" }.to_owned()),
             Cell {
                 is_warning: user.has_old_key(ctx),
-                ..cell("Oldest access key", key_age(user.oldest_key))
+                ..cell("Oldest access key", if_key(ctx.ago(user.oldest_key)))
             },
-            cell("Key last used", key_age(user.key_used)),
+            cell("Key last used", if_key(last_used(user.key_used, is_unknown))),
         ]);
     }
     cells.extend([cell("Path", entry.path.to_owned()), cell("Created", ctx.ago(entry.created))]);

@@ -92,7 +92,9 @@ impl Codec for ReadAccount {
         Box::pin(async move {
             let (_, account) =
                 cx.read(self.0.map_or(ResourceRef::Account, ResourceRef::All)).await?;
-            Ok(Snapshot::new(account, cx.current_view()?, cx.now()))
+            let view = cx.current_view()?;
+            let coverage = cx.coverage(&view);
+            Ok(Snapshot::new(account, view, coverage, cx.now()))
         })
     }
 }

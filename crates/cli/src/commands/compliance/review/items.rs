@@ -195,7 +195,7 @@ fn skip_items(items: &mut Vec<pb::ReviewItem>, filters: &Filters, action: &Actio
             !filters.changed && item.change() != pb::ReviewChange::Unspecified
         });
         skip("recent activity is unknown", &|item| {
-            filters.unused_days.is_some() && !item.usage.as_ref().is_some_and(|u| u.complete)
+            filters.unused_days.is_some() && !item.usage.as_ref().is_some_and(|u| u.known_unused)
         });
     }
     before - items.len()

@@ -12,8 +12,10 @@ pub const CHECKPOINT_MILLIS_MAX: u64 = 3_600_000;
 const GRACE_MILLIS: u64 = 120_000;
 
 /// The name of the last-used record that stands for every user and key of an account. A node writes
-/// it when it has no room to track which one was used.
+/// it when it has no room to track which one was used, or when a follower's uses are lost.
 pub const UNTRACKED_USE: &str = "*";
+/// The account and name of the last-used record that dates a node's restart after a crash.
+pub const CRASH_RECORD: (u64, &str) = (0, "crash");
 
 /// A node's statement that every use of a user or key that it served before `through` precedes this
 /// record in its log. Times are in milliseconds since the Unix epoch.

@@ -23,6 +23,8 @@ pub enum NodeLocalKey {
     LastUsed(u64, String),
     /// The writer's `UsageCheckpoint`.
     UsageCheckpoint,
+    /// A `FollowerReport`, by account and the follower's public ID.
+    FollowerReport(u64, String),
 }
 
 /// The text in the key of a checkpoint, which belongs to no account.
@@ -37,6 +39,7 @@ impl NodeLocalKey {
             Self::SessionRevocation(account, role) => (129, account, role.as_str()),
             Self::LastUsed(account, cell) => (130, account, cell.as_str()),
             Self::UsageCheckpoint => (131, &0, CHECKPOINT_NAME),
+            Self::FollowerReport(account, id) => (132, account, id.as_str()),
         };
         let mut b = BytesMut::with_capacity(21 + text.len());
         b.put_u8(kind);
@@ -59,6 +62,7 @@ impl NodeLocalKey {
             129 => Self::SessionRevocation(account, text),
             130 => Self::LastUsed(account, text),
             131 if account == 0 && text == CHECKPOINT_NAME => Self::UsageCheckpoint,
+            132 => Self::FollowerReport(account, text),
             _ => return None,
         };
         Some((key, writer))

@@ -88,6 +88,11 @@ impl<T: Timestamped> TimesByWriter<T> {
         cells.filter_map(move |(name, cell)| Some((name, latest(cell, now, &is_trusted)?)))
     }
 
+    /// Returns the number of an account's cells.
+    pub(super) fn count(&self, account: u64) -> usize {
+        self.0.get(&account).map_or(0, OrdMap::len)
+    }
+
     pub(super) fn accounts(&self) -> impl Iterator<Item = &u64> {
         self.0.keys()
     }

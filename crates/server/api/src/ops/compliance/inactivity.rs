@@ -30,6 +30,7 @@ pub(crate) async fn list(
         next_page_token,
         inactive_days: controls.inactive_days,
         missing_nodes: coverage.missing_nodes.iter().map(ToString::to_string).collect(),
+        missing_followers: u32::try_from(coverage.missing_followers).unwrap_or(u32::MAX),
         reported_through: Some(timestamp(coverage.reported_through)),
         data_lost_until: (coverage.lost_until > period_start)
             .then(|| timestamp(coverage.lost_until)),

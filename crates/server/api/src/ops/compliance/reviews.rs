@@ -12,7 +12,6 @@ use tidegate_model::{
     resource::{Resource, ResourceBody},
 };
 use tidegate_proto::compliance::v1 as pb;
-use tidegate_service::inactivity::AccountActivity;
 
 use items::find;
 pub(crate) use items::list as list_items;
@@ -112,11 +111,11 @@ pub(crate) async fn decide(
     cx.authorize_command(&command(DecideItems::default()))?;
     let view = cx.view().await?;
     let account = view.account(cx.caller()?.account)?;
-    let activity = AccountActivity::new(&view, account, cx.now().0);
+    let activity = cx.activity(&view, account);
     let decided = |item: &pb::ReviewItemRef| DecidedItem {
         id: item.identity_id.clone(),
         fingerprint: item.fingerprint.clone(),
-        usage: items::usage(account, &activity, &item.identity_id),
+        usage: items::usage(cx, account, &activity, &item.identity_id),
     };
     let items = request.items.iter().map(decided).collect();
     let reason = request.reason.clone();

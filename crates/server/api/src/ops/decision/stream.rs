@@ -55,6 +55,8 @@ struct StreamState {
     waiting_bytes: usize,
     order: ResponseOrder<AuthorizeStreamResponse>,
     ready: VecDeque<AuthorizeStreamResponse>,
+    /// The minute in which the caller's credentials were last recorded as used.
+    used_minute: u64,
 }
 
 /// Returns the responses to a stream of requests.
@@ -72,6 +74,7 @@ pub(super) fn responses(
         waiting_bytes: 0,
         order: ResponseOrder::default(),
         ready: VecDeque::new(),
+        used_minute: 0,
     };
     futures::stream::try_unfold(Box::new(session), |mut session| async move {
         let response = session.next_response().await?;
@@ -162,6 +165,8 @@ impl StreamState {
             Ok(view) => {
                 let Decisions { mut results, metadata } =
                     self.api.decide_in(&mut self.caller, view, message.requests).await?;
+                let now = self.api.cluster.platform.wall();
+                self.api.usage.record_stream(&self.caller, "decision", &mut self.used_minute, now);
                 let result = results.pop().unwrap_or_else(|| Err(missing_request()));
                 (result, Some(wire::to_wire_metadata(&self.api.cluster, metadata)))
             }

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use tidegate_cluster::{ClusterHandle, config::audit::Effect};
+use tidegate_model::node_local::follower_phase;
 use tidegate_policy::{Principal, catalog};
 use tidegate_proto::follower::v1::{self as pb, follow_response::Event};
 use tidegate_service::{
@@ -26,6 +27,7 @@ use crate::{
     followers::{Registered, SentView},
     ops::wire::MessageStream,
     state::Api,
+    usage::FollowerStream,
 };
 
 /// How long a follower may read nothing, send nothing or withhold an acknowledgment.
@@ -60,6 +62,7 @@ pub(super) struct Session {
     pub(super) ping: u64,
     pub(super) answered_ping: u64,
     registered: Registered,
+    reports: FollowerStream,
     input: MessageStream<pb::FollowRequest>,
     has_input_ended: bool,
     /// Counts toward [`INPUT_ITEMS_MAX`].
@@ -90,6 +93,7 @@ impl Session {
         caller: Caller,
         cursor: Cursor,
         registered: Registered,
+        reports: FollowerStream,
         input: MessageStream<pb::FollowRequest>,
         output: mpsc::Sender<pb::FollowResponse>,
     ) -> Self {
@@ -105,6 +109,7 @@ impl Session {
             ping: 0,
             answered_ping: 0,
             registered,
+            reports,
             input,
             has_input_ended: false,
             input_items: 0,
@@ -140,6 +145,7 @@ impl Session {
         loop {
             let view = self.authorize()?;
             if self.is_update_due(&view) {
+                self.reports.advance(follower_phase::OPENED);
                 self.send_update(view).await?;
                 self.last_heard = Instant::now();
             } else {
@@ -185,9 +191,7 @@ impl Session {
         }
         view.check_ceiling(cluster, &view.groups_of(caller.account))?;
         // An open stream is a use, or the inactivity control would deactivate its access key.
-        if core::mem::replace(&mut self.used_minute, now.0 / 60_000) != now.0 / 60_000 {
-            self.api.usage.record_credentials(caller, "follower", None, now);
-        }
+        self.api.usage.record_stream(caller, "follower", &mut self.used_minute, now);
         Ok(view)
     }
 
@@ -216,7 +220,8 @@ impl Session {
     }
 
     fn receive(&mut self, message: pb::FollowRequest) -> Result<(), ApiError> {
-        let pb::FollowRequest { start, ping, acknowledged, tokens, uses } = message;
+        let pb::FollowRequest { start, ping, acknowledged, tokens, uses, uses_complete, closing } =
+            message;
         if start.is_some() {
             return Err(ApiError::invalid("only the first message can have `start`"));
         }
@@ -241,6 +246,13 @@ impl Session {
         }
         for used in &uses {
             self.record_use(used);
+        }
+        if uses_complete {
+            self.reports.advance(if closing {
+                follower_phase::CLOSED
+            } else {
+                follower_phase::REPORTING
+            });
         }
         Ok(())
     }

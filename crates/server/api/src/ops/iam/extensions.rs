@@ -4,7 +4,8 @@
 
 use tidegate_aws_protocol::Fields;
 use tidegate_base::UnixMillis;
-use tidegate_model::{AccountState, node_local::LastUses, record};
+use tidegate_model::record;
+use tidegate_service::inactivity::LastUse;
 
 use super::shapes;
 
@@ -36,18 +37,16 @@ pub(crate) fn document(fields: Fields, document: &str) -> Fields {
     fields.with_extension("Document", document)
 }
 
-/// Adds the last use of the role or access key with this `id`, if one is known.
-pub(crate) fn last_used(
-    fields: Fields,
-    uses: LastUses<'_>,
-    account: &AccountState,
-    id: &str,
-) -> Fields {
-    let Some(used) = uses.last_used(account.id().as_u64(), id) else { return fields };
-    let used = Fields::new()
-        .with("Date", UnixMillis(used.minute.saturating_mul(60_000)))
-        .with("Region", &*used.region)
-        .with("Service", &*used.service);
+/// Adds the last use of a role or an access key, unless it has never been used.
+pub(crate) fn last_used(fields: Fields, used: LastUse<'_>) -> Fields {
+    let used = match used {
+        LastUse::Recorded(used) => Fields::new()
+            .with("Date", UnixMillis(used.minute.saturating_mul(60_000)))
+            .with("Region", &*used.region)
+            .with("Service", &*used.service),
+        LastUse::Never => return fields,
+        LastUse::Unknown => Fields::new().with("Region", LastUse::UNKNOWN),
+    };
     fields.with_extension("LastUsed", used)
 }
 

@@ -5,9 +5,9 @@
 
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_base::{Arn, UnixMillis};
-use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses, record};
+use tidegate_model::{AccountState, EntityKind, PolicyState, record};
 use tidegate_policy::aws_managed;
-use tidegate_service::display_trust_policy;
+use tidegate_service::{display_trust_policy, inactivity::LastUse};
 
 /// The `PermissionsBoundaryType` of every boundary.
 const BOUNDARY_TYPE: &str = "Policy";
@@ -121,12 +121,15 @@ pub(crate) fn role_extras(fields: Fields, r: &record::Role) -> Fields {
     with_tags(with_boundary(fields, &r.boundary), &r.tags).with("RoleLastUsed", Fields::new())
 }
 
-/// Returns `RoleLastUsed`, which is empty if no use is known.
-pub(crate) fn role_last_used(uses: LastUses<'_>, account: &AccountState, id: &str) -> Fields {
-    let used = uses.last_used(account.id().as_u64(), id);
-    Fields::new()
-        .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))
-        .with_some("Region", used.map(|u| u.region.as_str()))
+/// Returns `RoleLastUsed`, which is empty only if the role has never been used.
+pub(crate) fn role_last_used(used: LastUse<'_>) -> Fields {
+    match used {
+        LastUse::Recorded(used) => Fields::new()
+            .with("LastUsedDate", UnixMillis(used.minute.saturating_mul(60_000)))
+            .with("Region", &*used.region),
+        LastUse::Never => Fields::new(),
+        LastUse::Unknown => Fields::new().with("Region", LastUse::UNKNOWN),
+    }
 }
 
 /// Counts a policy's attachments and its uses as a boundary.

@@ -71,6 +71,8 @@ struct Selection {
     warnings: [u64; WARNINGS.len()],
     /// The number of matching items that the user cannot decide.
     blocked: usize,
+    /// The number of items that match the filter for unused identities only for lack of data.
+    unknown: usize,
     hasher: Sha256,
 }
 
@@ -92,12 +94,18 @@ impl Selection {
         loop {
             let page = api::list_items(ctx, &filter, BATCH_ITEMS_MAX, &token).await?;
             let total = page.matching.unwrap_or_default().total as usize;
-            if total.max(selection.items.len() + selection.blocked) > ITEMS_MAX {
+            if total.max(selection.items.len() + selection.blocked + selection.unknown) > ITEMS_MAX
+            {
                 let limit = count(ITEMS_MAX, "identity");
                 return Err(ConsoleError::invalid(format!("Narrow the filter to {limit}.")));
             }
             for item in page.items {
-                selection.add(ctx, verb, item);
+                let is_unused = item.usage.as_ref().is_some_and(|usage| usage.known_unused);
+                if verb != Verb::Assign && filter.unused_days > 0 && !is_unused {
+                    selection.unknown += 1;
+                } else {
+                    selection.add(ctx, verb, item);
+                }
             }
             if page.next_page_token.is_empty() {
                 return Ok(selection);
@@ -172,6 +180,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if selection.blocked > 0 {
         let blocked = count(selection.blocked, "identity");
         page.notes.push(format!("Leaves out {blocked} that you cannot decide."));
+    }
+    if selection.unknown > 0 {
+        let unknown = count(selection.unknown, "identity");
+        page.notes.push(format!("Leaves out {unknown} whose recent activity is unknown."));
     }
     let subject = match selection.items.as_slice() {
         [] => return Ok(Page::new(&page.heading, &page)),

@@ -139,11 +139,7 @@ fn inactive(activity: &AccountActivity<'_>, state: &AccountState) -> Vec<Finding
 
 /// Returns a message if the last-used data cannot show who is inactive.
 fn activity_gap(coverage: &Coverage, created: u64, now: u64) -> Option<String> {
-    let nodes: Vec<_> = coverage.missing_nodes.iter().map(ToString::to_string).collect();
-    if !nodes.is_empty() {
-        return Some(format!("The last-used data of {} is overdue.", nodes.join(", ")));
-    }
     let start = now.saturating_sub(u64::from(INACTIVE_DAYS_MAX) * DAY_MILLIS);
-    (created <= start && coverage.lost_until > start)
-        .then(|| format!("Last-used data from before {} is lost.", UnixMillis(coverage.lost_until)))
+    // Nobody in a younger account can be overdue, whatever was lost.
+    coverage.describe_gap(if created <= start { start } else { u64::MAX })
 }

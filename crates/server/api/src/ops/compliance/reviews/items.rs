@@ -30,11 +30,16 @@ pub(super) fn check_batch(size: usize) -> Result<(), ApiError> {
 }
 
 /// Returns the last activity of the user or role with the unique ID `id`.
-pub(super) fn usage(account: &AccountState, activity: &AccountActivity<'_>, id: &str) -> Usage {
+pub(super) fn usage(
+    cx: &Context,
+    account: &AccountState,
+    activity: &AccountActivity<'_>,
+    id: &str,
+) -> Usage {
     let user = account.user_by_id(id).map(|user| activity.user(user));
     let found = user.or_else(|| account.reviewed_role(id).map(|role| activity.role(role)));
     found.map_or_else(Usage::default, |found| Usage {
-        last_used: found.last_used.unwrap_or(0),
+        last_used: found.last_used.max(cx.buffered_use(account, id)).unwrap_or(0),
         is_complete: found.is_complete,
     })
 }
@@ -53,6 +58,7 @@ fn used_services(uses: LastUses<'_>, account: u64) -> BTreeMap<&str, Vec<&str>> 
 
 /// The context in which entries are filtered and converted.
 struct Listing<'a> {
+    cx: &'a Context,
     review: &'a Review,
     account: &'a AccountState,
     activity: AccountActivity<'a>,
@@ -69,7 +75,7 @@ impl Listing<'_> {
     fn usage(&self, entry: &Entry) -> Usage {
         match &entry.item.decision {
             Some(decision) if !self.is_open() => decision.usage,
-            _ => usage(self.account, &self.activity, &entry.item.id),
+            _ => usage(self.cx, self.account, &self.activity, &entry.item.id),
         }
     }
 
@@ -103,8 +109,11 @@ impl Listing<'_> {
                 || texts.any(|text| text.to_ascii_lowercase().contains(&filter.search)))
     }
 
-    fn to_item(&self, entry: Entry) -> pb::ReviewItem {
+    /// `entry` must match `filter`.
+    fn to_item(&self, filter: &pb::ReviewFilter, entry: Entry) -> pb::ReviewItem {
         let usage = self.usage(&entry);
+        let start = self.now.saturating_sub(u64::from(filter.unused_days) * DAY_MILLIS);
+        let is_covered = self.is_open() && self.activity.coverage().is_complete_since(start);
         let services = self.services.get(entry.item.id.as_str()).filter(|_| self.is_open());
         let decision = entry.item.decision.as_ref();
         pb::ReviewItem {
@@ -112,6 +121,7 @@ impl Listing<'_> {
             usage: Some(pb::ReviewUsage {
                 last_used: convert::time(usage.last_used),
                 complete: usage.is_complete,
+                known_unused: filter.unused_days > 0 && (usage.is_complete || is_covered),
                 services: services.into_iter().flatten().map(|&name| name.to_owned()).collect(),
             }),
             reviewer_arn: entry.reviewer(self.review).map(|r| r.arn.clone()).unwrap_or_default(),
@@ -140,9 +150,10 @@ pub(crate) async fn list(
     check_batch(filter.identity_ids.len().max(request.page_size as usize))?;
     let (caller, now) = (cx.caller()?, cx.now().0);
     let listing = Listing {
+        cx,
         review,
         account: &account,
-        activity: AccountActivity::new(&view, &account, now),
+        activity: cx.activity(&view, &account),
         services: used_services(view.last_uses(now), account.id().as_u64()),
         decider: Decider::new(&account, &caller.reference, &caller.resolved),
         now,
@@ -155,7 +166,7 @@ pub(crate) async fn list(
     let keyed = entries.into_iter().map(|e| (format!("{} {}", e.item.arn, e.item.id), e));
     let (page, next_page_token) = cx.page(request.page_size, &request.page_token, keyed)?;
     Ok(pb::ListAccessReviewItemsResponse {
-        items: page.into_iter().map(|entry| listing.to_item(entry)).collect(),
+        items: page.into_iter().map(|entry| listing.to_item(&filter, entry)).collect(),
         next_page_token,
         matching: Some(matching),
         counts: Some(counts),

@@ -3,6 +3,7 @@
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::UnixMillis;
 use tidegate_model::{AccountState, Collection, Command, command, ids};
+use tidegate_service::inactivity::LastUse;
 
 use crate::{
     context::{Context, ResourceRef},
@@ -69,9 +70,9 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
         account.user(&name).ok_or_else(|| no_such("user", &name))?;
     }
     let keys = account.access_keys(&name).map(|k| (k.id.clone(), k));
-    let uses = view.last_uses(cx.now().0);
+    let activity = cx.activity(&view, &account);
     page_with(cx, input, "AccessKeyMetadata", keys, |k| {
-        extensions::last_used(shapes::access_key(&account, k), uses, &account, &k.id)
+        extensions::last_used(shapes::access_key(&account, k), activity.last_use(&k.id, k.created))
     })
 }
 
@@ -94,11 +95,16 @@ pub(crate) async fn last_used(cx: &Context, input: &Fields) -> Result<Fields, Ap
         return Err(error.with_hint("(the account has no access key with this ID)"));
     };
     let name = account.user(&user).map_or(user, |u| u.value.name.clone());
-    let used = view.last_uses(cx.now().0).last_used(account.id().as_u64(), &id);
-    let or_not_applicable = |text: Option<&str>| text.unwrap_or("N/A").to_owned();
-    let fields = Fields::new()
-        .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))
-        .with("ServiceName", or_not_applicable(used.map(|u| u.service.as_str())))
-        .with("Region", or_not_applicable(used.map(|u| u.region.as_str())));
+    let created = account.access_key(&id).map_or(0, |key| key.created);
+    let used = cx.activity(&view, &account).last_use(&id, created);
+    let place = |service: &str, region: &str| {
+        Fields::new().with("ServiceName", service).with("Region", region)
+    };
+    let fields = match used {
+        LastUse::Recorded(used) => place(&used.service, &used.region)
+            .with("LastUsedDate", UnixMillis(used.minute.saturating_mul(60_000))),
+        LastUse::Never => place("N/A", "N/A"),
+        LastUse::Unknown => place(LastUse::UNKNOWN, LastUse::UNKNOWN),
+    };
     Ok(Fields::new().with_text("UserName", &name).with("AccessKeyLastUsed", fields))
 }

@@ -44,12 +44,11 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let name = input.text_or_empty("RoleName");
     let (view, account) = cx.read(ResourceRef::Role(&name)).await?;
     let role = account.role(&name).ok_or_else(|| no_such("role", &name))?;
-    let uses = view.last_uses(cx.now().0);
-    let used = shapes::role_last_used(uses, &account, &role.value.id);
+    let used = cx.activity(&view, &account).last_use(&role.value.id, role.value.created);
     let fields = shapes::role(&account, &display_role(&view, &role.value));
     let fields = extensions::role(fields, &role.value, role.revision);
-    let fields = extensions::last_used(fields, uses, &account, &role.value.id);
-    Ok(Fields::new().with("Role", fields.with("RoleLastUsed", used)))
+    let fields = extensions::last_used(fields, used);
+    Ok(Fields::new().with("Role", fields.with("RoleLastUsed", shapes::role_last_used(used))))
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use tidegate_aws_protocol::{Fields, Value};
-use tidegate_model::{AccountState, EntityKind, PolicyState, node_local::LastUses};
+use tidegate_model::{AccountState, EntityKind, PolicyState};
 use tidegate_policy::aws_managed;
+use tidegate_service::inactivity::AccountActivity;
 
 use crate::{
     context::{Context, ResourceRef},
@@ -58,12 +59,16 @@ fn group(account: &AccountState, g: &tidegate_model::record::Group) -> Fields {
         .with("AttachedManagedPolicies", attached(account, EntityKind::Group, &g.name))
 }
 
-fn role(uses: LastUses<'_>, account: &AccountState, r: &tidegate_model::record::Role) -> Fields {
+fn role(
+    activity: &AccountActivity<'_>,
+    account: &AccountState,
+    r: &tidegate_model::record::Role,
+) -> Fields {
     let profiles: Value = instance_profiles::profiles_for_role(account, &r.name)
         .map(|(_, profile)| profile)
         .collect();
     shapes::role_extras(shapes::base_role(account, r), r)
-        .with("RoleLastUsed", shapes::role_last_used(uses, account, &r.id))
+        .with("RoleLastUsed", shapes::role_last_used(activity.last_use(&r.id, r.created)))
         .with("Tags", shapes::tags(&r.tags))
         .with("InstanceProfileList", profiles)
         .with("RolePolicyList", inline(account, EntityKind::Role, &r.name))
@@ -80,7 +85,7 @@ fn policy(account: &AccountState, p: &PolicyState) -> Fields {
 /// Returns the entries that match the filter, sorted by page key, from the key `start` on. Each is
 /// built only when it is reached.
 fn entries<'a>(
-    uses: LastUses<'a>,
+    activity: &'a AccountActivity<'a>,
     account: &'a AccountState,
     filter: &[String],
     start: &str,
@@ -117,15 +122,15 @@ fn entries<'a>(
     users
         .map(move |u| entry(DetailList::Users, &u.name, user(account, u)))
         .chain(groups.map(move |g| entry(DetailList::Groups, &g.name, group(account, g))))
-        .chain(roles.map(move |r| entry(DetailList::Roles, &r.name, role(uses, account, r))))
+        .chain(roles.map(move |r| entry(DetailList::Roles, &r.name, role(activity, account, r))))
         .chain(local.map(move |p| entry(DetailList::Policies, &p.meta.name, policy(account, p))))
         .chain(aws)
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (view, account) = cx.read(ResourceRef::Account).await?;
-    let uses = view.last_uses(cx.now().0);
-    let entries = entries(uses, &account, &input.texts("Filter"), &page_start(cx, input));
+    let activity = cx.activity(&view, &account);
+    let entries = entries(&activity, &account, &input.texts("Filter"), &page_start(cx, input));
     let (page, mut output) = paginate(cx, input, entries)?;
     for (expected, member) in LISTS {
         let entries =

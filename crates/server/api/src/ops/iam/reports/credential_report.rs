@@ -7,12 +7,12 @@ use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
-    node_local::LastUses,
     record::AccessKey,
     resource::{
         CredentialReport, LoginProfile, PasswordPolicy, Resource, ResourceBody, ResourceChange,
     },
 };
+use tidegate_service::inactivity::{AccountActivity, LastUse};
 
 use crate::{
     context::{Context, ResourceRef},
@@ -49,20 +49,17 @@ fn format_bool(value: bool) -> String {
 }
 
 /// Returns the five columns for an access key.
-fn key_columns(
-    account: &AccountState,
-    uses: LastUses<'_>,
-    key_columns: Option<&AccessKey>,
-) -> [String; 5] {
+fn key_columns(activity: &AccountActivity<'_>, key_columns: Option<&AccessKey>) -> [String; 5] {
     let none = || NOT_APPLICABLE.to_owned();
     let Some(key_columns) = key_columns else {
         return [format_bool(false), none(), none(), none(), none()];
     };
-    let used = match uses.last_used(account.id().as_u64(), &key_columns.id) {
-        Some(used) => {
+    let used = match activity.last_use(&key_columns.id, key_columns.created) {
+        LastUse::Recorded(used) => {
             [format_time(used.minute * 60_000), used.region.clone(), used.service.clone()]
         }
-        None => [none(), none(), none()],
+        LastUse::Never => [none(), none(), none()],
+        LastUse::Unknown => [LastUse::UNKNOWN; 3].map(ToOwned::to_owned),
     };
     let [date, region, service] = used;
     [format_bool(key_columns.active), format_time(key_columns.created), date, region, service]
@@ -100,7 +97,7 @@ fn password_columns(login: Option<&LoginProfile>, policy: Option<&PasswordPolicy
 /// Returns one line of the report.
 fn report_line(
     account: &AccountState,
-    uses: LastUses<'_>,
+    activity: &AccountActivity<'_>,
     (name, arn, created): (&str, &str, u64),
     user: &str,
     mut password_columns: [String; 4],
@@ -112,8 +109,8 @@ fn report_line(
     columns.extend(password_columns);
     columns.push(format_bool(account.factor_count(user) > 0));
     let mut keys = account.access_keys(user);
-    columns.extend(key_columns(account, uses, keys.next().map(|k| &**k)));
-    columns.extend(key_columns(account, uses, keys.next().map(|k| &**k)));
+    columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
+    columns.extend(key_columns(activity, keys.next().map(|k| &**k)));
     let mut certificates = account.owned_by(ResourceKind::SigningCertificate, user);
     columns.extend(certificate_columns(certificates.next().map(|r| &r.value)));
     columns.extend(certificate_columns(certificates.next().map(|r| &r.value)));
@@ -132,13 +129,13 @@ fn quoted(text: &str) -> String {
 }
 
 /// Returns an account's report as CSV.
-fn report(account: &AccountState, uses: LastUses<'_>) -> String {
+fn report(account: &AccountState, activity: &AccountActivity<'_>) -> String {
     let policy = account.password_policy();
     let created = account.account().map(|a| a.created).unwrap_or_default();
     let root = account.root_arn();
     let none = [UNSUPPORTED, UNKNOWN, UNSUPPORTED, UNSUPPORTED].map(ToOwned::to_owned);
     let mut lines = vec![COLUMNS.to_owned()];
-    lines.push(report_line(account, uses, ("<root_account>", &root, created), "", none));
+    lines.push(report_line(account, activity, ("<root_account>", &root, created), "", none));
     for user in account.users() {
         let (name, path) = (&user.value.name, &user.value.path);
         let login = account.resource(ResourceKind::LoginProfile, name);
@@ -148,7 +145,7 @@ fn report(account: &AccountState, uses: LastUses<'_>) -> String {
         });
         let arn = account.arn(tidegate_model::EntityKind::User, path, name);
         let identity = (name.as_str(), &*arn, user.value.created);
-        lines.push(report_line(account, uses, identity, name, password_columns(login, policy)));
+        lines.push(report_line(account, activity, identity, name, password_columns(login, policy)));
     }
     lines.join("\n")
 }
@@ -198,7 +195,7 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
         }
     }
     let output = Fields::new()
-        .with("Content", report(&account, view.last_uses(cx.now().0)).into_bytes())
+        .with("Content", report(&account, &cx.activity(&view, &account)).into_bytes())
         .with("ReportFormat", "text/csv")
         .with("GeneratedTime", now);
     Ok(output)

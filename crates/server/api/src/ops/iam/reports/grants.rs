@@ -25,6 +25,7 @@ pub(crate) struct Identity {
     pub(crate) kind: &'static str,
     pub(crate) id: String,
     pub(crate) path: String,
+    pub(crate) created: u64,
 }
 
 /// A policy of an entity: its entry in a report, and its parsed document.
@@ -50,7 +51,7 @@ pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiErr
             .map(|(kind, name)| Target::Entity(kind, name.to_owned()))
             .ok_or_else(|| no_such(resource_type, path.rsplit('/').next().unwrap_or_default())),
         "policy" => {
-            let exists = account.policy(arn).is_some() || aws_managed::find(arn).is_some();
+            let exists = managed_text(account, arn).is_some();
             exists.then(|| Target::Policy(arn.to_owned())).ok_or_else(|| {
                 ApiError::new(Code::NoSuchEntity, format!("Policy {arn} was not found."))
             })
@@ -59,75 +60,96 @@ pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiErr
     }
 }
 
-fn managed_document(account: &AccountState, arn: &str) -> Option<PolicyDocument> {
+fn managed_text(account: &AccountState, arn: &str) -> Option<String> {
     let customer = account.policy(arn).and_then(|p| p.versions.get(&p.meta.default_version));
-    let text = match customer {
+    Some(match customer {
         Some(version) => version.document.clone(),
-        None => aws_managed::find(arn)?.document.to_string(),
-    };
-    PolicyDocument::parse(&text, PolicyKind::Identity).ok()
+        None => aws_managed::find(&account.aws_managed(arn)?)?.document.to_string(),
+    })
+}
+
+/// Parses a policy. A report that left it out would hide the access that it grants.
+fn parse(name: &str, text: Option<&str>) -> Result<PolicyDocument, ApiError> {
+    text.and_then(|text| PolicyDocument::parse(text, PolicyKind::Identity).ok()).ok_or_else(|| {
+        let message = format!("The report would be incomplete: policy {name} cannot be read.");
+        ApiError::new(Code::InvalidInput, message)
+    })
+}
+
+fn managed_document(account: &AccountState, arn: &str) -> Result<PolicyDocument, ApiError> {
+    parse(arn, managed_text(account, arn).as_deref())
 }
 
 /// Returns an entity's inline and attached policies.
-fn policies_of(account: &AccountState, kind: EntityKind, name: &str) -> Vec<GrantingPolicy> {
+fn policies_of(
+    account: &AccountState,
+    kind: EntityKind,
+    name: &str,
+) -> Result<Vec<GrantingPolicy>, ApiError> {
     let canonical_name = match kind {
         EntityKind::User => account.user(name).map(|u| u.value.name.clone()),
         EntityKind::Group => account.group(name).map(|g| g.value.name.clone()),
         EntityKind::Role => account.role(name).map(|r| r.value.name.clone()),
     };
-    let inline = account.inline(kind, name).filter_map(|policy| {
-        let document = PolicyDocument::parse(&policy.document, PolicyKind::Identity).ok()?;
+    let inline = account.inline(kind, name).map(|policy| {
+        let document = parse(&policy.name, Some(&policy.document))?;
         let fields = Fields::new()
             .with("PolicyName", &*policy.name)
             .with("PolicyType", "INLINE")
             .with("EntityType", entity_type(kind))
             .with("EntityName", canonical_name.as_deref().unwrap_or(name));
-        Some(GrantingPolicy { fields, document })
+        Ok(GrantingPolicy { fields, document })
     });
-    let attached = account.attached(kind, name).filter_map(|arn: &Arc<str>| {
+    let attached = account.attached(kind, name).map(|arn: &Arc<str>| {
         let document = managed_document(account, arn)?;
         let fields = Fields::new()
             .with("PolicyName", arn.rsplit('/').next().unwrap_or_default())
             .with("PolicyType", "MANAGED")
             .with("PolicyArn", &**arn);
-        Some(GrantingPolicy { fields, document })
+        Ok(GrantingPolicy { fields, document })
     });
     inline.chain(attached).collect()
 }
 
 /// Returns an entity's policies, including those of a user's groups.
-pub(crate) fn policies(account: &AccountState, target: &Target) -> Vec<GrantingPolicy> {
+pub(crate) fn policies(
+    account: &AccountState,
+    target: &Target,
+) -> Result<Vec<GrantingPolicy>, ApiError> {
     match target {
         Target::Entity(kind, name) => {
-            let mut all = policies_of(account, *kind, name);
+            let mut all = policies_of(account, *kind, name)?;
             if *kind == EntityKind::User {
                 for group in account.groups_of(name) {
-                    all.extend(policies_of(account, EntityKind::Group, group));
+                    all.extend(policies_of(account, EntityKind::Group, group)?);
                 }
             }
-            all
+            Ok(all)
         }
-        Target::Policy(_) => Vec::new(),
+        Target::Policy(_) => Ok(Vec::new()),
     }
 }
 
 /// Returns the policy documents that a report covers.
-pub(crate) fn documents(account: &AccountState, target: &Target) -> Vec<PolicyDocument> {
-    match target {
-        Target::Policy(arn) => managed_document(account, arn).into_iter().collect(),
-        Target::Entity(..) => policies(account, target).into_iter().map(|p| p.document).collect(),
-    }
+pub(crate) fn documents(
+    account: &AccountState,
+    target: &Target,
+) -> Result<Vec<PolicyDocument>, ApiError> {
+    Ok(match target {
+        Target::Policy(arn) => vec![managed_document(account, arn)?],
+        Target::Entity(..) => policies(account, target)?.into_iter().map(|p| p.document).collect(),
+    })
 }
 
 fn identity(account: &AccountState, kind: EntityKind, name: &str) -> Option<Identity> {
-    let (name, path, id) = match kind {
+    let (name, path, id, created) = match kind {
         EntityKind::User => {
             let user = &account.user(name)?.value;
-            (&user.name, &user.path, &user.id)
+            (&user.name, &user.path, &user.id, user.created)
         }
         EntityKind::Role => {
             let role = &account.role(name)?.value;
-            (&role.name, &role.path, &role.id)
+            (&role.name, &role.path, &role.id, role.created)
         }
         EntityKind::Group => return None,
     };
@@ -137,6 +159,7 @@ fn identity(account: &AccountState, kind: EntityKind, name: &str) -> Option<Iden
         kind: entity_type(kind),
         id: id.clone(),
         path: path.clone(),
+        created,
     })
 }
 

@@ -9,15 +9,18 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
-    node_local::{LastUsed, LastUses, last_access_key},
+    node_local::{LAST_USED_MILLIS_MAX, LastUsed, LastUses, last_access_key},
     resource::{AccessReport, ReportKind, Resource, ResourceBody, ResourceChange},
+    sign_in::DAY_MILLIS,
 };
 use tidegate_policy::{catalog, grants_service};
+use tidegate_service::inactivity::{Coverage, LastUse};
 
 use crate::{
     consistency::ReadView,
     context::{Context, ResourceRef},
     error::ApiError,
+    ops::cloudtrail::CAVEATS_HEADER,
     ops::iam::{
         account::organization,
         reports::grants::{self, Identity},
@@ -71,6 +74,23 @@ fn find_job<'a>(
 
 fn last_used_time(used: &LastUsed) -> UnixMillis {
     UnixMillis(used.minute.saturating_mul(60_000))
+}
+
+/// Returns the region of a service without a recorded use: `unknown` if uses after `since` may be
+/// missing. A response header then has the reason.
+fn check_coverage(cx: &Context, coverage: &Coverage, since: u64) -> Option<&'static str> {
+    // As in AWS, reports cover only the retention period.
+    let since = since.max(cx.now().0.saturating_sub(LAST_USED_MILLIS_MAX - DAY_MILLIS));
+    if coverage.is_complete_since(since) {
+        return None;
+    }
+    let gap = coverage.describe_gap(since);
+    cx.set_header(CAVEATS_HEADER, gap.as_deref().unwrap_or("A node lost uses when it crashed."));
+    Some(LastUse::UNKNOWN)
+}
+
+fn first_created(identities: &[Identity]) -> u64 {
+    identities.iter().map(|identity| identity.created).min().unwrap_or(u64::MAX)
 }
 
 /// Returns the members that all fetched reports have.
@@ -139,8 +159,10 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
-    let documents = grants::documents(&account, &target);
+    let documents = grants::documents(&account, &target)?;
     let identities = grants::entities(&account, &target);
+    let unknown =
+        check_coverage(cx, cx.activity(&view, &account).coverage(), first_created(&identities));
     let by_action = report.kind() == Some(ReportKind::Actions);
     let account_id = account.id().as_u64();
     let granted = catalog::services()
@@ -161,7 +183,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
             .with("ServiceNamespace", service.prefix)
             .with_some("LastAuthenticated", last.map(|(_, used)| last_used_time(used)))
             .with_some("LastAuthenticatedEntity", last.map(|(identity, _)| &*identity.arn))
-            .with_some("LastAuthenticatedRegion", last.map(|(_, used)| &*used.region))
+            .with_some("LastAuthenticatedRegion", last.map(|(_, used)| &*used.region).or(unknown))
             .with("TotalAuthenticatedEntities", u32::try_from(count).unwrap_or(u32::MAX))
             .with_some(
                 "TrackedActionsLastAccessed",
@@ -194,6 +216,7 @@ pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fi
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
     let mut identities = grants::entities(&account, &target);
+    check_coverage(cx, cx.activity(&view, &account).coverage(), first_created(&identities));
     identities.sort_by(|a, b| a.arn.cmp(&b.arn));
     let items = identities.iter().map(|identity| {
         let cell = last_access_key(&identity.id, service.prefix, None);
@@ -227,7 +250,7 @@ pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields
     }
     namespaces.sort();
     namespaces.dedup();
-    let policies = grants::policies(&account, &target);
+    let policies = grants::policies(&account, &target)?;
     let items = namespaces.into_iter().map(|namespace| {
         let granted =
             policies.iter().filter(|p| grants_service(&p.document, &namespace.to_lowercase()));
@@ -317,6 +340,8 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         return Ok(output);
     };
     let used = service_usage(view.last_uses(cx.now().0), &accounts);
+    let add = |coverage: Coverage, id: &u64| coverage.for_account(&view, *id, cx.now().0);
+    let unknown = check_coverage(cx, &accounts.iter().fold(cx.coverage(&view), add), 0);
     let root = organization::root_path(&view);
     let all_services: Vec<_> = catalog::services().iter().collect();
     let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
@@ -340,7 +365,7 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
         let fields = Fields::new()
             .with("ServiceName", service.name)
             .with("ServiceNamespace", service.prefix)
-            .with_some("Region", last.map(|(_, used)| &*used.region))
+            .with_some("Region", last.map(|(_, used)| &*used.region).or(unknown))
             .with_some("EntityPath", path)
             .with_some("LastAuthenticatedTime", last.map(|(_, used)| last_used_time(used)))
             .with("TotalAuthenticatedEntities", saturate(used.map_or(0, |s| s.entities)));
@@ -348,7 +373,7 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     });
     let output = job_status(resource)
         .with("NumberOfServicesAccessible", saturate(all_services.len()))
-        .with("NumberOfServicesNotAccessed", saturate(unused));
+        .with_some("NumberOfServicesNotAccessed", unknown.is_none().then(|| saturate(unused)));
     let page = page(cx, input, "AccessDetails", items)?;
     Ok(merged(output, &page))
 }
