@@ -18,6 +18,7 @@ mod metadata;
 pub mod output;
 mod plan;
 mod policy;
+mod promotion;
 mod quarantine;
 mod recover;
 pub mod report;
@@ -199,7 +200,10 @@ pub fn run_generated<'a>(
 }
 
 async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, BoxError> {
-    let profile = crate::profile::read(&globals.profile)?;
+    let mut profile = crate::profile::read(&globals.profile)?;
+    if crate::profile::selects_replica(&profile, &globals.at) {
+        profile = promotion::read_profile(&globals.profile).await?;
+    }
     let client = crate::profile::connect(&profile, &globals.at).await?;
     Ok(client.with_retries(tidegate_client::Retries {
         total_timeout: *globals.timeout,

@@ -1,7 +1,7 @@
 //! The client profile: node endpoints and credentials.
 //!
 //! A read replica can act as the credentials that it has verified, so it receives them only if the
-//! user selects it. The profile alone says which nodes are read replicas, because a node could lie.
+//! user selects it. The profile says which nodes are read replicas, because a replica could lie.
 
 use std::{
     fs,
@@ -206,6 +206,12 @@ pub fn endpoints<'a>(
     Ok(all)
 }
 
+/// Returns whether a name in `targets` selects only untrusted endpoints.
+pub(crate) fn selects_replica(profile: &Profile, targets: &str) -> bool {
+    let mut selections = targets.split(',').filter_map(|target| matching(profile, target).ok());
+    selections.any(|found| found.iter().all(|e| e.untrusted))
+}
+
 /// Like [`endpoints`], for [`connect_for_status`]. With an access key, read replicas are included.
 pub(crate) fn status_endpoints<'a>(
     profile: &'a Profile,
@@ -258,7 +264,8 @@ pub fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
     fs::read_to_string(path).map_err(|source| ProfileError::Read { path: path.into(), source })
 }
 
-async fn credentials(profile: &Profile) -> Result<Credentials, ProfileError> {
+/// Returns the profile's credentials, and renews those of a login if necessary.
+pub(crate) async fn credentials(profile: &Profile) -> Result<Credentials, ProfileError> {
     match &profile.login {
         Some(tokens) => crate::login::credentials(tokens).await.map_err(ProfileError::Login),
         None => profile

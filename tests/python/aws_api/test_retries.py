@@ -215,6 +215,21 @@ def test_retry_returns_a_secret_only_to_the_same_credentials(matrix, sessions, o
         assert result(owner.send(node, *request, is_retry=True)) == result(first)
 
 
+@pytest.mark.parametrize(
+    ("operation", "member", "remedy"),
+    [
+        ("CreateAccessKey", "AccessKeyId", "DeleteAccessKey"),
+        ("CreateServiceSpecificCredential", "ServiceSpecificCredentialId", "ResetServiceSpecific"),
+        ("CreateVirtualMFADevice", "SerialNumber", "DeleteVirtualMFADevice"),
+    ],
+)
+def test_refreshed_session_learns_what_to_replace(matrix, sessions, operation, member, remedy):
+    request = secret_request(matrix, f"iam {operation}")
+    first, retry = (session.send("n1", *request) for session in sessions)
+    (created,) = (value for value in first.body.values() if member in value)
+    assert created[member] in retry.message and remedy in retry.message
+
+
 def test_retry_without_a_secret_survives_a_refresh_of_credentials(sessions):
     request = ("iam CreateUser", {"UserName": numbered("New")}, str(uuid.uuid4()))
     first, retry = (result(session.send("n1", *request)) for session in sessions)

@@ -127,10 +127,29 @@ def test_a_copied_part_honors_its_range(gateway, s3, bucket):
 
 
 @on_stores("seaweedfs")
-def test_a_customer_key_cannot_start_an_upload_of_clear_parts(gateway, bucket, shared_tenant):
-    for method, query in (("POST", "uploads"), ("PUT", "partNumber=1&uploadId=1")):
-        response = gateway.request(shared_tenant.root, method, f"/{bucket}/key?{query}", CUSTOMER)
-        assert response.code == "NotImplemented"
+def test_a_multipart_upload_with_a_customer_key_has_no_clear_part(
+    gateway, s3, bucket, shared_tenant
+):
+    text, key = secrets.token_hex(), {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": KEY}
+    bodies = [text.encode() + os.urandom(size) for size in (5 << 20, 8192)]
+    source, target = ({"Bucket": bucket, "Key": name} for name in ("source", "key"))
+    s3.put_object(**source, **key, Body=bodies[1])
+    copy = {"CopySource": source} | {f"CopySource{name}": value for name, value in key.items()}
+    upload = target | {"UploadId": s3.create_multipart_upload(**target, **key)["UploadId"]}
+    first = s3.upload_part(**upload, **key, PartNumber=1, Body=bodies[0])
+    second = s3.upload_part_copy(**upload, **key, **copy, PartNumber=2)["CopyPartResult"]
+
+    # The store accepts a part without the key, which a policy can rule out.
+    s3.upload_part(**upload, PartNumber=3, Body=bodies[1])
+    required = {"Null": {f"s3:{SSE}-customer-algorithm": False}}
+    strict = gateway.client("s3", shared_tenant.user({"Action": "s3:*", "Condition": required}))
+    assert_error("AccessDenied", 403, strict.upload_part, **upload, PartNumber=3, Body=bodies[1])
+    assert copies_on_disk(gateway.store, text) == 0
+
+    parts = [{"PartNumber": n, "ETag": part["ETag"]} for n, part in enumerate((first, second), 1)]
+    strict.complete_multipart_upload(**upload, **key, MultipartUpload={"Parts": parts})
+    assert s3.get_object(**target, **key)["Body"].read() == b"".join(bodies)
+    assert_error("InvalidArgument", 400, s3.get_object, **target)
 
 
 @on_stores("seaweedfs", "moto")
@@ -165,8 +184,11 @@ def test_a_lock_that_would_be_ignored_is_rejected(s3):
     ("gateway", "method", "target", "name", "ignored", "applied"),
     [
         ("garage", "PUT", "/key", "x-amz-storage-class", "GLACIER", "STANDARD"),
+        ("garage", "GET", "", "max-keys", "0", "1"),
         ("minio", "PUT", "/key", "x-amz-website-redirect-location", "/a", None),
         ("rclone", "GET", "", "max-keys", "0", "1"),
+        ("rclone", "GET", "", "delimiter", "-", "/"),
+        ("seaweedfs", "PUT", "/dir/", "x-amz-storage-class", "GLACIER", "STANDARD"),
         ("seaweedfs", "GET", "?versions", "max-keys", "0", "1"),
     ],
     indirect=["gateway"],
@@ -182,3 +204,60 @@ def test_an_ignored_value_sets_no_condition_key(
 
     assert (status(user, ignored), status(shared_tenant.root, ignored)) == (403, 200)
     assert applied is None or status(user, applied) == 200
+
+
+@on_stores("seaweedfs")
+def test_a_directory_marker_has_no_lock_or_tags(gateway, s3, shared_tenant):
+    bucket = unique("locked")
+    s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+    hold = {"Bucket": bucket, "Key": "dir/", "ObjectLockLegalHoldStatus": "ON"}
+    assert_error("NotImplemented", 501, s3.put_object, **hold)
+    tagged = {"StringEquals": {"s3:RequestObjectTag/a": "b"}}
+    user = gateway.client("s3", shared_tenant.user({"Action": "s3:*", "Condition": tagged}))
+    assert_error("AccessDenied", 403, user.put_object, Bucket=bucket, Key="dir/", Tagging="a=b")
+    user.put_object(Bucket=bucket, Key="file", Tagging="a=b")
+    s3.put_object(Bucket=bucket, Key="dir/", Tagging="a=b")
+
+
+@on_stores("minio", "seaweedfs", "moto")
+def test_if_match_does_not_create_an_object(gateway, s3, bucket):
+    key = {"Bucket": bucket, "Key": "key"}
+    assert error_code(s3.put_object, **key, IfMatch='"1"') in ("NoSuchKey", "PreconditionFailed")
+    assert gateway.store.keys(bucket) == []
+    s3.put_object(**key, Body=b"new", IfMatch=s3.put_object(**key)["ETag"])
+
+
+def test_an_unrecognized_store_may_or_may_not_apply_a_storage_class(gateways, tenant):
+    gateway = gateways("minio", "--upstream-kind", "other")
+    target = f"/{gateway.create_bucket(tenant.root)}/key"
+    headers = {"x-amz-storage-class": "REDUCED_REDUNDANCY"}
+    for operator, value, status in (
+        ("StringEquals", "REDUCED_REDUNDANCY", 403),
+        ("StringNotEquals", "REDUCED_REDUNDANCY", 403),
+        ("StringNotEquals", "GLACIER", 200),
+    ):
+        condition = {operator: {"s3:x-amz-storage-class": value}}
+        user = tenant.user({"Action": "s3:*", "Condition": condition})
+        assert gateway.request(user, "PUT", target, headers).status == status, condition
+
+
+@pytest.mark.parametrize(
+    ("settings", "region", "constraint", "actual"),
+    [
+        (["garage"], "eu-west-1", "eu-west-1", "us-east-1"),
+        (["garage", "--s3-region", "eu-west-1"], "eu-west-1", "eu-west-1", "eu-west-1"),
+        (["garage", "--s3-region", "eu-west-1"], "eu-west-1", "eu-north-1", "eu-west-1"),
+        (["garage", "--s3-region", "eu-west-1"], "eu-west-1", None, "eu-west-1"),
+        (["moto"], "us-east-1", "eu-west-1", "eu-west-1"),
+        (["moto"], "us-east-1", "EU", "us-east-1"),
+    ],
+)
+def test_the_location_constraint_is_the_buckets_region(
+    gateways, tenant, settings, region, constraint, actual
+):
+    asked = {"CreateBucketConfiguration": {"LocationConstraint": constraint}} if constraint else {}
+    for operator, code in (("StringNotEquals", "AccessDenied"), ("StringEquals", None)):
+        condition = {operator: {"s3:locationconstraint": actual}}
+        user = tenant.user({"Action": "s3:CreateBucket", "Condition": condition})
+        s3 = gateways(*settings).client("s3", user, region)
+        assert error_code(s3.create_bucket, Bucket=unique("located"), **asked) == code

@@ -146,6 +146,53 @@ def test_deleting_a_key_is_not_deleting_the_bucket_of_that_name(gateways, tenant
     assert gateway.request(tenant.root, "DELETE", "/", host).status == 204
 
 
+@pytest.mark.parametrize("own", [(), ("--domain", "s3.example")], ids=["none", "parent"])
+def test_a_request_for_another_gateways_domain_changes_nothing(gateways, tenant, own):
+    victim = gateways("moto", "--domain", "west.s3.example")
+    thief, root = Thief(gateways("moto", *own)), tenant.root
+    # The thief's gateway would read the first request, or else the second, as one for this bucket.
+    name = unique("bucket")
+    bucket = f"{name}.west"
+    assert victim.request(root, "PUT", f"/{bucket}").status == 200
+    for host, path in ((f"{name}.WEST.s3.example:80", "/"), ("a.west.s3.example", f"/{bucket}")):
+        signed = thief.capture(root, "DELETE", path, headers={"Host": host})
+        code = thief.write("ReleaseResource", arn(bucket), signed, keep_reserved=True)
+        assert code == "ACCESS_DENIED", host
+    for gateway, host, path in (
+        (victim, f"{name}.west.s3.example", "/"),
+        (victim, "west.s3.example", f"/{name}"),
+        (thief.gateway, "gateway.internal", f"/{name}"),
+        (thief.gateway, "s3.example", f"/{name}"),
+    ):
+        statuses = [
+            gateway.request(root, m, path, {"Host": host}).status for m in ("PUT", "DELETE")
+        ]
+        assert statuses == [200, 204], host
+
+
+def test_a_domain_counts_while_a_policy_assigns_it(gateway, thief, tenant):
+    operator, user = gateway.cluster.client("iam"), {"UserName": unique("gateway")}
+    operator.create_user(**user)
+    domain = f"{unique('domain')}.example"
+    document = gateway.cluster.tidegate("gateway", "policy", "--domain", domain).stdout
+    managed = operator.create_policy(PolicyName=unique("gateway"), PolicyDocument=document)
+    managed = user | {"PolicyArn": managed["Policy"]["Arn"]}
+    inline = user | {"PolicyName": "Gateway"}
+
+    def claim() -> str:
+        bucket = unique("new")
+        signed = thief.capture(tenant.root, "PUT", f"/{bucket}", headers={"Host": f"a.{domain}"})
+        return thief.claim(arn(bucket), tenant.id, signed)
+
+    operator.attach_user_policy(**managed)
+    assert claim() == "ACCESS_DENIED"
+    operator.detach_user_policy(**managed)
+    operator.put_user_policy(**inline, PolicyDocument=document.replace("/", "\\/"))
+    assert claim() == "ACCESS_DENIED"
+    operator.delete_user_policy(**inline)
+    assert claim() == "ok"
+
+
 def test_the_settings_are_those_that_were_signed(gateway, thief, tenant, other_tenant):
     bucket = gateway.create_bucket(tenant.root)
     own, foreign = grant(bucket, tenant.id), grant(bucket, other_tenant.id)

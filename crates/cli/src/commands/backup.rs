@@ -125,7 +125,8 @@ async fn create(
     let temp_file =
         tempfile::Builder::new().prefix(".").suffix(SUFFIX).tempfile_in(location.staging_dir()?)?;
     // The list of voters comes from a node, and must not lead the credentials to a read replica.
-    let profile = profile::restrict(&profile::read(&globals.profile)?, &globals.at)?;
+    let profile = super::promotion::read_profile(&globals.profile).await?;
+    let profile = profile::restrict(&profile, &globals.at)?;
     let client = profile::connect(&profile, &globals.at).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos();

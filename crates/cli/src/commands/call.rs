@@ -18,6 +18,7 @@ use super::{
     client::wait,
     connect, credentials, human,
     output::{self, message_to_json, print_structured},
+    promotion,
     report::{UsageError, WriteError},
     verbs::{ArgKind, Verb},
 };
@@ -365,5 +366,10 @@ pub(crate) async fn run(
             _ => human::print_fields(&response)?,
         }
     }
-    wait(client, consistency_token(&response), globals).await
+    let code = wait(client, consistency_token(&response), globals).await?;
+    if verb.noun == "cluster" {
+        // The command may have changed the voters. It has succeeded even if this fails.
+        let _ = promotion::read_profile(&globals.profile).await;
+    }
+    Ok(code)
 }

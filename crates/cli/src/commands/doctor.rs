@@ -18,6 +18,7 @@ use super::{
     BoxError, GlobalOptions,
     human::{new_table, render_table},
     output::{print, print_structured},
+    promotion,
     report::exit_code,
 };
 use crate::profile::{self, Endpoint, Profile};
@@ -102,7 +103,7 @@ fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
 
 /// Runs the checks. Exits with 5 if any check fails.
 pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let profile = profile::read(&globals.profile)?;
+    let profile = promotion::read_profile(&globals.profile).await?;
     let (mut samples, mut unreachable, mut cluster) = (Vec::new(), Vec::new(), None);
     let mut clients = Vec::new();
     // Query concurrently so that the timeouts of unreachable nodes do not add up.
@@ -149,9 +150,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         explain_skipped(&mut findings, profile);
     }
     if let Some(cluster) = cluster.filter(|_| clients.iter().any(|(e, _)| !e.untrusted)) {
-        let marks = clients.iter().map(|(endpoint, _)| endpoint.untrusted);
-        findings
-            .extend(samples.iter().zip(marks).filter_map(|(s, m)| check_profile(&cluster, s, m)));
+        let trusted = samples.iter().zip(&clients).filter(|(_, (endpoint, _))| !endpoint.untrusted);
+        findings.extend(trusted.filter_map(|(sample, _)| check_profile(&cluster, sample)));
         findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
     }
     let failed = findings.iter().any(|f| f.level == Level::Fail);

@@ -131,6 +131,11 @@ impl SignedRequest {
         Ok(Self { signature, chunks, request })
     }
 
+    /// Returns whether this is an S3 request, whose meaning depends on its host.
+    pub fn is_for_s3(&self) -> bool {
+        matches!(self.request, Request::S3(_))
+    }
+
     /// Returns the operation's name, such as `DeleteBucket`.
     pub fn operation(&self) -> &'static str {
         match &self.request {

@@ -49,7 +49,9 @@ pub(crate) async fn handle(
     }
     let mut payload = Payload::new(&gateway, parts, signature, body)?;
     let expected_owners = expected_owners(&head);
-    let request = read_request(cx, raw, head, &mut payload).await?;
+    let mut request = read_request(cx, raw, head, &mut payload).await?;
+    let store_region = gateway.config.s3_region.as_ref().unwrap_or(&gateway.upstream.region);
+    request.locate(PARTITION, region(&gateway, signature), store_region);
     let permissions: Vec<_> = request.permissions().cloned().collect();
     let existence = request.existence_permission().cloned();
     let decisions = authorize::decide(cx, signature, &permissions, existence.as_ref()).await?;

@@ -9,6 +9,7 @@ pub(crate) mod authors;
 pub(crate) mod caller;
 pub(crate) mod compliance;
 pub(crate) mod directory;
+mod gateway_domains;
 pub(crate) mod group;
 pub(crate) mod idempotency;
 mod indexes;

@@ -28,7 +28,8 @@ use crate::{cluster::Cluster, forks, peers::PeerCallError};
 pub const LEADER_RETRY: Duration = Duration::from_millis(40);
 /// Longest pause before retrying at a group that an account is migrating away from.
 const MIGRATION_RETRY: Duration = Duration::from_millis(250);
-/// Timeout of one attempt at one voter.
+/// Timeout of one attempt at one voter. A proposal's doubles after each round with an unanswered
+/// attempt: a retry is committed too, so with a slow disk no attempt would ever be answered.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client's proposal waits for a group that reports no leader. Elections take far less.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
@@ -116,14 +117,16 @@ impl Cluster {
         let mut in_doubt = false;
         let timed_out = |in_doubt| if in_doubt { unknown_outcome(group) } else { no_quorum(group) };
         let mut leaderless_since = None;
+        let mut next_timeout = ATTEMPT_TIMEOUT;
         loop {
+            let attempt_timeout = next_timeout;
             for node in self.candidates(group) {
                 let remaining = deadline.saturating_sub(self.platform.monotonic());
                 if remaining.is_zero() {
                     return Err(timed_out(in_doubt));
                 }
                 let entry = proposal.entry.clone();
-                match self.propose_at(node, group, entry, remaining.min(ATTEMPT_TIMEOUT)).await {
+                match self.propose_at(node, group, entry, remaining.min(attempt_timeout)).await {
                     Ok((index, outcome)) => {
                         self.note_leader(group, node);
                         let mut outcome =
@@ -145,7 +148,10 @@ impl Cluster {
                             return Err(timed_out(in_doubt));
                         }
                     }
-                    Err(ProposeFailure::Unknown) if proposal.is_idempotent => in_doubt = true,
+                    Err(ProposeFailure::Unknown) if proposal.is_idempotent => {
+                        in_doubt = true;
+                        next_timeout = attempt_timeout.saturating_mul(2);
+                    }
                     // Without a request id, a retry could apply the command twice.
                     Err(ProposeFailure::Unknown) => return Err(unknown_outcome(group)),
                     // A rejection reveals nothing about the earlier attempt. A migration is the

@@ -63,13 +63,9 @@ fn check_quorum(
     findings.add(level, "quorum", &subject, message, advice);
 }
 
-/// Returns a warning if the profile's `untrusted` setting for a node does not fit the node's role.
-/// `cluster` must come from a trusted node.
-pub fn check_profile(
-    cluster: &DescribeClusterResponse,
-    sample: &Sample,
-    is_untrusted: bool,
-) -> Option<Finding> {
+/// Returns a warning if a node that the profile trusts is a read replica. `cluster` must come from
+/// a trusted node.
+pub fn check_profile(cluster: &DescribeClusterResponse, sample: &Sample) -> Option<Finding> {
     let node = cluster.nodes.iter().find(|node| format!("n{}", node.id) == sample.name)?;
     let is_voter = cluster.groups.iter().any(|group| group.voters.contains(&node.id));
     // A node that is about to become a voter already has the sealing key.
@@ -77,21 +73,14 @@ pub fn check_profile(
         || cluster.development
         || cluster.standbys.contains(&node.id)
         || !sample.info.node.sealing_keys.is_empty();
-    let (message, advice) = if is_untrusted && is_voter {
-        (
-            "a voter, but untrusted in the profile, so commands and backups do not use it",
-            "if you made it a voter, remove `untrusted` from its endpoint in every profile",
-        )
-    } else if !is_untrusted && !has_secrets {
-        (
-            "a read replica, but trusted in the profile, so commands may send it credentials",
-            "add `untrusted = true` to its endpoint in every profile",
-        )
-    } else {
-        return None;
-    };
-    let (subject, message) = (sample.name.clone(), message.to_owned());
-    Some(Finding { level: Level::Warn, check: "profile", subject, message, advice })
+    (!has_secrets).then(|| Finding {
+        level: Level::Warn,
+        check: "profile",
+        subject: sample.name.clone(),
+        message: "a read replica, but trusted in the profile, so commands may send it credentials"
+            .to_owned(),
+        advice: "add `untrusted = true` to its endpoint in every profile",
+    })
 }
 
 /// Checks that every node in the directory is in the profile and responds.

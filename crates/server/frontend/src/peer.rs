@@ -55,7 +55,7 @@ use tonic::{
 use self::forwarded::ForwardedRequests;
 
 /// How long a forwarded command may wait here.
-const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(10);
+const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
 const RAFT_CONCURRENCY_MAX: usize = 1_024;

@@ -42,8 +42,6 @@ pub(super) fn check_headers(head: &Head) -> Result<(), Error> {
         let message = format!("A customer-provided key cannot be combined with {ALGORITHM}");
         return Err(invalid_argument(message));
     }
-    let is_multipart = head.operation == Operation::CreateMultipartUpload
-        || head.operation.definition().selector == "uploadId";
     match profile {
         Profile::Moto | Profile::Rclone if has_key || has_source_key => {
             Err(profile.unsupported("A customer-provided key"))
@@ -52,11 +50,21 @@ pub(super) fn check_headers(head: &Head) -> Result<(), Error> {
         Profile::Conservative if has_key && !head.operation.is_read() => {
             Err(profile.unsupported("A customer-provided key"))
         }
-        // It stores a part in clear text if the client omits the upload's key.
-        Profile::SeaweedFs if has_key && is_multipart => {
-            Err(profile.unsupported("A customer-provided key for a multipart upload"))
-        }
         _ => Ok(()),
+    }
+}
+
+/// Keeps an upload that starts with a customer-provided key from having a part in clear text.
+///
+/// `SeaweedFS` ignores the upload's key, and encrypts each part with the key that comes with it.
+/// It does not reject a part without one, so the upload gets the store's own key as a fallback.
+pub(super) fn protect_parts(head: &mut Head) {
+    if head.profile == Profile::SeaweedFs
+        && head.operation == Operation::CreateMultipartUpload
+        && head.headers.keys().any(|name| name.starts_with(CUSTOMER))
+    {
+        head.headers.retain(|name, _| !name.starts_with(CUSTOMER));
+        head.headers.insert(ALGORITHM.to_owned(), "AES256".to_owned());
     }
 }
 

@@ -168,8 +168,9 @@ impl Head {
         let locks =
             matches!(self.operation, Operation::PutObjectLegalHold | Operation::PutObjectRetention)
                 || self.headers.keys().any(|name| name.starts_with("x-amz-object-lock-"));
-        if locks && self.profile == Profile::Minio && self.key().is_some_and(|k| k.ends_with('/')) {
-            return Err(not_implemented("MinIO cannot lock a key that ends with a slash"));
+        let is_marker = self.key().is_some_and(|key| key.ends_with('/'));
+        if locks && is_marker && matches!(self.profile, Profile::Minio | Profile::SeaweedFs) {
+            return Err(self.profile.unsupported("Object Lock for a key that ends with a slash"));
         }
         if locks && self.profile == Profile::Moto {
             if self.operation == Operation::CreateMultipartUpload {

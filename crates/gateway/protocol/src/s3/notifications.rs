@@ -5,6 +5,7 @@ use http::{HeaderValue, Method, Request, Response, header::CONTENT_TYPE};
 
 use super::{
     bucket::{DEFAULT_REGION, document, request},
+    document::Document,
     error::{invalid_argument, malformed_xml},
     forward::{Forward, unexpected_response},
     xml::Element,
@@ -45,20 +46,30 @@ fn is_in_scope(arn: &str, service: &str, scope: Scope<'_>) -> bool {
     }
 }
 
+/// Returns the region of a new bucket in moto: its location constraint, or else `signed_region`. An
+/// invalid one is replaced with the default region.
+pub(super) fn new_region<'a>(
+    configuration: &'a Document,
+    partition: &str,
+    signed_region: &'a str,
+) -> &'a str {
+    let constraint = configuration.field("LocationConstraint").filter(|name| !name.is_empty());
+    let region = constraint.unwrap_or(signed_region);
+    let is_valid = check_region(Scope { partition, region, account: "" }).is_ok();
+    if is_valid { region } else { DEFAULT_REGION }
+}
+
 impl Forward {
     /// Builds moto's `CreateBucket` request. Unlike [`Self::upstream_request`], it gives the bucket
-    /// a region, because moto accepts only targets in that region. This is the location constraint,
-    /// or else `signed_region`.
+    /// a region, because moto accepts only targets in that region.
     pub fn regional_create_request(
         &self,
         partition: &str,
         signed_region: &str,
     ) -> Result<Request<UpstreamBody>, Error> {
         let mut request = self.upstream_request()?;
-        let constraint = self.document.field("LocationConstraint").filter(|name| !name.is_empty());
-        let region = constraint.unwrap_or(signed_region);
-        let scope = Scope { partition, region, account: "" };
-        if region != DEFAULT_REGION && check_region(scope).is_ok() {
+        let region = new_region(&self.document, partition, signed_region);
+        if region != DEFAULT_REGION {
             let fields = [("LocationConstraint", region)];
             let body = Element::with_fields("CreateBucketConfiguration", fields).to_document();
             *request.body_mut() = UpstreamBody::Full(body);

@@ -102,12 +102,18 @@ impl Mapper<'_> {
             ("PutBucketVersioning", locks_bucket),
         ];
         let resource = head.bucket().map_or("*".into(), |bucket| self.arn(bucket, head.key()));
-        let (context, version) = (self.context()?, head.value("versionId"));
-        let mut permissions: Vec<_> = actions
-            .into_iter()
-            .filter(|(_, applies)| *applies)
-            .map(|(action, _)| permission(action, resource.clone(), version, context.clone()))
-            .collect();
+        let mut contexts = vec![self.context(&[head.profile])?];
+        if head.profile == Profile::Conservative {
+            // The request must be allowed whether or not the store applies what others ignore.
+            contexts.push(self.context(&Profile::ALL)?);
+            contexts.dedup();
+        }
+        let (version, mut permissions) = (head.value("versionId"), Vec::new());
+        for (action, _) in actions.into_iter().filter(|(_, applies)| *applies) {
+            for context in &contexts {
+                permissions.push(permission(action, resource.clone(), version, context.clone()));
+            }
+        }
         if op == Op::DeleteObject {
             self.add_alias(&mut permissions, head.key());
         }
@@ -166,7 +172,8 @@ impl Mapper<'_> {
         }
     }
 
-    fn context(&self) -> Result<Context, Error> {
+    /// Returns the request's condition keys, except those that one of the `stores` would ignore.
+    fn context(&self, stores: &[Profile]) -> Result<Context, Error> {
         let (head, op) = (self.head, self.head.operation);
         let mut context = Context::new();
         let mut set = |key: &str, value: Option<&str>| {
@@ -176,8 +183,14 @@ impl Mapper<'_> {
         let listing =
             ["prefix", "delimiter", "max-keys"].into_iter().filter(|_| op.lists_objects());
         let preconditions = ["if-match", "if-none-match"].into_iter().filter(|_| !is_read);
+        // SeaweedFS stores a directory marker without tags or a storage class.
+        let is_marker = head.marker_alias().is_some();
+        let is_ignored = |name: &str, value: &str| {
+            (is_marker && name == "x-amz-storage-class" && value != "STANDARD")
+                || stores.iter().any(|store| store.ignores(op, name, value))
+        };
         for name in CONDITION_HEADERS.into_iter().chain(listing).chain(preconditions) {
-            set(name, head.value(name).filter(|value| !head.profile.ignores(op, name, value)));
+            set(name, head.value(name).filter(|value| !is_ignored(name, value)));
         }
         for (key, element, owner) in [
             ("object-lock-mode", "Mode", Op::PutObjectRetention),
@@ -196,7 +209,9 @@ impl Mapper<'_> {
         }
         let tags = match self.document.root() {
             Some(root) if op == Op::PutObjectTagging => document::tags(root)?,
-            _ => parse_query(head.value("x-amz-tagging").unwrap_or_default())?,
+            _ => {
+                parse_query(head.value("x-amz-tagging").filter(|_| !is_marker).unwrap_or_default())?
+            }
         };
         for (key, value) in &tags {
             set(&format!("RequestObjectTag/{key}"), Some(value));

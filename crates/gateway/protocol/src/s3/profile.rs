@@ -161,10 +161,11 @@ impl Profile {
                 }
                 Conservative | Garage | Rclone => true,
             },
-            // They return a full page.
+            "delimiter" => self == Rclone && value != "/",
+            // They return a full page, or one key in the case of Garage.
             "max-keys" if value == "0" => matches!(
                 (self, operation),
-                (Conservative | Rclone, _) | (SeaweedFs, ListObjectVersions)
+                (Conservative | Garage | Rclone, _) | (SeaweedFs, ListObjectVersions)
             ),
             "x-amz-metadata-directive" => self == Rclone,
             "x-amz-server-side-encryption-customer-algorithm" => self == Conservative,

@@ -4,11 +4,15 @@ use bytes::Bytes;
 use tidegate_base::UnixMillis;
 
 use super::{
+    bucket::DEFAULT_REGION,
     document::Document,
+    encryption,
     forward::{Forward, UploadCheck},
     head::Head,
+    notifications,
     operation::{Handling, Operation, Target},
     permissions::Mapper,
+    profile::Profile,
     xml::Element,
 };
 use crate::{Error, Permission};
@@ -72,6 +76,24 @@ impl Request {
         self.required.iter().chain(self.per_object.iter().flatten())
     }
 
+    /// Sets `s3:locationconstraint` to the region that a new bucket will be in, instead of the one
+    /// that the client asks for. Only moto has several; any other store is in `store_region`.
+    pub fn locate(&mut self, partition: &str, signed_region: &str, store_region: &str) {
+        if self.head.operation != Operation::CreateBucket {
+            return;
+        }
+        let region = match self.head.profile {
+            Profile::Moto => notifications::new_region(&self.document, partition, signed_region),
+            _ => store_region,
+        };
+        // As in AWS, a request for the default region needs no constraint, and then has no key.
+        if region != DEFAULT_REGION || self.document.field("LocationConstraint").is_some() {
+            for permission in &mut self.required {
+                permission.context.insert("s3:locationconstraint".into(), vec![region.into()]);
+            }
+        }
+    }
+
     /// Returns the XML body of a request that changes a bucket's configuration, without padding.
     pub fn configuration(&self) -> Option<String> {
         let operation = self.head.operation;
@@ -108,6 +130,7 @@ impl Request {
                 return Outcome::Respond(result.to_document());
             }
         }
+        encryption::protect_parts(&mut self.head);
         let needs_check = self.head.value("uploadId").is_some()
             && !self.head.profile.verifies_upload_id(self.head.operation);
         let forward = Forward {

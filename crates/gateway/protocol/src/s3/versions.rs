@@ -2,6 +2,8 @@
 //!
 //! moto accepts any change to a retention period. While versioning is suspended, it also discards
 //! all versions of a key that is written or deleted, including locked ones.
+//!
+//! Also enforces `If-Match` for a missing key, which `MinIO` would write.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +33,17 @@ pub enum VersionCheck {
     Suspension,
     /// If versioning [`is_suspended`], see [`Forward::discarded_versions`].
     Replacement,
+    /// See [`require_exists`].
+    Existence,
+}
+
+/// Fails if the status of `HeadObject` shows that there is no object, or only a delete marker.
+pub fn require_exists(status: StatusCode) -> Result<(), Error> {
+    if matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) {
+        let kind = ErrorKind::Service(404, "NoSuchKey");
+        return Err(Error::new(kind, "The specified key does not exist."));
+    }
+    if status.is_server_error() { Err(unexpected_response()) } else { Ok(()) }
 }
 
 /// Interprets the response to `GetBucketVersioning`.
@@ -59,6 +72,13 @@ impl Forward {
     pub fn version_check(&self) -> Result<Option<(VersionCheck, Request<Bytes>)>, Error> {
         use Operation as Op;
         let head = &self.head;
+        if head.profile == Profile::Minio
+            && matches!(head.operation, Op::PutObject | Op::CompleteMultipartUpload)
+            && head.value("if-match").is_some()
+        {
+            let object = request(Method::HEAD, head.bucket(), head.key(), &[])?;
+            return Ok(Some((VersionCheck::Existence, object)));
+        }
         if head.profile != Profile::Moto {
             return Ok(None);
         }
@@ -95,13 +115,7 @@ impl Forward {
         object: &HeaderMap,
         now: UnixMillis,
     ) -> Result<(), Error> {
-        if matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) {
-            let kind = ErrorKind::Service(404, "NoSuchKey");
-            return Err(Error::new(kind, "The specified key does not exist."));
-        }
-        if status.is_server_error() {
-            return Err(unexpected_response());
-        }
+        require_exists(status)?;
         let header = |name: &str| object.get(name).and_then(|value| value.to_str().ok());
         let version = header("x-amz-version-id").filter(|_| status == StatusCode::OK);
         let version = version.ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! Makes the checks that protect object versions in moto.
+//! Makes the checks that protect object versions in moto and `MinIO`.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use tidegate_gateway_protocol::{
     Error,
     s3::{
         Forward,
-        versions::{VersionCheck, is_suspended, require_unlocked},
+        versions::{VersionCheck, is_suspended, require_exists, require_unlocked},
     },
     signature::Signature,
 };
@@ -33,6 +33,9 @@ pub(super) async fn check(
             let object = upstream.send(request, upstream.s3()).await?;
             forward.check_retention(object.status(), object.headers(), now())?;
             return Ok(Some(guard));
+        }
+        VersionCheck::Existence => {
+            require_exists(upstream.send(request, upstream.s3()).await?.status())?;
         }
         VersionCheck::Suspension => {
             require_unlocked(&upstream.fetch(request, upstream.s3()).await?)?;

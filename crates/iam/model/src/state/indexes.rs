@@ -19,6 +19,8 @@ pub(crate) struct Indexes {
     pub(crate) members: MultiMap<Arc<str>>,
     /// Keys of the inline policies that may allow IAM or STS actions. Usually there are few.
     pub(crate) privileged: PolicyEdges,
+    /// Number of times that inline policies name each domain of a gateway.
+    pub(crate) inline_domains: Counts<String>,
     /// Names of the users whose status was ever changed.
     pub(crate) users_with_status: OrdSet<Arc<str>>,
     /// Pairs of user name and MFA device name.

@@ -9,8 +9,8 @@ use prost::Message;
 use tidegate_policy::catalog::ServiceDefinition;
 
 use super::{
-    InlinePolicyState, caller::administrator::may_allow_iam_or_sts, decode, indexes::shared_key,
-    policy_cache::CacheKey,
+    InlinePolicyState, caller::administrator::may_allow_iam_or_sts, decode,
+    gateway_domains::domains_in, indexes::shared_key, policy_cache::CacheKey,
 };
 use crate::{
     AccountState, BadRecord, Entity, EntityKind, Key, PolicyState, ResourceKind,
@@ -126,12 +126,18 @@ impl AccountState {
         } else if self.indexes.privileged.contains(&key) {
             self.indexes.privileged.remove(&key);
         }
-        match policy {
+        for domain in policy.iter().flat_map(|policy| domains_in(&policy.document)) {
+            self.indexes.inline_domains.increment(domain);
+        }
+        let old = match policy {
             Some(value) => {
                 let state = InlinePolicyState { value, cache_key: CacheKey::unique() };
-                self.inline.insert(key, Arc::new(state));
+                self.inline.insert(key, Arc::new(state))
             }
-            None => drop(self.inline.remove(&key)),
+            None => self.inline.remove(&key),
+        };
+        for domain in old.iter().flat_map(|old| domains_in(&old.value.document)) {
+            self.indexes.inline_domains.decrement(&domain);
         }
     }
 

@@ -359,18 +359,24 @@ impl Context {
         state.retry_key.is_some() || !state.options.idempotency_key.is_empty()
     }
 
-    /// Checks that this retry may return the secret that an earlier attempt created for `owner`.
-    /// Call it after the commit, before recovering such a secret.
+    /// Checks that this retry may return the secret that an earlier attempt created for
+    /// `credential`. Call it after the commit, before recovering such a secret. `remedy` tells the
+    /// client how to get a usable one.
     ///
     /// # Errors
     /// `EntityAlreadyExists` if the earlier attempt had other credentials or is not recent.
-    pub(crate) fn check_secret_retry(&self, owner: &str) -> Result<(), ServiceError> {
+    pub(crate) fn check_secret_retry(
+        &self,
+        credential: &str,
+        remedy: &str,
+    ) -> Result<(), ServiceError> {
         if !self.state.lock().withholds_secrets {
             return Ok(());
         }
         let message = format!(
-            "An earlier attempt of this request created the secret of {owner}. A retry returns it \
-             only to the same credentials and within {} minutes. Replace the secret.",
+            "An earlier attempt of this request succeeded, but a retry returns the secret of \
+             {credential} only to the same credentials and within {} minutes. A refreshed session \
+             has other credentials. {remedy}",
             tidegate_model::SECRET_RETRY_MILLIS / 60_000
         );
         Err(ServiceError::new(Reason::EntityAlreadyExists, message))

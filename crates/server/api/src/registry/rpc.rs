@@ -235,7 +235,7 @@ operations! {
         Tidegate GetComplianceReport => unary compliance::report::get, Read, Expensive(Reports);
     }
     membership.MembershipService {
-        Tidegate DescribeMembership => unary membership::describe, Read;
+        Tidegate DescribeMembership => unary membership::describe, Read, Status;
         Tidegate CreateJoinToken => unary membership::create_join_token, Session;
         Tidegate DrainNode => unary membership::drain_node, Write;
         Tidegate RetireNode => unary membership::retire_node, Write;

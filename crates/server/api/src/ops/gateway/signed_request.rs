@@ -27,6 +27,9 @@ use crate::{
 /// Maximum length of a host name.
 const HOST_BYTES_MAX: usize = 253;
 
+/// The condition keys that depend on the gateway's connection or upstream.
+const GATEWAY_KEYS: [&str; 2] = ["s3:TlsVersion", "s3:locationconstraint"];
+
 static CONDITION_KEYS: LazyLock<ConditionKeys> =
     LazyLock::new(|| ConditionKeys::new(&Services::default(), Profile::Moto));
 
@@ -46,7 +49,11 @@ pub(crate) async fn verify(
 ) -> Result<Caller, ApiError> {
     let (head, now) = (to_head(&signed).map_err(denied)?, cx.real_now());
     let domains = domains(cx.caller()?, &head, signed.domains);
-    let request = SignedRequest::parse(&head, &signed.body, &domains, now).map_err(denied)?;
+    let own = domains.as_deref().unwrap_or_default();
+    let request = SignedRequest::parse(&head, &signed.body, own, now).map_err(denied)?;
+    if request.is_for_s3() {
+        domains?;
+    }
     let signature = request.signature.clone();
     let mut origin =
         to_client_request(signed.client_request.unwrap_or_default(), &signature.credential.region)?;
@@ -106,20 +113,40 @@ fn to_head(signed: &pb::SignedRequest) -> Result<Parts, http::Error> {
 /// Returns the domains under which the request's host is a bucket. They come from the gateway's
 /// policies, because it could otherwise present `DeleteObject` for a key as `DeleteBucket` for the
 /// bucket of that name.
-fn domains(gateway: &Caller, head: &Parts, reported: Vec<String>) -> Vec<String> {
+///
+/// # Errors
+/// The host belongs to another gateway's domain, so that gateway would read the request differently.
+/// Such a domain never changes how a request is read, because adding a policy takes fewer
+/// permissions than changing a gateway's own.
+fn domains(
+    gateway: &Caller,
+    head: &Parts,
+    reported: Vec<String>,
+) -> Result<Vec<String>, ServiceError> {
     let mut gateway = gateway.clone();
     // Most of these checks fail, which is not worth recording.
     gateway.checks = None;
     let serves = |resource: &str| check(&gateway, "tidegate:ServeDomain", resource).is_ok();
     if serves("*") {
-        return reported;
+        return Ok(reported);
     }
     let header = head.headers.get("host").and_then(|host| host.to_str().ok());
     let host = header.and_then(|host| host.split(':').next()).or(head.uri.host());
-    let host = host.unwrap_or_default().trim_end_matches('.');
-    let suffixes = std::iter::successors(Some(host), |name| Some(name.split_once('.')?.1));
+    let host = host.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
+    let suffixes = std::iter::successors(Some(host.as_str()), |name| Some(name.split_once('.')?.1));
     let suffixes = suffixes.filter(|name| name.len() <= HOST_BYTES_MAX);
-    suffixes.filter(|name| serves(&domain_arn(name))).map(str::to_owned).collect()
+    let assigned = gateway.state.gateway_domains();
+    let matching: Vec<&str> =
+        suffixes.filter(|name| assigned.contains(*name) || serves(&domain_arn(name))).collect();
+    // The longest domain decides. Without any above the host, all gateways use the path style.
+    match matching.first().filter(|_| matching.iter().any(|name| *name != host)) {
+        None => Ok(Vec::new()),
+        Some(&longest) if serves(&domain_arn(longest)) => Ok(vec![longest.to_owned()]),
+        Some(longest) => Err(denied(format!(
+            "its host is in another gateway's domain, `{longest}`; if this gateway serves the \
+             host, pass its name as --domain to the gateway and to `tidegate gateway policy`"
+        ))),
+    }
 }
 
 /// Adds the condition keys to a permission. Only those that the request does not determine are
@@ -133,11 +160,12 @@ fn with_keys(
     let Permission { action, resource, .. } = permission;
     let reported = reported.iter().find(|p| p.action == action && p.resource == resource);
     let is_open = |entry: &&ContextEntry| {
-        entry.key == "s3:TlsVersion" || keys.pattern_of(&entry.key).is_some()
+        GATEWAY_KEYS.contains(&entry.key.as_str()) || keys.pattern_of(&entry.key).is_some()
     };
     let mut context: Vec<_> =
         reported.into_iter().flat_map(|found| &found.context).filter(is_open).cloned().collect();
-    let PermissionKeys { context: derived, unknown, .. } = keys;
+    let PermissionKeys { context: mut derived, unknown, .. } = keys;
+    derived.retain(|key, _| !GATEWAY_KEYS.contains(&key.as_str()));
     context.extend(derived.into_iter().map(|(key, values)| ContextEntry { key, values }));
     let unknown_keys = reported.map_or(unknown, |found| found.unknown_keys.clone());
     pb::Permission { action, resource, context, unknown_keys, ..pb::Permission::default() }

@@ -26,7 +26,8 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         secret
     } else if cx.options().idempotency_key.is_empty() {
         // A transport-level retry: the client never saw the first attempt's secret.
-        cx.check_secret_retry(&key.id)?;
+        let remedy = "The key is active. Delete it with DeleteAccessKey, and create another.";
+        cx.check_secret_retry(&format!("the access key {}", key.id), remedy)?;
         let stored = cx.open_secret(cx.caller()?.account, &key.id, &key.sealed_secret)?;
         String::from_utf8_lossy(&stored).into_owned()
     } else {

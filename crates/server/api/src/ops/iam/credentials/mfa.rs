@@ -105,7 +105,8 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
                 let message = "MFA device already exists.";
                 return Err(ApiError::new(Code::EntityAlreadyExists, message));
             }
-            cx.check_secret_retry(&serial)?;
+            let remedy = "Delete the device with DeleteVirtualMFADevice, and create it again.";
+            cx.check_secret_retry(&format!("the MFA device {serial}"), remedy)?;
             mfa_codes::open_seed(cx, authorized, &serial, stored)?
         }
         _ => seed,

@@ -114,7 +114,11 @@ impl Password {
         if self.hash == stored_hash {
             return Ok(self.secret);
         }
-        cx.check_secret_retry(split_owned_name(&stored.name).1)?;
+        let credential = format!("the credential {}", split_owned_name(&stored.name).1);
+        cx.check_secret_retry(
+            &credential,
+            "Get a new secret with ResetServiceSpecificCredential.",
+        )?;
         if let Some(salt) = salt_of(&stored_hash) {
             let earlier = Self::derive(cx, self.idempotency_key, salt).await?;
             if earlier.hash == stored_hash {
