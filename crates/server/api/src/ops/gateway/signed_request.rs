@@ -115,7 +115,7 @@ fn to_head(signed: &pb::SignedRequest) -> Result<Parts, http::Error> {
 /// bucket of that name.
 ///
 /// # Errors
-/// The host belongs to another gateway's domain, so that gateway would read the request differently.
+/// The host belongs to another gateway's domain, so that gateway reads the request differently.
 /// Such a domain never changes how a request is read, because adding a policy takes fewer
 /// permissions than changing a gateway's own.
 fn domains(
