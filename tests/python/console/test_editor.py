@@ -214,3 +214,37 @@ def test_dialog_is_restored_without_its_secrets(console):
         page.get_by_role("button", name="Sign out").click()
     assert SESSION_COOKIE not in console.cookies()
     assert "Abandoned" not in page.evaluate(STORAGE)
+
+
+def gains(cluster, path: str, form: dict) -> str:
+    page = Browser(cluster).signed_in(AUTHOR).send(path, form).text
+    return html.unescape(re.search('<section id="gains".*?</section>', page, re.S)[0])
+
+
+def test_preview_shows_that_trust_waives_identity_policies(cluster):
+    def trust(principal: str, **more) -> str:
+        return policy({"Action": "sts:AssumeRole", "Principal": {"AWS": principal}} | more)
+
+    iam = cluster.client("iam", path="/read-your-writes")
+    iam.create_role(RoleName="editor-admin", AssumeRolePolicyDocument=trust(ACCOUNT))
+    own_account = {"StringEquals": {"aws:PrincipalAccount": ACCOUNT}}
+    for draft in (
+        trust(f"arn:aws:iam::{ACCOUNT}:user/{COLLEAGUE}"),
+        trust("*", Condition=own_account),
+    ):
+        shown = gains(cluster, "/edit?kind=trust&name=editor-admin", {"PolicyDocument": draft})
+        assert "without an identity policy" in shown
+
+
+def test_preview_shows_what_a_removed_deny_lets_a_resource_policy_grant(cluster):
+    def deny(action: str) -> str:
+        return policy({"Effect": "Deny", "Action": action, "Resource": "*"})
+
+    iam = cluster.client("iam", path="/read-your-writes")
+    iam.create_user(UserName="editor-denied")
+    iam.put_user_policy(
+        UserName="editor-denied", PolicyName="own", PolicyDocument=deny("s3:GetObject")
+    )
+    path = "/edit?kind=user&name=editor-denied&inline=own"
+    shown = gains(cluster, path, {"PolicyDocument": deny("s3:PutObject")})
+    assert "can perform s3:GetObject, with a resource policy that allows it" in shown

@@ -175,7 +175,7 @@ impl<'a> Check<'a> {
         for set in sets {
             documents.load(set);
         }
-        let Some(mut classes) = relevant_classes(&documents, sets, None) else {
+        let Some(mut classes) = relevant_classes(&documents, sets, None, &[]) else {
             return CheckResult::Unknown(SearchLimit::Budget.description().to_owned());
         };
         let mut excluded = Vec::new();

@@ -57,8 +57,9 @@ pub use account::{
 };
 pub use caller::{Caller, CallerKind};
 pub use compare::{
-    AccessChange, CompareScope, Comparison, Difference, SearchLimit, compare, compare_accounts,
-    compare_while, isolate_policy, isolate_versions,
+    AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, compare,
+    compare_accounts, compare_policies, compare_while, compare_with_resource_policy,
+    isolate_policy,
 };
 pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
 pub use formula::{Formula, Literal};

@@ -146,7 +146,7 @@ impl CompiledStatement {
 
     /// Matches the resource against a pattern. A pattern with an ambiguous variable matches in a
     /// way that fails closed: a `Deny` applies, and an `Allow` does not.
-    fn is_listed(&self, pattern: &Template, rules: Rules, request: &Request<'_>) -> bool {
+    pub fn is_listed(&self, pattern: &Template, rules: Rules, request: &Request<'_>) -> bool {
         let applies = self.assume(pattern.variable_keys(), request).or_else(|| {
             pattern.is_ambiguous(request).then_some(self.effect == StatementEffect::Deny)
         });
@@ -167,12 +167,21 @@ impl CompiledStatement {
         unknown.assume(keys, *assumption, self.effect, request)
     }
 
+    /// Returns the rules under any of which the statement can cover a resource.
+    pub fn rules(&self) -> &'static [Rules] {
+        match self.effect {
+            StatementEffect::Allow => &[Rules::Aws],
+            StatementEffect::Deny => &[Rules::Aws, Rules::Strict],
+        }
+    }
+
     /// Evaluates `covers` under AWS's rules and, for a deny, also under the strict rules.
     fn by_rules(&self, request: &Request<'_>, covers: impl Fn(&Self, Rules) -> bool) -> bool {
         // The rules agree on ASCII text.
         let may_differ = || self.strict_resources.is_some() || !request.resource.is_ascii();
-        covers(self, Rules::Aws)
-            || self.effect == StatementEffect::Deny && may_differ() && covers(self, Rules::Strict)
+        self.rules()
+            .iter()
+            .any(|&rules| (rules == Rules::Aws || may_differ()) && covers(self, rules))
     }
 
     /// Returns the resource patterns as `rules` parse them.

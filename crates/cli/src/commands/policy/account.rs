@@ -261,7 +261,6 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
         let user_groups = groups.iter().filter(|(_, members)| members.contains(&name));
         users.push(UserDetail {
             arn: format!("arn:aws:iam::{id}:user/{name}"),
-            user_id: format!("AIDA{name}"),
             user_policy_list: entity.policies,
             group_list: user_groups.map(|(group, _)| group.clone()).collect(),
             permissions_boundary: boundary(&format!("user-{name}"), entity.boundary),
@@ -271,7 +270,6 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
     for (name, entity) in EntityDir::read_all(&path.join("roles"))? {
         roles.push(RoleDetail {
             arn: format!("arn:aws:iam::{id}:role/{name}"),
-            role_id: format!("AROA{name}"),
             assume_role_policy_document: entity.trust,
             role_policy_list: entity.policies,
             permissions_boundary: boundary(&format!("role-{name}"), entity.boundary),

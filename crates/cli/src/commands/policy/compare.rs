@@ -18,7 +18,7 @@ use tidegate_policy_analysis::{
     cases::PrincipalSpec,
     reachability::{
         AccessChange, Account, CompareScope, Comparison, Difference, Outcome, SearchLimit, Witness,
-        compare, compare_accounts, isolate_versions,
+        compare_accounts, compare_policies, isolate_policy,
     },
 };
 
@@ -92,7 +92,7 @@ pub(crate) fn run(
             }
             compare_accounts(&old, &new, only)
         }
-        (false, false) => compare_policies(args, services)?,
+        (false, false) => compare_files(args, services)?,
         _ => {
             let message = "cannot compare an account with a policy";
             return Err(UsageError(message.to_owned()).into());
@@ -111,13 +111,13 @@ pub(crate) fn run(
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn compare_policies(
+fn compare_files(
     args: &CompareArgs,
     services: &ServiceDefinitions,
 ) -> Result<Comparison, BoxError> {
     let (old, kind) = load_version(&args.old, args.kind.map(Into::into))?;
     let (new, _) = load_version(&args.new, Some(kind))?;
-    let [old, new] = isolate_versions([&old, &new], kind);
+    let [old, new] = [&old, &new].map(|policy| isolate_policy(policy, kind));
     // Without a resource policy, an owner would deny everything to callers in other accounts.
     let owner = args.resource_account.filter(|_| new.resource.is_some());
     let scope = match &args.principal {
@@ -125,15 +125,13 @@ fn compare_policies(
         Some(arn) => {
             let principal =
                 PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
+            let principal = principal.in_partition(arn.split(':').nth(1).unwrap_or("aws"));
             let policy_must_allow = new.resource.is_some();
-            CompareScope {
-                owner,
-                policy_must_allow,
-                ..CompareScope::for_arn(&principal, [&old, &new])
-            }
+            CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) }
         }
     };
-    Ok(compare(&old, &new, &CompareScope { services: services.clone(), ..scope }))
+    let scope = CompareScope { services: services.clone(), ..scope };
+    Ok(compare_policies([&old, &new], kind, &scope, &|| true))
 }
 
 /// Loads a policy, and returns its type too.
@@ -191,6 +189,7 @@ fn to_json(comparison: &Comparison) -> Json {
             "principals": difference.callers.iter().map(|name| &**name).collect::<Vec<_>>(),
             "actions": difference.actions,
             "resources": difference.resources,
+            "assumption": difference.assumption,
             "before": verdict_json(&difference.before),
             "after": verdict_json(&difference.after),
             "witness": witness_json(&difference.witness),
@@ -234,6 +233,9 @@ fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
         writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
         writeln!(out, "  by       {}", truncated_list(&callers))?;
+        if let Some(assumption) = difference.assumption {
+            writeln!(out, "  applies  {assumption}")?;
+        }
         writeln!(out, "  before   {}", escape(&difference.before.to_string()))?;
         writeln!(out, "  after    {}", escape(&difference.after.to_string()))?;
         writeln!(out, "  example  {}", escape(&difference.witness.to_string()))?;

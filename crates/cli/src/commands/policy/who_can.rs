@@ -74,8 +74,7 @@ pub(super) async fn run(
         .map_err(|error| UsageError(error.to_string()))?;
     let account = args.account.read()?;
     let read = |path: &PathBuf| {
-        let is_trust = args.action.to_ascii_lowercase().starts_with("sts:")
-            && args.resource.contains(":role/");
+        let is_trust = Target::new(&args.action, &args.resource).is_only_roles();
         let name = args.resource.as_str().into();
         let source =
             if is_trust { PolicySource::Trust(name) } else { PolicySource::Resource(name) };
@@ -86,6 +85,7 @@ pub(super) async fn run(
         policy: resource_policy.as_ref(),
         owner: args.resource_account,
         policy_must_allow: policy_must_allow(&args.resource),
+        is_policy_unknown: resource_policy.is_none(),
         ..Target::new(&args.action, &args.resource)
     };
     let found = if let Some(registry) = registry {
@@ -100,7 +100,13 @@ pub(super) async fn run(
         }
         resource.who_can(&account, &args.action, &args.resource)
     } else {
-        who_can(&account, &target)
+        let mut rows = who_can(&account, &target);
+        note_missing_policy(&target, account.id, &rows);
+        // The example was confirmed only against an assumed policy.
+        for row in rows.iter_mut().filter(|row| row.requires_resource_policy_allow) {
+            (row.outcome, row.witness) = (Outcome::Unknown, None);
+        }
+        rows
     };
     let shown: Vec<&PrincipalAccess> =
         found.iter().filter(|access| args.all || access.outcome != Outcome::Proved).collect();
@@ -119,6 +125,23 @@ pub(super) async fn run(
     })
 }
 
+/// Says which access is not listed because the resource's policy was not given.
+fn note_missing_policy(target: &Target<'_>, account: AccountId, rows: &[PrincipalAccess]) {
+    let action = target.action.to_ascii_lowercase();
+    let has_no_policy = ["iam:", "sts:", "tidegate:"].iter().any(|s| action.starts_with(s));
+    if let Some(owner) = target.known_owner().filter(|owner| *owner != account) {
+        notice!(
+            "note: account {owner} owns the resource; the access that its own policies grant is \
+             not listed"
+        );
+    } else if target.is_policy_unknown
+        && !has_no_policy
+        && !rows.iter().any(|row| row.requires_resource_policy_allow)
+    {
+        notice!("note: without --resource-policy, the access that one grants is not listed");
+    }
+}
+
 /// Converts a verdict to JSON.
 pub(crate) fn verdict_json(verdict_json: &Verdict) -> Value {
     let (label, when) = match verdict_json {
@@ -135,6 +158,7 @@ fn access_json(access: &PrincipalAccess) -> Value {
         "principal": &*access.caller.name,
         "role": access.role,
         "own_account_decides": access.requires_caller_account_allow,
+        "resource_policy_decides": access.requires_resource_policy_allow,
         "no_access": access.outcome.name(),
         "witness": access.witness.as_ref().map(witness_json),
         "statements": access.grants.iter()
@@ -154,7 +178,12 @@ fn access_json(access: &PrincipalAccess) -> Value {
 
 /// Describes a verdict, and says so if it is only an upper bound.
 pub(super) fn describe_access(access: &PrincipalAccess) -> String {
+    let assumed = "if the resource's policy allows it";
     match (access.outcome, &access.verdict) {
+        (_, when @ Verdict::When(_)) if access.requires_resource_policy_allow => {
+            format!("{when}, {assumed}")
+        }
+        _ if access.requires_resource_policy_allow => assumed.to_owned(),
         (Outcome::Unknown, Verdict::When(formula)) => format!("unknown; at most when {formula}"),
         (Outcome::Unknown, _) => "unknown".to_owned(),
         (_, verdict) => verdict.to_string(),

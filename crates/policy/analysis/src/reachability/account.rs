@@ -1,6 +1,9 @@
 //! An account's principals with their compiled policies.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tidegate_base::{AccountId, Arn, ArnError};
 use tidegate_policy::{
@@ -21,6 +24,11 @@ pub type PolicyLevels = Vec<Vec<Arc<CompiledPolicy>>>;
 /// A placeholder for any session name. `*` is not valid in real session names, so no policy can
 /// name it.
 pub(crate) const ANY_SESSION: &str = "*";
+
+/// Placeholders for the unique IDs that account details omit. No policy can name them, because they
+/// are too short.
+const UNKNOWN_USER_ID: &str = "AIDAUNKNOWN";
+const UNKNOWN_ROLE_ID: &str = "AROAUNKNOWN";
 
 /// An account prepared for analysis.
 #[derive(Clone, Debug)]
@@ -180,6 +188,23 @@ impl Member {
         self.principal.arn.ends_with("/*")
     }
 
+    /// Returns `true` if the account details omit the member's unique ID.
+    pub(crate) fn has_unknown_id(&self) -> bool {
+        [UNKNOWN_USER_ID, UNKNOWN_ROLE_ID].contains(&&*self.principal.entity_id)
+    }
+
+    /// Returns the names of this role's sessions that `documents` name, by ARN or by unique ID.
+    pub(crate) fn named_sessions<'a>(
+        &self,
+        documents: impl IntoIterator<Item = &'a PolicyDocument>,
+    ) -> BTreeSet<&'a str> {
+        let session = |name: &'a str| {
+            let own = [&self.principal.arn, &self.principal.user_id];
+            own.into_iter().find_map(|own| name.strip_prefix(own.strip_suffix(ANY_SESSION)?))
+        };
+        documents.into_iter().flat_map(PolicyDocument::aws_principals).filter_map(session).collect()
+    }
+
     /// Returns a copy of a role member with a specific session name.
     pub(crate) fn with_session_name(&self, session: &str) -> Self {
         let renamed = |text: &str| text.strip_suffix(ANY_SESSION).map(|t| format!("{t}{session}"));
@@ -255,7 +280,8 @@ impl AccountCompiler<'_> {
             })?;
             identity.extend(found.iter().cloned());
         }
-        let principal = Principal::user(self.id, &path, &name, &user.user_id);
+        let id = if user.user_id.is_empty() { UNKNOWN_USER_ID } else { &user.user_id };
+        let principal = Principal::user(self.id, &path, &name, id);
         Ok(Member {
             arn: user.arn.as_str().into(),
             principal: with_tags(principal, &user.tags),
@@ -277,7 +303,8 @@ impl AccountCompiler<'_> {
             &role.arn,
             source,
         )?;
-        let principal = Principal::role_session(self.id, &path, &name, &role.role_id, ANY_SESSION);
+        let id = if role.role_id.is_empty() { UNKNOWN_ROLE_ID } else { &role.role_id };
+        let principal = Principal::role_session(self.id, &path, &name, id, ANY_SESSION);
         let member = Member {
             arn: role.arn.as_str().into(),
             principal: with_tags(principal, &role.tags),

@@ -68,7 +68,7 @@ pub struct Caller {
 
 impl Caller {
     /// Creates the caller for an account member. Its session, and for a role the session name, stay
-    /// symbolic.
+    /// symbolic. So do its unique ID and tags, if the account details omit them.
     pub(crate) fn from_member(member: &Member) -> Self {
         let kind = match member.principal.kind {
             PrincipalKind::Root => CallerKind::Root,
@@ -76,7 +76,11 @@ impl Caller {
             PrincipalKind::AssumedRole => CallerKind::RoleSession,
             _ => CallerKind::User,
         };
-        let open = if kind == CallerKind::Role { Unknowns::SessionName } else { Unknowns::Session };
+        let open = match kind {
+            _ if member.has_unknown_id() => Unknowns::Entity,
+            CallerKind::Role => Unknowns::SessionName,
+            _ => Unknowns::Session,
+        };
         Self { kind, name: Arc::clone(&member.arn), principal: member.principal.clone(), open }
     }
 
@@ -91,13 +95,19 @@ impl Caller {
     /// Returns `true` if a policy names this caller only by its unique ID. In a policy that was
     /// read from a cluster, such a principal has been deleted.
     pub fn is_unique_id(&self) -> bool {
-        self.name == self.principal.entity_id
+        self.name == self.principal.entity_id || self.is_session_id()
+    }
+
+    /// Returns `true` if this caller is named by the ID of a role session, `AROA…:name`.
+    fn is_session_id(&self) -> bool {
+        self.principal.kind == PrincipalKind::AssumedRole && self.name == self.principal.user_id
     }
 
     /// Returns `true` if this caller stands for the members of `class`.
     pub(crate) fn represents(&self, class: &CallerClass) -> bool {
         let (own, other) = (&self.principal, &class.caller.principal);
         match self.kind {
+            _ if self.is_session_id() => own.user_id == other.user_id,
             _ if self.is_unique_id() => own.entity_id == other.entity_id,
             CallerKind::AnyAccount => class.caller.open == Unknowns::Account,
             CallerKind::Account if own.canonical_user_id.is_some() => {

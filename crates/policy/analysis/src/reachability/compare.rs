@@ -33,128 +33,20 @@ use tidegate_policy::{
 
 mod accounts;
 mod changes;
+mod contexts;
 mod proof;
+mod result;
 mod scope;
 mod targets;
 
 pub use accounts::compare_accounts;
+pub(crate) use contexts::resource_policy;
+pub use contexts::{compare_policies, compare_with_resource_policy};
 pub(crate) use proof::{allow_statements, relevant_classes};
+pub use result::{AccessChange, Comparison, Difference, SearchLimit};
 pub(crate) use scope::callers_in_condition;
-pub use scope::{CompareScope, isolate_policy, isolate_versions};
+pub use scope::{CompareScope, Coverage, isolate_policy};
 pub(crate) use targets::{ActionCell, ResourceCell, TypedResource, action_cells, resource_cells};
-
-/// The direction of a change in access.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum AccessChange {
-    /// Previously denied requests are now allowed.
-    Widened,
-    /// Previously allowed requests are now denied.
-    Narrowed,
-}
-
-/// A class of requests that the two versions decide differently.
-#[derive(Clone, Debug)]
-pub struct Difference {
-    pub change: AccessChange,
-    /// The affected callers, by [`Caller::name`].
-    pub callers: Vec<Arc<str>>,
-    /// When the old version allows these requests.
-    pub before: Verdict,
-    /// When the new version allows them.
-    pub after: Verdict,
-    /// The affected catalog actions, or one example if none are in the catalog.
-    pub actions: Vec<String>,
-    /// One example of each class of affected resources.
-    pub resources: Vec<String>,
-    /// A concrete request that was confirmed to be decided differently.
-    pub witness: Witness,
-}
-
-/// A reason why an analysis may be incomplete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum SearchLimit {
-    /// A policy variable depends on the request.
-    OpenVariables,
-    /// Action or resource patterns produce too many cells.
-    Cells,
-    /// Conditions have too many value combinations.
-    Values,
-    /// A search for a request context was aborted.
-    Choices,
-    /// There are too many action and resource pairs, or the comparison was canceled.
-    Pairs,
-    /// Only representative callers were checked.
-    Callers,
-    /// A proof ran out of steps or time.
-    Budget,
-    /// A proof could not rule out a request, and none was found.
-    Unconfirmed,
-    /// A principal's tags or ID changed, and a policy depends on them.
-    Attributes,
-}
-
-impl SearchLimit {
-    /// Returns a human-readable description.
-    pub fn description(self) -> &'static str {
-        match self {
-            Self::OpenVariables => "policy variables depend on the request",
-            Self::Cells => "action or resource patterns are too complex",
-            Self::Values => "conditions have too many value combinations",
-            Self::Choices => "a search for a request context was aborted",
-            Self::Pairs => "there are too many action and resource pairs",
-            Self::Callers => "only representative callers were checked",
-            Self::Budget => "the policies are too complex for the analysis budget",
-            Self::Unconfirmed => "a request could be neither ruled out nor constructed",
-            Self::Attributes => "a principal's tags or ID changed, and a policy refers to them",
-        }
-    }
-}
-
-/// The result of comparing two versions.
-#[derive(Clone, Debug, Default)]
-pub struct Comparison {
-    /// The differences, widened ones first and then by caller.
-    pub differences: Vec<Difference>,
-    /// Reasons why `differences` may lack further examples of a change that it contains.
-    pub limits: BTreeSet<SearchLimit>,
-    /// The changes that are not proved to be absent, other than by a difference, and why.
-    unproved: BTreeMap<AccessChange, SearchLimit>,
-}
-
-impl Comparison {
-    /// Creates a comparison that decides nothing.
-    pub fn unknown(reason: SearchLimit) -> Self {
-        Self { unproved: CHANGES.map(|change| (change, reason)).into(), ..Self::default() }
-    }
-
-    /// Adds the result for another set of requests.
-    pub fn merge(&mut self, other: Self) {
-        self.differences.extend(other.differences);
-        self.limits.extend(other.limits.into_iter().chain(other.unproved.values().copied()));
-        self.unproved.extend(other.unproved);
-    }
-
-    /// Returns the result for the claim that no request has this change.
-    pub fn outcome(&self, change: AccessChange) -> Outcome {
-        if self.has_change(change) {
-            Outcome::Refuted
-        } else if self.unproved.contains_key(&change) {
-            Outcome::Unknown
-        } else {
-            Outcome::Proved
-        }
-    }
-
-    /// Returns the reason if the result for `change` is unknown.
-    pub fn unknown_reason(&self, change: AccessChange) -> Option<SearchLimit> {
-        self.unproved.get(&change).copied().filter(|_| !self.has_change(change))
-    }
-
-    /// Returns `true` if any difference is in the given direction.
-    pub fn has_change(&self, change: AccessChange) -> bool {
-        self.differences.iter().any(|difference| difference.change == change)
-    }
-}
 
 const CHANGES: [AccessChange; 2] = [AccessChange::Widened, AccessChange::Narrowed];
 
@@ -174,6 +66,33 @@ pub fn compare_while(
     new: &PolicySet,
     scope: &CompareScope,
     should_continue: &dyn Fn() -> bool,
+) -> Comparison {
+    Effort::listing(should_continue).compare([old, new], scope)
+}
+
+/// The work that comparisons do.
+#[derive(Clone, Copy)]
+struct Effort<'a> {
+    should_continue: &'a dyn Fn() -> bool,
+    /// If not set, each change has only one example. The outcomes are the same or unknown.
+    lists_differences: bool,
+}
+
+impl<'a> Effort<'a> {
+    fn listing(should_continue: &'a dyn Fn() -> bool) -> Self {
+        Self { should_continue, lists_differences: true }
+    }
+
+    fn compare(self, [old, new]: [&PolicySet; 2], scope: &CompareScope) -> Comparison {
+        compare_sets(old, new, scope, self)
+    }
+}
+
+fn compare_sets(
+    old: &PolicySet,
+    new: &PolicySet,
+    scope: &CompareScope,
+    Effort { should_continue, lists_differences }: Effort<'_>,
 ) -> Comparison {
     let mut documents = DocumentCache::default();
     documents.load(old);
@@ -202,7 +121,9 @@ pub fn compare_while(
         aborted_searches,
         should_continue,
     };
-    comparer.run(&mut comparison);
+    if lists_differences {
+        comparer.run(&mut comparison);
+    }
     let budget = Budget::new(should_continue);
     for (change, proof) in CHANGES.into_iter().zip(proofs) {
         match proof {
@@ -273,7 +194,7 @@ type DifferenceGroups = BTreeMap<(AccessChange, String, String), (bool, Differen
 
 impl Comparer<'_> {
     fn run(&self, comparison: &mut Comparison) {
-        if self.scope.is_any_caller {
+        if self.scope.coverage.is_open() {
             comparison.limits.insert(SearchLimit::Callers);
         }
         let compiled_statements = || self.statements.iter().filter_map(compiled);
@@ -293,20 +214,8 @@ impl Comparer<'_> {
             }
             let mut groups = DifferenceGroups::new();
             self.compare_caller(caller, &actions, &types, comparison, &mut groups);
-            for ((change, before, after), (_, difference)) in groups {
-                let same = |other: &&mut Difference| {
-                    (other.change, &other.actions, &other.resources)
-                        == (change, &difference.actions, &difference.resources)
-                        && (other.before.to_string(), other.after.to_string())
-                            == (before.clone(), after.clone())
-                };
-                match comparison.differences.iter_mut().find(same) {
-                    Some(other) => {
-                        other.callers.extend(difference.callers);
-                        other.callers.dedup();
-                    }
-                    None => comparison.differences.push(difference),
-                }
+            for (_, difference) in groups.into_values() {
+                comparison.add(difference);
             }
         }
     }
@@ -476,6 +385,7 @@ impl Comparer<'_> {
                 actions: Vec::new(),
                 resources: Vec::new(),
                 witness,
+                assumption: None,
             };
             let (is_applicable, difference) =
                 groups.entry(key).or_insert_with(|| (false, new.clone()));

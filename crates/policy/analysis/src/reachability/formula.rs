@@ -1,6 +1,7 @@
 //! Boolean formulas over statement elements, which can be displayed and evaluated against requests.
 
 use core::fmt;
+use std::collections::BTreeSet;
 
 use tidegate_policy::{
     Request, StatementRef,
@@ -44,7 +45,7 @@ pub(crate) enum Predicate {
     /// The action matches.
     Action(Box<str>),
     /// The resource matches. `variables` is set if `${...}` is substituted.
-    Resource { pattern: Box<str>, variables: bool },
+    Resource { pattern: Box<str>, variables: bool, rules: Rules },
     /// Every variable in a pattern has a value.
     Resolves { pattern: Box<str>, variables: bool },
     /// A condition is true.
@@ -75,15 +76,15 @@ impl Literal {
     /// Evaluates the literal against a request.
     pub fn evaluate(&self, request: &Request<'_>) -> bool {
         let statement = self.statement.policy.statements().get(self.statement.index);
-        let pattern = || statement?.resources.as_ref()?.patterns.get(self.index);
+        let pattern = |rules| statement?.patterns(rules).get(self.index);
         match &self.predicate {
             Predicate::Action(pattern) => {
                 wildcard_matches(&pattern.to_ascii_lowercase(), request.action.lower())
             }
-            Predicate::Resource { .. } => {
-                pattern().is_some_and(|p| p.like(request.resource, request, Rules::Aws))
-            }
-            Predicate::Resolves { .. } => pattern().is_some_and(|p| p.resolves(request)),
+            Predicate::Resource { rules, .. } => statement
+                .zip(pattern(*rules))
+                .is_some_and(|(statement, pattern)| statement.is_listed(pattern, *rules, request)),
+            Predicate::Resolves { .. } => pattern(Rules::Aws).is_some_and(|p| p.resolves(request)),
             Predicate::Condition { .. } => statement
                 .and_then(|s| s.conditions.get(self.index))
                 .is_some_and(|condition| condition.evaluate(request) >= self.min_truth),
@@ -247,14 +248,14 @@ impl fmt::Display for Formula {
             Self::All(parts) => (parts, " and "),
             Self::Any(parts) => (parts, " or "),
         };
-        for (n, part) in parts.iter().enumerate() {
-            f.write_str(if n == 0 { "" } else { separator })?;
-            match part {
-                Self::All(_) | Self::Any(_) => write!(f, "({part})")?,
-                one => one.fmt(f)?,
-            }
-        }
-        Ok(())
+        let texts = parts.iter().map(|part| match part {
+            Self::All(_) | Self::Any(_) => format!("({part})"),
+            one => one.to_string(),
+        });
+        // A deny can test the same pattern under two sets of rules.
+        let mut seen = BTreeSet::new();
+        let texts: Vec<String> = texts.filter(|text| seen.insert(text.clone())).collect();
+        f.write_str(&texts.join(separator))
     }
 }
 

@@ -26,7 +26,9 @@ pub enum Unknowns {
     Session,
     /// The role session name, and therefore `aws:userid`.
     SessionName,
-    /// Principal tags and the account's organization.
+    /// The principal's tags and unique ID.
+    Entity,
+    /// The account's organization.
     Attributes,
     /// Which principal in the account it is.
     Identity,
@@ -37,7 +39,7 @@ pub enum Unknowns {
 impl Unknowns {
     /// Returns `true` if principal tags are symbolic. Session tags can override those of a role.
     pub(crate) fn includes_tags(self, kind: PrincipalKind) -> bool {
-        self >= if kind == PrincipalKind::AssumedRole { Self::Session } else { Self::Attributes }
+        self >= if kind == PrincipalKind::AssumedRole { Self::Session } else { Self::Entity }
     }
 }
 
@@ -68,7 +70,7 @@ impl PartialRequest<'_> {
             | Key::Context(_) => false,
             _ if kind.is_accountless() => true,
             Key::UserId if kind == PrincipalKind::AssumedRole => self.open < Unknowns::SessionName,
-            Key::UserId if kind == PrincipalKind::User => self.open < Unknowns::Attributes,
+            Key::UserId if kind == PrincipalKind::User => self.open < Unknowns::Entity,
             Key::PrincipalTag(_) => !self.open.includes_tags(kind),
             Key::PrincipalOrgId | Key::PrincipalOrgPaths => self.open < Unknowns::Attributes,
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {

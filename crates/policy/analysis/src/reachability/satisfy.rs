@@ -4,6 +4,8 @@
 //! assigns one key at a time, always picking a key that the formula still depends on, and stops
 //! descending once the formula's value is determined.
 
+use tidegate_policy::internals::Rules;
+
 use super::{
     dimension::{self, CandidatePool, Dimension, DimensionValue},
     formula::{Formula, Literal, Predicate},
@@ -132,12 +134,14 @@ fn dimensions(literal: &Literal, search: Search<'_>) -> Vec<Dimension> {
     let Search { base, open, .. } = search;
     let statement = literal.statement.policy.statements().get(literal.statement.index);
     let Some(statement) = statement else { return Vec::new() };
+    let in_pattern = |rules| {
+        let pattern = statement.patterns(rules).get(literal.index);
+        pattern.map(|p| dimension::template_dimensions(p, base, open)).unwrap_or_default()
+    };
     match &literal.predicate {
         Predicate::Action(_) => Vec::new(),
-        Predicate::Resource { .. } | Predicate::Resolves { .. } => {
-            let pattern = statement.resources.as_ref().and_then(|r| r.patterns.get(literal.index));
-            pattern.map(|p| dimension::template_dimensions(p, base, open)).unwrap_or_default()
-        }
+        Predicate::Resource { rules, .. } => in_pattern(*rules),
+        Predicate::Resolves { .. } => in_pattern(Rules::Aws),
         Predicate::Condition { .. } => {
             let Some(condition) = statement.conditions.get(literal.index) else {
                 return Vec::new();

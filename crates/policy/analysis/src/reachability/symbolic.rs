@@ -8,7 +8,7 @@ use super::{
     compare::literal_glob,
     documents::DocumentCache,
     formula::{Formula, Literal, Predicate},
-    glob::Glob,
+    glob::{Glob, Step},
     known::{PartialRequest, PatternMatch, Unknowns},
     witness::Witness,
 };
@@ -16,7 +16,9 @@ use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal, Request,
     ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
-    internals::{CompiledStatement, Logic, PrincipalMatch, Requirement, Truth, requirements},
+    internals::{
+        CompiledStatement, Logic, PrincipalMatch, Requirement, Rules, Truth, requirements,
+    },
 };
 
 /// All requests by one caller whose action and resource match the given patterns.
@@ -262,7 +264,8 @@ impl SymbolicEvaluator<'_> {
         if actions == Formula::False {
             return Formula::False;
         }
-        let resources = self.covers_resource(&context, statement, source);
+        let covers = |rules: &Rules| self.covers_resource(&context, statement, source, *rules);
+        let resources = Formula::any(statement.rules().iter().map(covers));
         let conditions = self.conditions(&context, statement, source);
         Formula::all([actions, resources, conditions])
     }
@@ -298,6 +301,7 @@ impl SymbolicEvaluator<'_> {
         context: &StatementContext<'_>,
         statement: &CompiledStatement,
         source: &Statement,
+        rules: Rules,
     ) -> Formula {
         let Some(element) = &statement.resources else { return Formula::True };
         let texts = match &source.resources {
@@ -306,16 +310,28 @@ impl SymbolicEvaluator<'_> {
         };
         let mut resolved = Vec::new();
         let mut listed = Vec::new();
-        for (index, (template, text)) in element.patterns.iter().zip(texts).enumerate() {
+        let is_wide = |step: &Step| matches!(step, Step::Char(c) if c.len_utf16() > 1);
+        for (index, (template, text)) in statement.patterns(rules).iter().zip(texts).enumerate() {
             let variables = context.has_variables && text.contains("${");
             let pattern = text.clone();
             let is = |predicate| Formula::Is(context.literal(index, predicate));
+            // Where the rules agree, both must yield the same literal.
+            let rules_differ = text.contains('?') || element.patterns.get(index) != Some(template);
+            let matches = || {
+                let rules = if rules_differ { rules } else { Rules::Aws };
+                is(Predicate::Resource { pattern: pattern.clone(), variables, rules })
+            };
+            // A glob's `?` is one character, but AWS's is one UTF-16 code unit.
+            let is_inexact = rules == Rules::Aws
+                && text.contains('?')
+                && self.resource.steps().iter().any(is_wide);
             listed.push(match self.known.resolve_pattern(template) {
+                _ if is_inexact => matches(),
                 PatternMatch::Exact(glob) if glob.covers(self.resource) => Formula::True,
                 PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob)
                     if glob.intersects(self.resource) =>
                 {
-                    is(Predicate::Resource { pattern: pattern.clone(), variables })
+                    matches()
                 }
                 _ => Formula::False,
             });

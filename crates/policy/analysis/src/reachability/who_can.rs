@@ -1,19 +1,20 @@
 //! Finds the principals that can perform an action on a resource, among the account's principals
 //! and those named in the resource-based policy.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::{
     account::{Account, Member},
     caller::{self, Caller, CallerKind},
-    compare::{SearchLimit, literal_glob},
+    compare::{SearchLimit, literal_glob, resource_policy},
     documents::DocumentCache,
     glob::Glob,
     prove::{Budget, CallerClass, Outcome, Proof, Query, all_classes, allows_witness},
     symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with},
     witness::Witness,
 };
-use tidegate_base::{AccountId, Arn};
+use serde_json::json;
+use tidegate_base::AccountId;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType,
 };
@@ -34,12 +35,34 @@ pub struct Target<'a> {
     /// Whether access always requires an allow in the resource-based policy, as it does for KMS
     /// keys.
     pub policy_must_allow: bool,
+    /// Whether `policy` is `None` because it was not given. Where access requires an allow in that
+    /// policy, it is then assumed to allow.
+    pub is_policy_unknown: bool,
 }
 
 impl<'a> Target<'a> {
     /// Creates a target with no resource-based policy and the default owner.
     pub fn new(action: &'a str, resource: &'a str) -> Self {
-        Self { action, resource, policy: None, owner: None, policy_must_allow: false }
+        Self {
+            action,
+            resource,
+            policy: None,
+            owner: None,
+            policy_must_allow: false,
+            is_policy_unknown: false,
+        }
+    }
+
+    /// Returns the account that owns the resource, if it is given or in the ARN.
+    pub fn known_owner(&self) -> Option<AccountId> {
+        self.owner.or_else(|| self.resource.split(':').nth(4)?.parse().ok())
+    }
+
+    /// Returns `true` if only trust policies can allow the requests.
+    pub fn is_only_roles(&self) -> bool {
+        let action = self.action.to_ascii_lowercase();
+        action.starts_with("sts:assumerole")
+            || action.starts_with("sts:") && self.resource.contains(":role/")
     }
 }
 
@@ -60,6 +83,9 @@ pub struct PrincipalAccess {
     /// Whether access also requires an allow in the caller's own account. That account's policies
     /// are unknown and assumed to allow.
     pub requires_caller_account_allow: bool,
+    /// Whether access also requires an allow in the resource's policy, which is unknown and assumed
+    /// to allow.
+    pub requires_resource_policy_allow: bool,
 }
 
 impl PrincipalAccess {
@@ -92,8 +118,7 @@ pub fn who_can_while(
     target: &Target<'_>,
     should_continue: &dyn Fn() -> bool,
 ) -> Vec<PrincipalAccess> {
-    let in_arn = || Arn::parse(target.resource).ok()?.account_id();
-    let owner = target.owner.or_else(in_arn).unwrap_or(account.id);
+    let owner = target.known_owner().unwrap_or(account.id);
     let action = target.action.to_ascii_lowercase();
     let resource = Glob::new(target.resource);
     let uses_trust = target.policy.is_none()
@@ -101,8 +126,7 @@ pub fn who_can_while(
         && Glob::new(&action).intersects(&Glob::new("sts:*"));
     let is_target = |role: &str| uses_trust && resource.covers(&literal_glob(role));
     let roles: Vec<_> = account.trust.iter().filter(|(role, _)| is_target(role)).collect();
-    let is_only_roles = action.starts_with("sts:assumerole")
-        || action.starts_with("sts:") && target.resource.contains(":role/");
+    let is_only_roles = target.is_only_roles();
     let lacks_trust = |member: &Member| {
         member.is_any_session()
             && is_target(&member.arn)
@@ -111,7 +135,8 @@ pub fn who_can_while(
     let (mut documents, mut all) = (DocumentCache::default(), Vec::new());
     if roles.is_empty() || !is_only_roles || account.members.iter().any(lacks_trust) {
         let patterns = (Glob::new(&action), Glob::new(target.resource));
-        let (policy, documents) = (target.policy, &mut documents);
+        let assumed = assumed_policy(account, target, owner);
+        let (policy, documents) = (target.policy.or(assumed.as_ref()), &mut documents);
         all = AccessEvaluator {
             account,
             target,
@@ -122,6 +147,13 @@ pub fn who_can_while(
             should_continue,
         }
         .run();
+        if assumed.is_some() {
+            all.retain(|row| row.caller.kind != CallerKind::Anonymous);
+            for row in &mut all {
+                row.grants.retain(|grant| grant.policy_type == PolicyType::Identity);
+                row.requires_resource_policy_allow = row.outcome != Outcome::Proved;
+            }
+        }
     }
     for (role, trust) in roles {
         let target = &Target { resource: role, ..*target };
@@ -137,11 +169,36 @@ pub fn who_can_while(
         let rows = evaluator.run().into_iter();
         all.extend(rows.map(|row| PrincipalAccess { role: Some(role.clone()), ..row }));
     }
+    // A wildcard also matches the roles of other accounts, so "nobody" must be true of those too.
+    if target.is_policy_unknown
+        && target.known_owner().is_none()
+        && is_only_roles
+        && all.iter().all(|row| row.outcome == Outcome::Proved)
+        && let owner @ Some(_) = caller::unmentioned_account([], &[account.id])
+    {
+        return who_can_while(account, &Target { owner, ..*target }, should_continue);
+    }
     all
 }
 
-/// Session names, keyed by role ARN.
-type Sessions = BTreeMap<String, Vec<String>>;
+/// Returns the most that the target's policy can grant, if it is unknown and must allow. For
+/// another account's resource, only the analyzed account's principals are of interest.
+fn assumed_policy(
+    account: &Account,
+    target: &Target<'_>,
+    owner: AccountId,
+) -> Option<Arc<CompiledPolicy>> {
+    let is_foreign = owner != account.id;
+    let must_allow = is_foreign || target.policy_must_allow || target.is_only_roles();
+    if !(target.is_policy_unknown && must_allow) {
+        return None;
+    }
+    let principal = if is_foreign { account.id.as_str() } else { "*" };
+    let principal = json!({ "AWS": principal });
+    resource_policy(&json!({
+        "Effect": "Allow", "Principal": principal, "Action": "*", "Resource": "*",
+    }))
+}
 
 struct AccessEvaluator<'a> {
     account: &'a Account,
@@ -156,12 +213,13 @@ struct AccessEvaluator<'a> {
 impl AccessEvaluator<'_> {
     fn run(&mut self) -> Vec<PrincipalAccess> {
         let account = self.account;
-        let (sessions, others) = self.named_principals();
+        let document = self.policy.and_then(|policy| policy.document());
+        let others = self.named_outsiders(document.as_ref());
         // Outside access is evaluated first, because it matters most if the analysis is stopped.
         let others = self.evaluate_others(others);
         let mut all = Vec::with_capacity(account.members.len());
         for member in &account.members {
-            let named = sessions.get(&*member.arn).into_iter().flatten();
+            let named = member.named_sessions(&document).into_iter();
             let named: Vec<_> = named.map(|session| member.with_session_name(session)).collect();
             all.extend(core::iter::once(member).chain(&named).map(|m| self.evaluate_member(m)));
         }
@@ -179,6 +237,7 @@ impl AccessEvaluator<'_> {
                 witness: None,
                 grants: Vec::new(),
                 requires_caller_account_allow: false,
+                requires_resource_policy_allow: false,
             };
         }
         let mut set = self.account.policy_set(member, self.policy);
@@ -200,38 +259,31 @@ impl AccessEvaluator<'_> {
         access
     }
 
-    /// Returns the principals named in the resource-based policy: sessions of the account's roles,
-    /// and principals that are not among the account's own.
-    fn named_principals(&self) -> (Sessions, Vec<Caller>) {
-        let (mut sessions, mut others) = (Sessions::new(), Vec::<Caller>::new());
-        let document = self.policy.and_then(|policy| policy.document());
+    /// Returns the principals named in the resource-based policy that are not members or their
+    /// sessions.
+    fn named_outsiders(&self, document: Option<&PolicyDocument>) -> Vec<Caller> {
+        let mut others = Vec::<Caller>::new();
         let Some(external_account) =
             caller::unmentioned_account(self.policy, &[self.account.id, self.owner])
         else {
-            return (sessions, others);
+            return others;
         };
         let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
-        let mut pairs = caller::principal_entries(&document);
-        if document.as_ref().is_some_and(caller::has_not_principal) {
+        let mut pairs = caller::principal_entries(document);
+        if document.is_some_and(caller::has_not_principal) {
             pairs.insert(&wildcard);
         }
-        let is_member = |caller: &Caller| self.account.members.iter().any(|m| m.arn == caller.name);
         for caller in
             pairs.into_iter().flat_map(|pair| Caller::from_principal_entry(pair, external_account))
         {
-            let own = caller.principal.account == Some(self.account.id);
-            let known = self.account.member(&caller.name);
-            if let (CallerKind::RoleSession, Some(member)) = (caller.kind, known) {
-                let name = caller.name.rsplit('/').next().unwrap_or_default().to_owned();
-                sessions.entry(member.principal.entity_arn.to_string()).or_default().push(name);
-            } else if !(own && caller.kind == CallerKind::Account || is_member(&caller)) {
-                let is_duplicate = |other: &Caller| other.principal == caller.principal;
-                if !others.iter().any(is_duplicate) {
-                    others.push(caller);
-                }
+            let is_own_account = caller.kind == CallerKind::Account
+                && caller.principal.account == Some(self.account.id);
+            let is_duplicate = others.iter().any(|other| other.principal == caller.principal);
+            if !is_own_account && !is_duplicate && self.account.member(&caller.name).is_none() {
+                others.push(caller);
             }
         }
-        (sessions, others)
+        others
     }
 
     /// Returns the access of the `named` callers, and of any other principals outside the account
@@ -245,7 +297,7 @@ impl AccessEvaluator<'_> {
         documents.load(&set);
         let mut all: Vec<PrincipalAccess> =
             named.into_iter().map(|caller| self.evaluate_other(&set, caller)).collect();
-        let Some(mut classes) = all_classes(&documents.all(), &[self.account.id, self.owner])
+        let Some(mut classes) = all_classes(&documents.all(), &[self.account.id, self.owner], &[])
         else {
             let anyone = Caller::any_in_account(CallerKind::AnyAccount, "*", self.owner);
             all.push(self.evaluate_other(&set, anyone));
@@ -361,6 +413,7 @@ impl AccessEvaluator<'_> {
             witness: None,
             grants,
             requires_caller_account_allow,
+            requires_resource_policy_allow: false,
         }
     }
 }

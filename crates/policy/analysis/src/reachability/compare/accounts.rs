@@ -2,81 +2,144 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{CompareScope, Comparison, Difference, SearchLimit, compare, isolate_policy};
+use super::{CompareScope, Comparison, Effort, SearchLimit, isolate_policy};
 use crate::reachability::{
     account::{Account, Member},
     documents::policies,
 };
-use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySet, internals::PrincipalMatch};
+use tidegate_policy::{
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PrincipalKind, internals::PrincipalMatch,
+};
 
-/// Compares what each member can do in its own account and who can assume each role.
+const LIMITED_SESSION: &str = "in a session whose policy omits it";
+
+/// Compares what each member can do and who can assume each role.
 ///
-/// A member that is missing from one version has no policies in it. `only` restricts the comparison
-/// to the ARN of one member or role session.
+/// A member that is missing from one version can do nothing in it. `only` restricts the comparison
+/// to the ARN of one member or role session and, for a role, to the effects of its trust policy.
 pub fn compare_accounts(old: &Account, new: &Account, only: Option<&str>) -> Comparison {
-    let mut total = Comparison::default();
+    compare_with_effort([old, new], only, Effort::listing(&|| true))
+}
+
+fn compare_with_effort(
+    accounts: [&Account; 2],
+    only: Option<&str>,
+    effort: Effort<'_>,
+) -> Comparison {
+    let [old, new] = accounts;
+    let all = || new.members.iter().chain(&old.members);
     let mut seen = BTreeSet::new();
-    let mut arns: Vec<&str> = new.members.iter().chain(&old.members).map(|m| &*m.arn).collect();
-    arns.retain(|arn| seen.insert(*arn));
-    let versions =
-        |arn: &str| Versions { accounts: [old, new], members: [old.member(arn), new.member(arn)] };
-    let mut members: Vec<Versions<'_>> = arns.into_iter().map(versions).collect();
+    let arns = all().map(|member| &*member.arn).chain(only).filter(|arn| seen.insert(*arn));
+    let members: Vec<Versions<'_>> = arns.map(|arn| Versions::new(accounts, arn)).collect();
+    let is_selected = |arn: &str| only.is_none_or(|only| only == arn);
     // Users and roles are also resources, which any policy can select by their tags.
     let resource_keys: Vec<String> =
         members.iter().flat_map(|member| member.changed_tags("ResourceTag")).collect();
-    if let Some(arn) = only {
-        members = vec![versions(arn)];
-    }
-    for member in &members {
-        total.merge(member.compare_own_policies());
+    let roles: BTreeSet<&String> = old.trust.keys().chain(new.trust.keys()).collect();
+    let roles: Vec<Trust<'_>> = roles.into_iter().map(|role| Trust::new(accounts, role)).collect();
+    let mut documents = roles.iter().flat_map(|role| &role.documents);
+    let trusts_id = documents.any(|d| d.aws_principals().any(|name| name.starts_with('A')));
+    let lacks_trust =
+        new.members.iter().any(|m| m.is_any_session() && !new.trust.contains_key(&*m.arn));
+    let mut total = Comparison::default();
+    for member in members.iter().filter(|member| is_selected(member.arn)) {
+        let may_be_trusted =
+            lacks_trust || trusts_id && member.latest().is_some_and(Member::has_unknown_id);
+        total.merge(member.compare_own_policies(may_be_trusted, effort));
         if member.depends_on_changed_attributes(&resource_keys) {
             total.merge(Comparison::unknown(SearchLimit::Attributes));
         }
     }
-    let roles: BTreeSet<&String> = old.trust.keys().chain(new.trust.keys()).collect();
-    for role in roles.iter().filter(|role| only.is_none_or(|only| only == role.as_str())) {
-        total.merge(compare_trust(old, new, role));
-    }
-    // A trust policy that names a member needs no allow in the member's policies, so their denies
-    // and its boundary matter even where they allow nothing.
-    for member in members.iter().filter(|member| only.is_some() || member.has_changed_policies()) {
-        for role in roles.iter().filter(|role| only.is_some() || member.is_named_by(role)) {
-            let mut found = member.compare_access_to(role);
-            let is_same = |a: &Difference, b: &Difference| {
-                (a.change, &a.callers, &a.resources) == (b.change, &b.callers, &b.resources)
-            };
-            found.differences.retain(|a| !total.differences.iter().any(|b| is_same(a, b)));
-            total.merge(found);
+    let names = all().flat_map(|m| [&m.arn, &m.principal.arn, &m.principal.entity_id]);
+    let names = Arc::new(names.filter(|name| !name.is_empty()).cloned().collect());
+    for role in &roles {
+        let is_listed = role.is_changed && is_selected(role.arn);
+        if is_listed {
+            total.merge(role.compare(&names, effort));
+        }
+        for member in &members {
+            let is_changed = member.is_changed || role.is_changed;
+            if is_listed || is_changed && is_selected(member.arn) {
+                // A changed trust policy has been compared on its own only if it is listed.
+                let needs_name = is_listed || !role.is_changed;
+                total.merge_overlapping(member.compare_access_to(role, needs_name, effort));
+            }
         }
     }
     total.differences.sort_by_key(|difference| difference.change);
     total
 }
 
-fn compare_trust(old: &Account, new: &Account, role: &str) -> Comparison {
-    let set = |account: &Account| match account.trust.get(role) {
-        Some(policy) => isolate_policy(policy, PolicyKind::Trust),
-        None => PolicySet::default(),
-    };
-    let same = |a: &Arc<CompiledPolicy>, b: &Arc<CompiledPolicy>| a.text() == b.text();
-    if old.trust.get(role).zip(new.trust.get(role)).is_some_and(|(a, b)| same(a, b)) {
-        return Comparison::default();
+/// A role's trust policy in the old and in the new account.
+struct Trust<'a> {
+    arn: &'a str,
+    owner: &'a Account,
+    policies: [Option<&'a Arc<CompiledPolicy>>; 2],
+    documents: Vec<PolicyDocument>,
+    is_changed: bool,
+}
+
+impl<'a> Trust<'a> {
+    fn new(accounts: [&'a Account; 2], arn: &'a str) -> Self {
+        let policies = accounts.map(|account| account.trust.get(arn));
+        let documents = policies.iter().flatten().filter_map(|policy| policy.document()).collect();
+        let ([before, after], [_, owner]) = (policies.map(|p| p.map(|p| p.text())), accounts);
+        Self { arn, owner, policies, documents, is_changed: before != after }
     }
-    let (before, after) = (set(old), set(new));
-    let mut scope = CompareScope::all_callers(&before, &after, Some(new.id));
-    scope.resource = Some(role.to_owned());
-    // Trust policies govern only STS actions.
-    scope.service = Some("sts");
-    compare(&before, &after, &scope)
+
+    /// Restricts `scope` to the requests that the trust policy governs.
+    fn restrict(&self, scope: CompareScope) -> CompareScope {
+        CompareScope {
+            owner: Some(self.owner.id),
+            policy_must_allow: true,
+            resource: Some(self.arn.to_owned()),
+            service: Some("sts"),
+            ..scope
+        }
+    }
+
+    /// Compares whom the versions trust. What they waive is compared only for principals other than
+    /// the `members`, whose own policies are known.
+    fn compare(&self, members: &Arc<BTreeSet<Arc<str>>>, effort: Effort<'_>) -> Comparison {
+        let isolate = |policy| isolate_policy(policy, PolicyKind::Trust);
+        let [before, after] = self.policies.map(|policy| policy.map(isolate).unwrap_or_default());
+        let scope = self.restrict(CompareScope::all_callers(&before, &after, Some(self.owner.id)));
+        // No other principal can have the unique ID of a member.
+        let ids = members.iter().filter(|name| !name.starts_with("arn:")).cloned().collect();
+        let mut total = effort.compare([&before, &after], &scope.clone().except(&Arc::new(ids)));
+        total.merge_overlapping(effort.compare_waivers([&before, &after], &scope.except(members)));
+        total
+    }
+
+    /// Returns `true` if either version names `member` other than by its account.
+    fn names(&self, member: &Member) -> bool {
+        // A `NotPrincipal` matches the most callers if they have a boundary.
+        self.policies.iter().flatten().flat_map(|policy| policy.statements()).any(|statement| {
+            statement.match_principal(&member.principal, true) > Some(PrincipalMatch::Account)
+        })
+    }
 }
 
 /// One member in the old and in the new account.
 struct Versions<'a> {
+    arn: &'a str,
     accounts: [&'a Account; 2],
     members: [Option<Member>; 2],
+    /// True if it is in only one version, or if its policies differ.
+    is_changed: bool,
 }
 
-impl Versions<'_> {
+impl<'a> Versions<'a> {
+    fn new(accounts: [&'a Account; 2], arn: &'a str) -> Self {
+        let members = accounts.map(|account| account.member(arn));
+        let versions = Self { arn, accounts, members, is_changed: true };
+        let [before, after] = versions.sets(None);
+        let is_changed = versions.members.iter().any(Option::is_none)
+            || before.boundary.is_some() != after.boundary.is_some()
+            || policies(&before).map(|p| p.text()).ne(policies(&after).map(|p| p.text()));
+        Self { is_changed, ..versions }
+    }
+
     fn latest(&self) -> Option<&Member> {
         self.members.iter().flatten().next_back()
     }
@@ -90,41 +153,49 @@ impl Versions<'_> {
         })
     }
 
-    fn compare_own_policies(&self) -> Comparison {
+    /// Compares what the member can do, other than through the account's trust policies.
+    /// `may_be_trusted` is set if it is unknown whether one of those names the member.
+    fn compare_own_policies(&self, may_be_trusted: bool, effort: Effort<'_>) -> Comparison {
         let Some(member) = self.latest() else { return Comparison::unknown(SearchLimit::Callers) };
-        let [before, after] = self.sets(None);
-        let [_, new] = self.accounts;
+        let (sets, [_, new]) = (self.sets(None), self.accounts);
         let services = new.services.clone();
-        compare(&before, &after, &CompareScope { services, ..CompareScope::for_member(member) })
+        let scope = CompareScope { services, ..CompareScope::for_member(member) };
+        let mut total = effort.compare(sets.each_ref(), &scope);
+        if self.is_changed && self.members.iter().all(Option::is_some) {
+            let found =
+                effort.compare_with_resource_policy(sets.each_ref(), &scope, may_be_trusted);
+            total.merge_overlapping(found);
+        }
+        total
     }
 
-    fn compare_access_to(&self, role: &str) -> Comparison {
-        let Some(member) = self.latest() else { return Comparison::default() };
-        let scope = CompareScope {
-            owner: member.principal.account,
-            policy_must_allow: true,
-            resource: Some(role.to_owned()),
-            service: Some("sts"),
-            ..CompareScope::for_member(member)
-        };
-        let [before, after] = self.sets(Some(role));
-        compare(&before, &after, &scope)
-    }
-
-    fn has_changed_policies(&self) -> bool {
-        let [before, after] = self.sets(None);
-        self.members.iter().any(Option::is_none)
-            || before.boundary.is_some() != after.boundary.is_some()
-            || policies(&before).map(|p| p.text()).ne(policies(&after).map(|p| p.text()))
-    }
-
-    /// Returns `true` if the trust policy of `role` names the member other than by its account.
-    fn is_named_by(&self, role: &str) -> bool {
-        let Some(member) = self.latest() else { return false };
-        let trust = self.accounts.iter().filter_map(|account| account.trust.get(role));
-        trust.flat_map(|policy| policy.statements()).any(|statement| {
-            statement.match_principal(&member.principal, false) > Some(PrincipalMatch::Account)
-        })
+    /// Compares whether the member, with its own policies, can assume `role`. If `needs_name` is
+    /// set, skips a member that the role trusts at most through its account: both policies must
+    /// then allow, so comparing each of them is enough.
+    fn compare_access_to(
+        &self,
+        role: &Trust<'_>,
+        needs_name: bool,
+        effort: Effort<'_>,
+    ) -> Comparison {
+        let mut total = Comparison::default();
+        let Some(member) = self.latest() else { return total };
+        let sessions = member.named_sessions(&role.documents).into_iter();
+        let sessions: Vec<Member> = sessions.map(|name| member.with_session_name(name)).collect();
+        for caller in [member].into_iter().chain(&sessions) {
+            if needs_name && !role.names(caller) {
+                continue;
+            }
+            let sets = self.sets(Some(role.arn));
+            let scope = role.restrict(CompareScope::for_member(caller));
+            total.merge_overlapping(effort.compare(sets.each_ref(), &scope));
+            if caller.principal.kind == PrincipalKind::AssumedRole {
+                let limit = |set: &mut PolicySet| set.session = Some(Vec::new());
+                let found = effort.compare_edited(sets.each_ref(), &scope, limit);
+                total.merge_overlapping(found.assuming(LIMITED_SESSION));
+            }
+        }
+        total
     }
 
     /// Returns `prefix/key` for each tag that differs between the versions.
@@ -144,9 +215,14 @@ impl Versions<'_> {
         let mut keys = self.changed_tags("aws:PrincipalTag");
         keys.extend_from_slice(resource_keys);
         if let [Some(old), Some(new)] = &self.members {
-            let (old, new) = (&*old.principal.entity_id, &*new.principal.entity_id);
-            if old != new {
-                keys.extend([old, new, "aws:userid"].map(str::to_owned));
+            let (old, new) = (&old.principal, &new.principal);
+            if old.entity_id != new.entity_id {
+                keys.extend([&*old.entity_id, &*new.entity_id, "aws:userid"].map(str::to_owned));
+            }
+            // A session keeps its ARN if its role is created again under another path.
+            if old.entity_arn != new.entity_arn {
+                let changed = [&*old.entity_arn, &*new.entity_arn, "aws:PrincipalArn"];
+                keys.extend(changed.map(str::to_owned));
             }
         }
         let sets = self.sets(None);
@@ -162,5 +238,7 @@ impl Versions<'_> {
     }
 }
 
+#[cfg(test)]
+mod random_tests;
 #[cfg(test)]
 mod tests;

@@ -4,9 +4,13 @@
 use std::sync::Arc;
 
 use tidegate_base::AccountId;
-use tidegate_policy::{CompiledPolicy, PolicySet, PrincipalKind, StatementEffect, StatementRef};
+use tidegate_policy::{
+    CompiledPolicy, PolicySet, PrincipalKind, PrincipalPair, StatementEffect, StatementRef,
+};
 
-use super::{AccessChange, CompareScope, Comparison, Difference, SearchLimit, literal_glob};
+use super::{
+    AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, literal_glob,
+};
 use crate::reachability::{
     documents::DocumentCache,
     glob::Glob,
@@ -17,14 +21,15 @@ use crate::reachability::{
 };
 
 /// Returns the classes of all principals that the policies can apply to, or `None` if there are too
-/// many.
+/// many. Each of the principals in `more` has classes of its own.
 pub(crate) fn relevant_classes(
     documents: &DocumentCache,
     sets: [&PolicySet; 2],
     owner: Option<AccountId>,
+    more: &[PrincipalPair],
 ) -> Option<Vec<CallerClass>> {
-    let mut classes = all_classes(&documents.all(), owner.as_slice())?;
-    if sets.iter().all(|set| set.resource.is_none()) {
+    let mut classes = all_classes(&documents.all(), owner.as_slice(), more)?;
+    if more.is_empty() && sets.iter().all(|set| set.resource.is_none()) {
         let has_scps = sets.iter().any(|set| !set.service_control.is_empty());
         classes.retain(|class| match class.caller.principal.kind {
             PrincipalKind::Root => has_scps,
@@ -58,11 +63,14 @@ impl<'a> Prover<'a> {
         scope: &'a CompareScope,
         documents: &'a DocumentCache,
     ) -> Self {
-        let classes = if scope.is_any_caller {
-            relevant_classes(documents, [old, new], scope.owner)
-        } else {
+        let mut classes = if scope.coverage == Coverage::Listed {
             Some(scope.callers.iter().cloned().map(CallerClass::from).collect())
+        } else {
+            relevant_classes(documents, [old, new], scope.owner, &scope.names([old, new]))
         };
+        if let Some(classes) = &mut classes {
+            classes.retain(|class| scope.coverage.includes(&class.caller.principal));
+        }
         let actions = scope.service.iter().map(|name| Glob::new(&format!("{name}:*"))).collect();
         let resources = scope.resource.iter().map(|resource| literal_glob(resource)).collect();
         Self { old, new, scope, documents, classes, actions, resources }
@@ -86,7 +94,17 @@ impl<'a> Prover<'a> {
             policy_must_allow: self.scope.policy_must_allow,
             ..Query::new(self.documents, allowed_by)
         };
-        query.prove(classes, budget)
+        // A principal has one ID. Its ARN does not say whether a policy names that one.
+        let is_arn = matches!(self.scope.coverage, Coverage::Arn(_));
+        let (uncertain, certain): (Vec<_>, Vec<_>) =
+            classes.iter().partition(|class| is_arn && class.has_named_id());
+        match query.prove(certain, budget) {
+            Proof::Proved => match query.prove(uncertain, budget) {
+                Proof::Refuted(_) => Proof::Unknown(SearchLimit::UniqueId),
+                proof => proof,
+            },
+            proof => proof,
+        }
     }
 
     /// Returns the version that allows a request with this change, and the one that does not.
@@ -133,7 +151,7 @@ impl<'a> Prover<'a> {
 
     /// Describes the requests that are like `witness`.
     pub(super) fn difference(&self, change: AccessChange, witness: Witness) -> Difference {
-        let only = self.scope.callers.first().filter(|_| !self.scope.is_any_caller);
+        let only = self.scope.callers.first().filter(|_| !self.scope.coverage.is_open());
         let (name, open) = match only {
             Some(caller) => (Arc::clone(&caller.name), caller.open),
             None if witness.principal.kind == PrincipalKind::Anonymous => {
@@ -150,6 +168,7 @@ impl<'a> Prover<'a> {
             actions: vec![witness.action.to_string()],
             resources: vec![witness.resource.clone()],
             witness,
+            assumption: None,
         }
     }
 }

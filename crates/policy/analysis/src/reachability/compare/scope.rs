@@ -1,8 +1,7 @@
 //! Selects the callers and resources of a comparison.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use super::allow_statements;
 use crate::reachability::{
     account::{ANY_SESSION, Member},
     caller::{self, Caller, CallerKind},
@@ -15,15 +14,48 @@ use crate::reachability::{
 use tidegate_base::AccountId;
 use tidegate_policy::{
     CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
-    catalog::ServiceDefinitions,
+    PrincipalKind, PrincipalPair, catalog::ServiceDefinitions,
 };
+
+/// The principals that a comparison covers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Coverage {
+    /// Those in [`CompareScope::callers`].
+    Listed,
+    /// Any principal with this ARN or name.
+    Arn(Arc<str>),
+    /// Every principal, except for the users and roles with these ARNs or unique IDs, and their
+    /// sessions.
+    AllExcept(Arc<BTreeSet<Arc<str>>>),
+}
+
+impl Coverage {
+    /// Returns `true` if the callers of a scope are only some of the covered ARNs.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self, Self::AllExcept(_))
+    }
+
+    pub(super) fn includes(&self, principal: &Principal) -> bool {
+        match self {
+            Self::Listed => true,
+            Self::Arn(arn) => principal.arn == *arn,
+            Self::AllExcept(names) => {
+                // The ARN of a session omits the path of its role.
+                let role = principal.arn.rsplit_once('/').map_or("", |(role, _)| role);
+                let sessions = format!("{role}/{ANY_SESSION}");
+                let own: [&str; 3] = [&principal.entity_arn, &principal.entity_id, &sessions];
+                !own.iter().any(|name| names.contains(*name))
+            }
+        }
+    }
+}
 
 /// The callers and resources that a comparison covers.
 #[derive(Clone, Debug)]
 pub struct CompareScope {
     pub callers: Vec<Caller>,
-    /// If set, the comparison covers every principal, and `callers` are only used as examples.
-    pub is_any_caller: bool,
+    /// Unless this is [`Coverage::Listed`], `callers` are only used as examples.
+    pub coverage: Coverage,
     /// The account that owns the resources. `None` means any account, without the cross-account
     /// rules.
     pub owner: Option<AccountId>,
@@ -50,32 +82,41 @@ impl CompareScope {
     }
 
     /// Creates a scope for the principals with the ARN of `principal`. An ARN says nothing about
-    /// tags, the organization, the unique ID or the path of a session's role.
-    pub fn for_arn(principal: &Principal, sets: [&PolicySet; 2]) -> Self {
-        let caller = |principal: Principal, open| Caller {
-            open,
-            ..representative(principal, CallerKind::User)
-        };
-        let mut callers = vec![caller(principal.clone(), Unknowns::Attributes)];
-        let fields: Vec<&str> = principal.arn.split([':', '/']).collect();
-        if let (Some(account), [_, partition, _, _, _, "assumed-role", role, session]) =
-            (principal.account, fields.as_slice())
-        {
-            let with_path = |path: &str| {
-                Principal::role_session(account, path, role, &principal.entity_id, session)
-                    .in_partition(partition)
-            };
-            let all = sets.into_iter().flat_map(policies);
-            let documents: Vec<PolicyDocument> = all.filter_map(|p| p.document()).collect();
-            let prefix = format!("arn:{partition}:iam::{account}:role");
-            let paths = caller::principal_entries(&documents)
-                .into_iter()
-                .filter_map(|(_, arn)| arn.strip_prefix(&prefix)?.strip_suffix(*role))
-                .filter(|path| path.len() > 1 && path.ends_with('/'));
-            callers.extend(paths.map(|path| caller(with_path(path), Unknowns::Attributes)));
-            callers.push(caller(with_path("/any-path/"), Unknowns::Identity));
+    /// tags, the organization, unique and canonical IDs, a permissions boundary, the path of a
+    /// session's role, or the user that created a federated session.
+    pub fn for_arn(principal: Principal) -> Self {
+        let coverage = Coverage::Arn(Arc::clone(&principal.arn));
+        Self { coverage, ..Self::for_caller(representative(principal, CallerKind::User)) }
+    }
+
+    /// Returns the principals that a proof must tell apart from all others, even if no `Principal`
+    /// element names them.
+    pub(super) fn names(&self, sets: [&PolicySet; 2]) -> Vec<PrincipalPair> {
+        match &self.coverage {
+            Coverage::Listed => Vec::new(),
+            Coverage::Arn(arn) => {
+                let kind = match self.callers.first().map(|caller| caller.principal.kind) {
+                    Some(PrincipalKind::Service) => "Service",
+                    Some(PrincipalKind::Federated) => "Federated",
+                    _ => "AWS",
+                };
+                vec![(kind.into(), (**arn).into())]
+            }
+            Coverage::AllExcept(names) => {
+                let all = || sets.into_iter().flat_map(policies);
+                let is_mentioned = |name: &&Arc<str>| {
+                    !name.ends_with(ANY_SESSION) && all().any(|p| p.text().contains(&***name))
+                };
+                names.iter().filter(is_mentioned).map(|n| ("AWS".into(), (**n).into())).collect()
+            }
         }
-        Self::new(callers, None)
+    }
+
+    /// Leaves out the principals with these names, as described at [`Coverage::AllExcept`].
+    pub(super) fn except(mut self, names: &Arc<BTreeSet<Arc<str>>>) -> Self {
+        self.coverage = Coverage::AllExcept(Arc::clone(names));
+        self.callers.retain(|caller| self.coverage.includes(&caller.principal));
+        self
     }
 
     /// Creates a scope for an account member. A role covers any session name.
@@ -86,7 +127,7 @@ impl CompareScope {
     fn new(callers: Vec<Caller>, owner: Option<AccountId>) -> Self {
         Self {
             callers,
-            is_any_caller: false,
+            coverage: Coverage::Listed,
             owner,
             policy_must_allow: false,
             resource: None,
@@ -105,7 +146,7 @@ impl CompareScope {
     /// `owner` is the account that owns the resources, if it is known.
     pub fn all_callers(old: &PolicySet, new: &PolicySet, owner: Option<AccountId>) -> Self {
         Self {
-            is_any_caller: true,
+            coverage: Coverage::AllExcept(Arc::default()),
             policy_must_allow: old.resource.is_some() || new.resource.is_some(),
             ..Self::new(Self::representatives(old, new, owner), owner)
         }
@@ -140,7 +181,7 @@ impl CompareScope {
             let used = [home, unmentioned];
             let outside_account =
                 caller::unmentioned_account(all.iter().copied(), &used).unwrap_or(unmentioned);
-            let wildcard: tidegate_policy::PrincipalPair = ("*".into(), "*".into());
+            let wildcard: PrincipalPair = ("*".into(), "*".into());
             let mut pairs = caller::principal_entries(documents.iter().copied());
             pairs.insert(&wildcard);
             callers.push(representative(Principal::root(home), CallerKind::Root));
@@ -228,30 +269,6 @@ fn caller_from_user_id(id: &str, home: AccountId) -> Option<Caller> {
         }
         _ => None,
     }
-}
-
-/// Like [`isolate_policy`] for two versions. If neither allows anything, they can only restrict
-/// other policies, so each is placed next to one that allows everything.
-pub fn isolate_versions(policies: [&Arc<CompiledPolicy>; 2], kind: PolicyKind) -> [PolicySet; 2] {
-    let only_deny = policies.iter().all(|policy| allow_statements(policy).next().is_none());
-    policies.map(|policy| {
-        let mut set = isolate_policy(policy, kind);
-        match kind {
-            _ if !only_deny => {}
-            PolicyKind::Identity => set.identity.extend(allow_all_policy()),
-            PolicyKind::Session => set.session.get_or_insert_default().extend(allow_all_policy()),
-            PolicyKind::ServiceControl => {
-                set.service_control.iter_mut().for_each(|level| level.extend(allow_all_policy()));
-            }
-            PolicyKind::Resource | PolicyKind::Trust => {
-                set.resource = allow_all_policy();
-                set.identity.push(Arc::clone(policy));
-            }
-            // A principal has only one boundary, and an RCP is always next to such a policy.
-            PolicyKind::Boundary | PolicyKind::ResourceControl => {}
-        }
-        set
-    })
 }
 
 /// Returns a policy set in which `policy` alone decides, because everything else allows.

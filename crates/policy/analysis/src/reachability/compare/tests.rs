@@ -209,7 +209,7 @@ fn session_arn_covers_every_role_path() {
         let [old, new] = [new.replace("/ci", "/cd"), new].map(|text| set(&statement(&text), kind));
         let scope = CompareScope {
             policy_must_allow: new.resource.is_some(),
-            ..CompareScope::for_arn(&session, [&old, &new])
+            ..CompareScope::for_arn(session.clone())
         };
         let found = compare(&old, &new, &scope);
         assert_eq!(CHANGES.map(|c| found.outcome(c)), [Outcome::Refuted, Outcome::Proved]);

@@ -42,7 +42,7 @@ pub(super) fn complete(
     documents.load(&set);
     let trusted: Vec<AccountId> =
         zone.accounts.iter().copied().chain([account.id, resource.owner]).collect();
-    let Some(mut classes) = all_classes(&documents.all(), &trusted) else {
+    let Some(mut classes) = all_classes(&documents.all(), &trusted, &[]) else {
         report.add_unknown(resource.arn, Exposure::Public, SearchLimit::Budget);
         return;
     };

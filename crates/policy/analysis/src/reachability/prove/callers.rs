@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_base::{AccountId, Arn, PARTITIONS};
-use tidegate_policy::{PolicyDocument, Principal, PrincipalKind, internals::Key};
+use tidegate_policy::{PolicyDocument, Principal, PrincipalKind, PrincipalPair, internals::Key};
 
 use crate::{
     reachability::{
@@ -34,21 +34,25 @@ pub(crate) struct CallerClass {
 
 impl From<Caller> for CallerClass {
     fn from(caller: Caller) -> Self {
-        let has_known_id = caller.open < Unknowns::Attributes;
+        let has_known_id = caller.open < Unknowns::Entity;
         Self { caller, has_known_id, has_boundary: false, others: Arc::default() }
     }
 }
 
 impl CallerClass {
+    /// Returns `true` if the members have a unique or canonical ID that a policy names.
+    pub(crate) fn has_named_id(&self) -> bool {
+        self.has_known_id || self.caller.principal.canonical_user_id.is_some()
+    }
+
     /// Returns `true` if anyone can be a member: it is anonymous, a user of a shared identity
     /// provider, or in an account that no policy names.
     pub(crate) fn is_public(&self) -> bool {
         let principal = &self.caller.principal;
-        let is_named = self.has_known_id || principal.canonical_user_id.is_some();
         match principal.kind {
             PrincipalKind::Anonymous => true,
             PrincipalKind::Federated => shared_providers::issuer(&principal.arn).is_some(),
-            _ => self.caller.open == Unknowns::Account && !is_named,
+            _ => self.caller.open == Unknowns::Account && !self.has_named_id(),
         }
     }
 }
@@ -58,7 +62,10 @@ impl CallerClass {
 pub(super) struct Names {
     pub(super) accounts: BTreeSet<AccountId>,
     pub(super) arns: BTreeSet<String>,
+    /// The unique IDs of users and roles, including the roles of `session_ids`.
     pub(super) ids: BTreeSet<String>,
+    /// Role sessions, as `AROA…:name`.
+    session_ids: BTreeSet<String>,
     pub(super) services: BTreeSet<String>,
     providers: BTreeSet<String>,
     canonical_ids: BTreeSet<String>,
@@ -66,16 +73,24 @@ pub(super) struct Names {
 }
 
 impl Names {
-    fn new(documents: &[&PolicyDocument], accounts: &[AccountId]) -> Self {
+    fn new(documents: &[&PolicyDocument], accounts: &[AccountId], more: &[PrincipalPair]) -> Self {
         let mut names = Self { accounts: accounts.iter().copied().collect(), ..Self::default() };
         names.partitions.insert("aws".to_owned());
-        for (kind, value) in caller::principal_entries(documents.iter().copied()) {
+        for (kind, value) in
+            caller::principal_entries(documents.iter().copied()).into_iter().chain(more)
+        {
             let list = match (&**kind, &**value) {
                 (_, "*") => continue,
                 ("Service", _) => &mut names.services,
                 ("Federated", _) => &mut names.providers,
                 ("CanonicalUser", _) => &mut names.canonical_ids,
-                (_, id) if id.starts_with('A') => &mut names.ids,
+                (_, id) if id.starts_with('A') => match id.split_once(':') {
+                    Some((role, _)) => {
+                        names.ids.insert(role.to_owned());
+                        &mut names.session_ids
+                    }
+                    None => &mut names.ids,
+                },
                 _ => {
                     names.add_accounts(value);
                     names.partitions.extend(value.split(':').nth(1).map(str::to_owned));
@@ -119,12 +134,13 @@ impl Names {
 }
 
 /// Returns classes that contain every principal, or `None` if there are too many. Each of
-/// `accounts` has classes of its own.
+/// `accounts` and of the principals in `more` has classes of its own.
 pub(crate) fn all_classes(
     documents: &[&PolicyDocument],
     accounts: &[AccountId],
+    more: &[PrincipalPair],
 ) -> Option<Vec<CallerClass>> {
-    let names = Arc::new(Names::new(documents, accounts));
+    let names = Arc::new(Names::new(documents, accounts, more));
     let mut numbers = (0..1_000_000_000_000).rev().filter_map(|n| AccountId::from_u64(n).ok());
     let other_account = numbers.find(|account| !names.accounts.contains(account))?;
     let unused = ["some-user", "some-role", "AIDASOMEUSER", "AROASOMEROLE"];
@@ -137,6 +153,9 @@ pub(crate) fn all_classes(
     }
     for id in &names.ids {
         builder.add_variants(|class| with_id(class, id))?;
+    }
+    for id in &names.session_ids {
+        builder.add_variants(|class| with_session_id(class, id))?;
     }
     for id in &names.canonical_ids {
         builder.add_variants(|class| {
@@ -162,14 +181,26 @@ fn with_id(class: &CallerClass, id: &str) -> Option<CallerClass> {
     if class.has_known_id || principal.entity_id.get(..4)? != id.get(..4)? {
         return None;
     }
-    // The ID of a session already has the session's name.
-    principal.user_id = if id.contains(':') {
-        id.into()
-    } else {
-        principal.user_id.replace(&*principal.entity_id, id).into()
-    };
+    principal.user_id = principal.user_id.replace(&*principal.entity_id, id).into();
     principal.entity_id = id.into();
-    (class.caller.name, class.has_known_id) = (id.into(), true);
+    let is_named_session = class.others.session_ids.contains(&*principal.user_id);
+    class.caller.name = if is_named_session { Arc::clone(&principal.user_id) } else { id.into() };
+    class.has_known_id = true;
+    Some(class)
+}
+
+/// Returns the members of `class` that are the session `AROA…:name`, if it has that role's ID and
+/// an open session name.
+fn with_session_id(class: &CallerClass, id: &str) -> Option<CallerClass> {
+    let (role_id, session) = id.split_once(':')?;
+    if !class.has_known_id || *class.caller.principal.entity_id != *role_id {
+        return None;
+    }
+    let mut class = class.clone();
+    let principal = &mut class.caller.principal;
+    let arn = format!("{}{session}", principal.arn.strip_suffix(ANY_SESSION)?);
+    (principal.arn, principal.user_id) = (arn.into(), id.into());
+    (class.caller.kind, class.caller.name) = (CallerKind::RoleSession, id.into());
     Some(class)
 }
 

@@ -237,12 +237,11 @@ impl Builder<'_, '_> {
         if action == FALSE {
             return Ok(FALSE);
         }
-        let mut resource = vec![self.covers_resource(statement, Rules::Aws)?];
-        let mut min_truth = Truth::True;
-        if statement.effect == StatementEffect::Deny {
-            resource.push(self.covers_resource(statement, Rules::Strict)?);
-            min_truth = Truth::Unknown;
-        }
+        let resource =
+            statement.rules().iter().map(|rules| self.covers_resource(statement, *rules));
+        let resource = resource.collect::<Result<_, _>>()?;
+        let is_deny = statement.effect == StatementEffect::Deny;
+        let min_truth = if is_deny { Truth::Unknown } else { Truth::True };
         let mut parts = vec![action, self.any(resource)];
         for entry in &source.conditions {
             parts.push(self.condition(entry, variables, min_truth)?);

@@ -70,3 +70,29 @@ fn known_session_resolves_conditions() {
     assert_eq!(result.verdict(), Verdict::Never);
     assert_eq!((result.grants.len(), result.denies.len()), (1, 1));
 }
+
+#[test]
+fn deny_applies_under_either_matching_rule() {
+    let ada = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDAADA");
+    let (action, context) = (Action::parse("s3:GetObject").unwrap(), Context::default());
+    for element in ["Resource", "NotResource"] {
+        for pattern in ["?", "??", "${aws:username, 'a}b'}"] {
+            let text = format!(
+                r#"{{"Version": "2012-10-17", "Statement": [
+                    {{"Effect": "Allow", "Action": "*", "Resource": "*"}},
+                    {{"Effect": "Deny", "Action": "*", "{element}": "arn:aws:s3:::b/{pattern}"}}
+                ]}}"#
+            );
+            let set = policy_set(&text, None);
+            for key in ["a", "\u{1f600}", "ada", "adab'}"] {
+                let resource = format!("arn:aws:s3:::b/{key}");
+                let request = Request::new(&ada, &action, &resource, &context);
+                let expected = tidegate_policy::authorize(&set, &request).is_allowed();
+                for asked in ["*", &resource] {
+                    let found = evaluate_symbolic(&set, &SymbolicRequest::new(&ada, "*", asked));
+                    assert_eq!(found.verdict().holds(&request), expected, "{text} {asked} {key}");
+                }
+            }
+        }
+    }
+}

@@ -12,6 +12,7 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::reachability::{
     CompareScope, Comparison, Difference, SearchLimit, Unknowns, compare_while,
+    compare_with_resource_policy,
 };
 
 use crate::{context::PageContext, node::ConsoleError};
@@ -53,12 +54,11 @@ pub(super) fn compare_for_principal(
     }
     let is_custom =
         |pattern: &&str| service(pattern).is_some_and(|name| catalog::service(&name).is_none());
-    compare_with_custom_actions(
-        sets,
-        &CompareScope { services: definitions, ..scope(principal) },
-        &all.into_iter().filter(is_custom).collect::<Vec<_>>(),
-        should_continue,
-    )
+    let scope = CompareScope { services: definitions, ..scope(principal) };
+    let custom: Vec<&str> = all.into_iter().filter(is_custom).collect();
+    let mut total = compare_with_custom_actions(sets.clone(), &scope, &custom, should_continue);
+    total.merge_overlapping(compare_with_resource_policy(sets.each_ref(), &scope, should_continue));
+    total
 }
 
 /// Compares twice: once for AWS actions and once for custom ones. When AWS actions differ, a
@@ -98,7 +98,8 @@ fn compare_with_custom_actions(
 /// Picks the shortest resource that demonstrates the difference. The original example may be a mix
 /// of two patterns.
 pub(super) fn shorten_example(difference: &mut Difference, sets: [&PolicySet; 2]) {
-    let Difference { witness, resources, .. } = difference;
+    // `sets` lack the policies that an assumption stands for.
+    let Difference { witness, resources, assumption: None, .. } = difference else { return };
     let decisions = |resource: &str| {
         sets.map(|set| authorize(set, &Request { resource, ..witness.request() }).is_allowed())
     };

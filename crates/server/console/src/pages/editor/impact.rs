@@ -9,7 +9,7 @@ use std::{
 use tidegate_model::{AccountState, EntityKind, ResolvedCaller};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
 use tidegate_policy_analysis::reachability::{
-    AccessChange, CompareScope, Comparison, Difference, SearchLimit, Verdict, compare_while,
+    AccessChange, CompareScope, Comparison, Difference, SearchLimit, Verdict, compare_policies,
     isolate_policy,
 };
 
@@ -93,7 +93,9 @@ impl Impact {
         draft: &Arc<CompiledPolicy>,
     ) -> Result<(), ConsoleError> {
         self.notes.insert(
-            "This assumes that each caller’s identity policies allow assuming the role.".to_owned(),
+            "Unless a line says otherwise, it assumes that the caller’s own policies allow \
+             assuming the role."
+                .to_owned(),
         );
         let after = isolate_policy(draft, PolicyKind::Trust);
         let before = match target.arn {
@@ -111,7 +113,7 @@ impl Impact {
                 service: Some("sts"),
                 ..CompareScope::all_callers(&before, &after, Some(account))
             };
-            compare_while(&before, &after, &scope, should_continue)
+            compare_policies([&before, &after], PolicyKind::Trust, &scope, should_continue)
         });
         for difference in self.differences(comparison.await?) {
             let callers: Vec<_> = difference
@@ -239,8 +241,9 @@ fn access_change(names: &str, difference: &Difference) -> ImpactRow {
         }
         (AccessChange::Narrowed, _) => format!("{names} can no longer perform {actions}"),
     };
+    let assumption = difference.assumption.map(|text| format!(", {text}")).unwrap_or_default();
     ImpactRow {
-        summary: sentence.replace('`', ""),
+        summary: sentence.replace('`', "") + &assumption,
         example: format!("Example: {} on {}.", witness.action, witness.resource),
         usage: String::new(),
         uses: 0,

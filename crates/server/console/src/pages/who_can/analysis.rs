@@ -115,20 +115,8 @@ impl Analysis {
                 registered.who_can_while(account, action, resource, should_continue)
             }
             Ownership::Foreign(owner) => {
-                // The owner can grant no more than this, so the result is an upper bound.
-                let text = format!(
-                    r#"{{"Version": "2012-10-17", "Statement": {{"Effect": "Allow", "Action": "*",
-                    "Resource": "*", "Principal": {{"AWS": "{}"}}}}}}"#,
-                    account.id
-                );
-                let source = PolicySource::Resource(resource.as_str().into());
-                let policy = compile(&text, PolicyKind::Resource, source.clone());
-                let target = Target { owner: Some(*owner), policy: policy.as_ref(), ..target };
-                let mut rows = who_can_while(account, &target, should_continue);
-                for row in &mut rows {
-                    row.grants.retain(|grant| *grant.statement.policy.source() != source);
-                }
-                rows
+                let target = Target { owner: Some(*owner), is_policy_unknown: true, ..target };
+                who_can_while(account, &target, should_continue)
             }
             _ => who_can_while(account, &target, should_continue),
         }

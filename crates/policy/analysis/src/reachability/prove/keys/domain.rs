@@ -159,7 +159,8 @@ fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<M
     }];
     let name = match principal.kind {
         PrincipalKind::User => fixed_text(fixed, &Key::Username),
-        PrincipalKind::AssumedRole if session_name(class).is_some() => {
+        // Unlike a session's unique ID, its ARN contains the name of its role.
+        PrincipalKind::AssumedRole if class.others.arns.contains(&*principal.arn) => {
             principal.entity_arn.rsplit('/').next()
         }
         _ => None,

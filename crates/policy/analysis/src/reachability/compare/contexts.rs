@@ -1,0 +1,138 @@
+//! Compares policies together with the other policies that could apply, but were not given.
+//!
+//! For one request, a policy denies, allows or does neither. An allow in a resource policy can also
+//! waive the caller's identity policies, or its boundary and session policies too. Judged alone,
+//! only "allows" differs from the rest. Each other distinction needs one context that reveals it,
+//! so versions that are equal in these contexts are equal with any other policies.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tidegate_policy::{
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
+};
+
+use super::{CompareScope, Comparison, Effort};
+use crate::reachability::who_can::allow_all_policy;
+
+const OTHER_ALLOW: &str = "with another policy that allows it";
+const IDENTITY_ALLOW: &str =
+    "within the resource's account, with an identity policy that allows it";
+const NO_IDENTITY_ALLOW: &str =
+    "within the resource's account, without an identity policy that allows it";
+const LIMITED: &str =
+    "within the resource's account, with a boundary or session policy that omits it";
+const RESOURCE_ALLOW: &str = "with a resource policy that allows it";
+
+/// Compares two versions of a policy of type `kind`, next to any other policies. `sets` are the
+/// results of [`super::isolate_policy`]. Stops as [`super::compare_while`] does.
+pub fn compare_policies(
+    sets: [&PolicySet; 2],
+    kind: PolicyKind,
+    scope: &CompareScope,
+    should_continue: &dyn Fn() -> bool,
+) -> Comparison {
+    Effort::listing(should_continue).compare_policies(sets, kind, scope)
+}
+
+/// Compares what two versions of one principal's policies let a resource policy grant it. That
+/// depends on their denies and, for a role, on its boundary, even where they allow nothing.
+pub fn compare_with_resource_policy(
+    sets: [&PolicySet; 2],
+    scope: &CompareScope,
+    should_continue: &dyn Fn() -> bool,
+) -> Comparison {
+    Effort::listing(should_continue).compare_with_resource_policy(sets, scope, true)
+}
+
+impl Effort<'_> {
+    /// Compares `sets` after applying `edit` to both.
+    pub(super) fn compare_edited(
+        self,
+        sets: [&PolicySet; 2],
+        scope: &CompareScope,
+        edit: impl Fn(&mut PolicySet),
+    ) -> Comparison {
+        let mut sets = sets.map(PolicySet::clone);
+        sets.iter_mut().for_each(edit);
+        self.compare(sets.each_ref(), scope)
+    }
+
+    pub(super) fn compare_policies(
+        self,
+        sets: [&PolicySet; 2],
+        kind: PolicyKind,
+        scope: &CompareScope,
+    ) -> Comparison {
+        let mut total = self.compare(sets, scope);
+        let with_other_allow =
+            |edit: fn(&mut PolicySet)| self.compare_edited(sets, scope, edit).assuming(OTHER_ALLOW);
+        total.merge_overlapping(match kind {
+            PolicyKind::Identity => with_other_allow(|set| set.identity.extend(allow_all_policy())),
+            // A resource policy can waive a boundary, but not its denies.
+            PolicyKind::Boundary => {
+                with_other_allow(|set| set.identity.extend(set.boundary.take()))
+            }
+            PolicyKind::Session => with_other_allow(|set| {
+                set.session.get_or_insert_default().extend(allow_all_policy());
+            }),
+            PolicyKind::ServiceControl => with_other_allow(|set| {
+                set.service_control.iter_mut().for_each(|level| level.extend(allow_all_policy()));
+            }),
+            PolicyKind::Resource => {
+                let scope = CompareScope { policy_must_allow: false, ..scope.clone() };
+                self.compare(sets, &scope).assuming(IDENTITY_ALLOW)
+            }
+            // Nothing replaces a trust policy's allow, and an RCP is already next to an allow.
+            PolicyKind::Trust | PolicyKind::ResourceControl => Comparison::default(),
+        });
+        if matches!(kind, PolicyKind::Resource | PolicyKind::Trust) {
+            total.merge_overlapping(self.compare_waivers(sets, scope));
+        }
+        total
+    }
+
+    /// Compares which of a caller's own policies two isolated resource policies waive.
+    pub(super) fn compare_waivers(self, sets: [&PolicySet; 2], scope: &CompareScope) -> Comparison {
+        let identity = self.compare_edited(sets, scope, |set| set.identity.clear());
+        let limits = self.compare_edited(sets, scope, |set| set.session = Some(Vec::new()));
+        let mut total = identity.assuming(NO_IDENTITY_ALLOW);
+        total.merge_overlapping(limits.assuming(LIMITED));
+        total
+    }
+
+    /// Like [`compare_with_resource_policy`]. Trust policies count only if `includes_trust` is set.
+    pub(super) fn compare_with_resource_policy(
+        self,
+        sets: [&PolicySet; 2],
+        scope: &CompareScope,
+        includes_trust: bool,
+    ) -> Comparison {
+        // The resources of IAM and Tidegate have no policies, apart from trust policies.
+        let mut excluded = vec!["iam:*", "tidegate:*"];
+        excluded.extend((!includes_trust).then_some("sts:*"));
+        // Naming a role waives less than `*` does.
+        let principals = scope.callers.iter().map(|caller| &caller.principal);
+        let roles = principals.filter(|principal| principal.kind == PrincipalKind::AssumedRole);
+        let mut total = Comparison::default();
+        for name in ["*"].into_iter().chain(roles.map(|role| &*role.entity_arn)) {
+            let policy = resource_policy(&json!([
+                {"Effect": "Allow", "Principal": {"AWS": name}, "Action": "*", "Resource": "*"},
+                {"Effect": "Deny", "Principal": "*", "Action": excluded, "Resource": "*"},
+            ]));
+            let found = match policy {
+                Some(_) => self.compare_edited(sets, scope, |set| set.resource.clone_from(&policy)),
+                None => Comparison::unknown(super::SearchLimit::Callers),
+            };
+            total.merge_overlapping(found.assuming(RESOURCE_ALLOW));
+        }
+        total
+    }
+}
+
+/// Compiles a resource policy that stands in for one that was not given.
+pub(crate) fn resource_policy(statements: &Value) -> Option<Arc<CompiledPolicy>> {
+    let text = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    let document = PolicyDocument::parse(&text, PolicyKind::Resource).ok()?;
+    Some(Arc::new(CompiledPolicy::compile(PolicySource::Resource("assumed".into()), &document)))
+}
