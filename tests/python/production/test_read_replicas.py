@@ -17,7 +17,6 @@ STATUS_METHODS = {
     "AuditService/ListDigests",
     "ClusterService/DescribeCluster",
     "ClusterService/DescribeNode",
-    "ClusterService/ListLinks",
     "MembershipService/DescribeMembership",
     "PropagationService/GetReplicationStatus",
 }

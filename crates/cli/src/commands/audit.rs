@@ -63,7 +63,7 @@ pub enum AuditCommand {
     },
     /// Verify a sink's log files against the nodes' digests
     ///
-    /// Exits with 5 if a file was modified, deleted or added.
+    /// Exits with 5 if a file was modified, deleted or added, and with 6 if too few nodes respond.
     Verify(verify::VerifyArgs),
 }
 

@@ -183,6 +183,13 @@ fn created_at(backup: &Backup) -> String {
     format_millis(backup.header().created_at)
 }
 
+/// Warns if the backup was taken without a quorum.
+fn warn_if_unconfirmed(backup: &Backup) {
+    if backup.header().unconfirmed {
+        notice!("warning: no quorum confirmed this backup, so acknowledged writes may be missing");
+    }
+}
+
 async fn verify(
     file: &str,
     key: &Path,
@@ -208,11 +215,17 @@ async fn verify(
         )
         .into());
     }
+    warn_if_unconfirmed(&backup);
+    if contents.unreadable_secrets > 0 {
+        notice!("{} secrets were not checked: pass --sealing-key", contents.unreadable_secrets);
+    }
     let coverage = backup.audit_coverage();
     let audit_since = (coverage.since > 0).then(|| format_millis(coverage.since));
     let head = backup.header();
     let json = serde_json::json!({
         "cluster": head.cluster_name, "cluster_id": head.cluster_id, "taken": created_at(&backup),
+        "unconfirmed": head.unconfirmed,
+        "unchecked_secrets": contents.unreadable_secrets,
         "accounts": contents.accounts,
         "users": contents.users,
         "roles": contents.roles,
@@ -292,6 +305,7 @@ pub(crate) async fn restore(
     let source = location::open(&args.file).await?;
     let backup =
         backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets).await?;
+    warn_if_unconfirmed(&backup);
     let json = serde_json::json!({
         "from": backup.header().cluster_id,
         "taken": created_at(&backup),

@@ -17,7 +17,7 @@ use super::{
     BoxError, GlobalOptions,
     client::wait,
     connect, credentials, human,
-    output::{self, message_to_json, print_structured},
+    output::{self, message_to_json, notice, print_structured},
     promotion,
     report::{UsageError, WriteError},
     verbs::{ArgKind, Verb},
@@ -296,12 +296,20 @@ async fn fetch_pages(
             .and_then(|t| t.as_str().map(str::to_owned))
             .unwrap_or_default();
         if next.is_empty() || all.len() >= max_items {
-            all.truncate(max_items);
+            truncate_list(&mut all, !next.is_empty(), max_items);
             response.set_field_by_name(list, Value::List(all));
             return Ok(response);
         }
         request.set_field_by_name("page_token", Value::String(next));
     }
+}
+
+/// Applies `--max-items`, with a warning if that omits items or pages.
+pub(super) fn truncate_list<T>(items: &mut Vec<T>, has_next_page: bool, max_items: usize) {
+    if has_next_page || items.len() > max_items {
+        notice!("showing the first {max_items} items; use --max-items to see more");
+    }
+    items.truncate(max_items);
 }
 
 /// Executes a command on one node and returns the response without printing it.

@@ -8,9 +8,7 @@ use std::{
 use tidegate_client::Client;
 use tidegate_doctor::{Finding, Level, NodeInfo, Sample, check_profile, diagnose};
 use tidegate_proto::{
-    cluster::v1::{
-        DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, ListLinksRequest,
-    },
+    cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
     propagation::v1::GetReplicationStatusRequest,
 };
 
@@ -59,14 +57,12 @@ async fn sample_node(
         return Err(format!("it claims to be {}", node.node.escape_debug()).into());
     }
     let half_trip_ms = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
-    let links = client.send(&ListLinksRequest {}).await.map(|a| a.links).unwrap_or_default();
     let info = NodeInfo {
         // The offset is accurate to half the round trip, which is reported with it.
         offset_ms: unix_millis(node.now.as_ref()).map(|now| now - (sent_ms + half_trip_ms)),
         offset_error: round_trip / 2,
         certificate_expires_ms: unix_millis(node.certificate_expires.as_ref()),
         ca_expires_ms: unix_millis(node.ca_expires.as_ref()),
-        links: links.iter().map(|l| format!("{} to {}", l.from_region, l.to_region)).collect(),
         node,
     };
     let sample = Sample { name: endpoint.node.clone(), info, status };

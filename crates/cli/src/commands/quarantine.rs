@@ -13,10 +13,10 @@ use tidegate_proto::region::v1::{
 
 use super::{
     BoxError, GlobalOptions,
-    call::wire_duration,
+    call::{truncate_list, wire_duration},
     client::{format_arrival, format_targets, wait},
     human::{new_table, render_table},
-    output::{print, print_structured, print_structured_item, proto_to_json},
+    output::{notice, print, print_structured, print_structured_item, proto_to_json},
     report::{UsageError, WriteError, exit_code},
 };
 
@@ -190,17 +190,23 @@ async fn list(
 ) -> Result<ExitCode, BoxError> {
     let mut all: Vec<Quarantine> = Vec::new();
     let mut page_token = String::new();
-    loop {
+    let unsynchronized = loop {
         let request =
             ListQuarantinesRequest { account_id: account_id.clone(), page_size: 1_000, page_token };
         let page = client.send(&request).await?;
         all.extend(page.quarantines);
         page_token = page.next_page_token;
         if page_token.is_empty() || all.len() >= globals.max_items {
-            break;
+            break page.unsynchronized_nodes;
         }
+    };
+    truncate_list(&mut all, !page_token.is_empty(), globals.max_items);
+    if !unsynchronized.is_empty() {
+        let nodes = unsynchronized.join(" ");
+        notice!(
+            "quarantines from {nodes} may be missing: the queried node has not heard from them"
+        );
     }
-    all.truncate(globals.max_items);
     let items = all.iter().map(|q| proto_to_json("tidegate.region.v1.Quarantine", q));
     let items = items.collect::<Result<Vec<_>, _>>()?;
     if print_structured(globals.output, &serde_json::json!({ "quarantines": items }))? {

@@ -280,8 +280,13 @@ pub fn residual_access(
 ) -> Vec<ResidualAccess> {
     let accounts = view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok());
     let is_in_scope = |account: &AccountId| *account == caller.account || is_operator(view, caller);
-    let states = accounts.filter(is_in_scope).filter_map(|account| view.account(account).ok());
-    let states: Vec<_> = states.collect();
+    let lookups: Vec<_> = accounts.filter(is_in_scope).map(|id| view.find_account(id)).collect();
+    let states: Vec<_> = lookups.iter().flatten().flatten().copied().collect();
+    let fenced = lookups.iter().filter(|lookup| lookup.is_err()).count();
+    let unknown = (fenced > 0).then(|| ResidualAccess {
+        description: format!("unknown in {fenced} accounts that this node cannot read"),
+        command: "repeat the quarantine at another node".to_owned(),
+    });
     let resources = |is_external| {
         let states = states.iter();
         states.flat_map(move |s| policies::resources(view, quarantine, caller, s, is_external))
@@ -304,5 +309,5 @@ pub fn residual_access(
         description: format!("more than the {RESIDUAL_ACCESS_MAX} entries that this list can have"),
         command: "revoke these, then repeat the quarantine to list the rest".to_owned(),
     });
-    visible.into_iter().flatten().chain(summary).chain(overflow).collect()
+    visible.into_iter().flatten().chain(summary).chain(overflow).chain(unknown).collect()
 }

@@ -52,6 +52,9 @@ pub struct BackupHeader {
     /// A unique ID shared by all parts of one backup.
     #[prost(string, tag = "5")]
     pub backup_id: String,
+    /// True if no quorum confirmed that the part has all acknowledged writes.
+    #[prost(bool, tag = "6")]
+    pub unconfirmed: bool,
 }
 
 /// A chunk of a Raft group's state.
@@ -120,7 +123,11 @@ struct Writer {
 
 impl Writer {
     /// Starts a part. Returns its first bytes, which include the header.
-    fn start(cluster: &Arc<Cluster>, backup_id: String) -> Result<(Self, Bytes), ServiceError> {
+    fn start(
+        cluster: &Arc<Cluster>,
+        backup_id: String,
+        unconfirmed: bool,
+    ) -> Result<(Self, Bytes), ServiceError> {
         let mut id = [0; ID_BYTES];
         cluster.platform.entropy(&mut id);
         let view = cluster.views.load();
@@ -128,7 +135,14 @@ impl Writer {
         let not_joined = || ServiceError::new(Reason::NotReady, "this node has no cluster yet");
         let (cluster_id, cluster_name) = identity.ok_or_else(not_joined)?;
         let (created_at, node) = (cluster.platform.real_wall().0, cluster.me.0);
-        let header = Some(BackupHeader { cluster_id, cluster_name, created_at, node, backup_id });
+        let header = Some(BackupHeader {
+            cluster_id,
+            cluster_name,
+            created_at,
+            node,
+            backup_id,
+            unconfirmed,
+        });
         let mut writer = Self { cluster: Arc::clone(cluster), id, frames: 0 };
         let header = writer.frame(&Frame { header, ..Frame::default() })?;
         Ok((writer, [MAGIC, &id, &header].concat().into()))
@@ -161,16 +175,18 @@ fn account_placements(cluster: &ClusterHandle) -> Result<BTreeMap<u64, (u32, u64
     Ok(view.directory.accounts().map(|a| (a.account, (a.group, a.epoch))).collect())
 }
 
-/// Streams one part with the snapshots of `groups`, the directory first.
+/// Streams one part with the snapshots of `groups`, the directory first. `unconfirmed` is stored
+/// in the [`BackupHeader`].
 pub fn write(
     cluster: Arc<Cluster>,
     mut groups: Vec<Group>,
     backup_id: String,
+    unconfirmed: bool,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     groups.sort_by_key(Group::id);
     async_stream::try_stream! {
         let before = account_placements(&cluster)?;
-        let (mut writer, start) = Writer::start(&cluster, backup_id)?;
+        let (mut writer, start) = Writer::start(&cluster, backup_id, unconfirmed)?;
         yield start;
         for group in groups {
             let number = group.id().0;
@@ -217,7 +233,7 @@ pub fn write_audit_log(
     backup_id: String,
 ) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
     async_stream::try_stream! {
-        let (mut writer, start) = Writer::start(&cluster, backup_id)?;
+        let (mut writer, start) = Writer::start(&cluster, backup_id, false)?;
         yield start;
         while let Some(blocks) = export.next_batch(&log).await? {
             let blocks = blocks.iter().map(|block| block.encode_to_vec().into()).collect();

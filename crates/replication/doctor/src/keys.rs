@@ -9,6 +9,7 @@ use super::{Findings, Level, Sample, level};
 /// Checks that all nodes have the same recovery key. A single node with no key, or a different one,
 /// defeats the protection.
 pub(super) fn check_recovery_keys(samples: &[Sample], development: bool, findings: &mut Findings) {
+    let samples: Vec<_> = samples.iter().filter(|sample| !sample.info.node.redacted).collect();
     let keys: BTreeSet<&str> = samples.iter().map(|s| s.info.node.recovery_key.as_str()).collect();
     if !development && keys.iter().all(|key| key.is_empty()) && !samples.is_empty() {
         let message = "not configured: a compromised node can take over a Raft group that has \
@@ -117,6 +118,18 @@ pub(super) fn check_standbys(
     }
 }
 
+/// Describes which voters and standbys have a sealing key. Those in `unknown` did not report.
+fn describe_holders(present: &BTreeSet<&str>, missing: &str, unknown: &[String]) -> String {
+    if !missing.is_empty() {
+        format!("missing on {missing}; it takes effect once all voters and standbys have it")
+    } else if unknown.is_empty() {
+        "present on all voters and standbys".to_owned()
+    } else {
+        let present: Vec<&str> = present.iter().copied().collect();
+        format!("present on {}; unknown on {}", present.join(" "), unknown.join(" "))
+    }
+}
+
 /// Checks that every voter and standby has every sealing key, and reports old keys that are still
 /// in use.
 pub(super) fn check_sealing_keys(
@@ -130,6 +143,8 @@ pub(super) fn check_sealing_keys(
             .iter()
             .flat_map(|c| c.groups.iter().flat_map(|g| &g.voters).chain(&c.standbys).copied()),
     );
+    let has_reported = |name: &str| samples.iter().any(|s| s.info.node.node == name);
+    let unknown: Vec<String> = holders.iter().filter(|name| !has_reported(name)).cloned().collect();
     let holders: Vec<&Sample> =
         samples.iter().filter(|s| holders.contains(&s.info.node.node)).collect();
     let mut holders_by_key: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -143,13 +158,9 @@ pub(super) fn check_sealing_keys(
         let names = holders.iter().map(|v| v.name.as_str());
         names.filter(|name| !with_key.is_some_and(|nodes| nodes.contains(name))).collect()
     };
-    for key in holders_by_key.keys() {
+    for (key, present) in &holders_by_key {
         let missing = holders_without(key).join(" ");
-        let message = if missing.is_empty() {
-            "present on all voters and standbys".to_owned()
-        } else {
-            format!("missing on {missing}; it takes effect once all voters and standbys have it")
-        };
+        let message = describe_holders(present, &missing, &unknown);
         let level = level(false, !missing.is_empty());
         findings.add(
             level,

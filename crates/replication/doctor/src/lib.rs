@@ -76,8 +76,6 @@ pub struct NodeInfo {
     pub certificate_expires_ms: Option<i64>,
     /// Earliest expiry among the node's CA certificates.
     pub ca_expires_ms: Option<i64>,
-    /// Descriptions of the links with injected faults.
-    pub links: Vec<String>,
 }
 
 /// The data collected from one reachable node.
@@ -271,20 +269,17 @@ fn check_fenced_accounts(sample: &Sample, findings: &mut Findings) {
 
 /// Reports injected link faults and propagation delays.
 fn check_injected_faults(sample: &Sample, development: bool, findings: &mut Findings) {
-    let (name, info) = (&sample.name, &sample.info);
-    let message = if info.links.is_empty() {
-        "no injected faults".to_owned()
+    let (name, node) = (&sample.name, &sample.info.node);
+    let has_faults = !node.faulty_links.is_empty();
+    let message = if has_faults {
+        format!("injected faults: {}", node.faulty_links.join(", "))
     } else {
-        format!("injected faults: {}", info.links.join(", "))
+        "no injected faults".to_owned()
     };
-    findings.add(
-        level(!development && !info.links.is_empty(), !info.links.is_empty()),
-        "links",
-        name,
-        message,
-        "run `tidegate cluster clear-links` to remove them",
-    );
-    let node = &info.node;
+    if !node.redacted {
+        let advice = "run `tidegate cluster clear-links` to remove them";
+        findings.add(level(!development && has_faults, has_faults), "links", name, message, advice);
+    }
     let mut faults = Vec::new();
     if !node.propagation_model.is_empty() {
         faults.push(format!("model {} is active", node.propagation_model));
@@ -306,6 +301,16 @@ fn check_injected_faults(sample: &Sample, development: bool, findings: &mut Find
         "run `tidegate cluster thaw` and `tidegate cluster set-propagation instant` to restore \
          normal propagation",
     );
+}
+
+/// Reports the checks that could not run because the nodes withheld their data.
+fn check_redaction(samples: &[Sample], findings: &mut Findings) {
+    if samples.iter().any(|sample| sample.info.node.redacted) {
+        let message = "not checked: keys, CAs, forks, clock agreement, audit logs, injected link \
+             faults and other accounts' state";
+        let advice = "use credentials of the operator account";
+        findings.add(Level::Warn, "permissions", "cluster", message.to_owned(), advice);
+    }
 }
 
 /// Checks that all nodes run the same build.
@@ -353,6 +358,7 @@ pub fn diagnose(
         replication::check_connectivity(sample, &mut findings);
         check_node(sample, development, now_ms, &mut findings);
     }
+    check_redaction(samples, &mut findings);
     check_versions(samples, &mut findings);
     authorities::check_authorities(samples, &mut findings);
     cluster_keys::check_cluster_keys(cluster, samples, &mut findings);

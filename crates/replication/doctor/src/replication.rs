@@ -59,11 +59,15 @@ pub(super) fn check_groups(
                 .and_then(|(_, s)| s.groups.iter().find(|g| g.group == id));
             let is_stuck = resampled.is_some_and(|g| g.published == group.published);
             let level = level(behind > 0 && is_stuck, behind > LAG_WARN);
-            let trend = if is_stuck { "and not advancing" } else { "and catching up" };
+            let trend = match resampled {
+                None => "",
+                Some(_) if is_stuck => " and not advancing",
+                Some(_) => " and catching up",
+            };
             let message = if behind == 0 {
-                "up to date".to_owned()
+                "no checked node is further ahead".to_owned()
             } else {
-                format!("{behind} positions behind the most advanced node {trend}")
+                format!("{behind} positions behind the most advanced node{trend}")
             };
             findings.add(
                 level,
@@ -88,28 +92,25 @@ fn check_digests(subject: &str, statuses: &[(&str, &GroupStatus)], findings: &mu
             .or_default()
             .push(name);
     }
-    match by_position.iter().find(|(_, by_digest)| by_digest.len() > 1) {
-        Some((position, by_digest)) => {
-            let sides: Vec<String> = by_digest.values().map(|names| names.join(" ")).collect();
-            let message = format!("states differ at position {position}: {}", sides.join(" vs. "));
-            findings.add(
-                Level::Fail,
-                "digest",
-                subject,
-                message,
-                "this is a bug or a copied \
+    if let Some((position, by_digest)) = by_position.iter().find(|(_, all)| all.len() > 1) {
+        let sides: Vec<String> = by_digest.values().map(|names| names.join(" ")).collect();
+        let message = format!("states differ at position {position}: {}", sides.join(" vs. "));
+        findings.add(
+            Level::Fail,
+            "digest",
+            subject,
+            message,
+            "this is a bug or a copied \
                  data directory: trust the Raft group's voters, keep the logs of both sides and \
                  report it",
-            );
-        }
-        None => {
-            findings.add(
-                Level::Ok,
-                "digest",
-                subject,
-                "states match at equal positions".to_owned(),
-                "",
-            );
+        );
+    } else {
+        // A node that is alone at its position was not compared with any other.
+        let sizes = by_position.values().flat_map(BTreeMap::values).map(Vec::len);
+        let compared: usize = sizes.filter(|nodes| *nodes > 1).sum();
+        if compared > 0 {
+            let message = format!("states match on {compared} nodes at equal positions");
+            findings.add(Level::Ok, "digest", subject, message, "");
         }
     }
 }

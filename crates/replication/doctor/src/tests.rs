@@ -54,7 +54,6 @@ fn sample(number: u64) -> Sample {
             offset_error: Duration::from_millis(5),
             certificate_expires_ms: Some(NOW + 300 * DAY),
             ca_expires_ms: Some(NOW + 3_000 * DAY),
-            links: Vec::new(),
         },
         status: GetReplicationStatusResponse {
             node: name,
@@ -173,7 +172,7 @@ fn reports_each_problem_at_its_level() {
     );
     assert_eq!(problems_after(|s| s.info.node.alarms = 1), [(Level::Warn, "alarms")]);
     assert_eq!(
-        problems_after(|s| s.info.links.push("a to b".to_owned())),
+        problems_after(|s| s.info.node.faulty_links.push("a to b".to_owned())),
         [(Level::Fail, "links")],
         "outside development mode"
     );
@@ -428,4 +427,25 @@ fn durations_dates_and_sizes_are_readable() {
     ] {
         assert_eq!(findings.iter().find(|f| f.check == check).unwrap().message, expected);
     }
+}
+
+#[test]
+fn does_not_describe_what_it_has_not_seen() {
+    let message = |samples: &[Sample], check: &str| {
+        let findings = diagnose(Some(&cluster()), samples, &[], &[], NOW);
+        findings.into_iter().rfind(|f| f.check == check).map(|f| f.message)
+    };
+    let (mut one, mut behind) = (sample(1), sample(2));
+    one.info.node.sealing_keys = vec!["a".to_owned()];
+    behind.status.groups[0].published = 6;
+    let samples = [one, behind];
+    assert_eq!(message(&samples, "digest"), None);
+    assert_eq!(message(&samples, "position").unwrap(), "1 positions behind the most advanced node");
+    assert_eq!(message(&samples[..1], "sealing key").unwrap(), "present on n1; unknown on n2");
+
+    let redact = |sample: &mut Sample| {
+        sample.info.node.redacted = true;
+        sample.info.node.recovery_key.clear();
+    };
+    assert_eq!(problems_after(redact), [(Level::Warn, "permissions")]);
 }

@@ -81,6 +81,8 @@ struct VerifyReport {
     /// Number of files outside the verified period.
     not_covered: usize,
     queried_nodes: Vec<String>,
+    /// The nodes whose digests could not be fetched.
+    failed_nodes: Vec<String>,
     /// Start and end time of each unbroken digest chain. Only set with `--public-keys`.
     chains: Vec<[String; 2]>,
     witnesses: BTreeSet<String>,
@@ -145,6 +147,7 @@ async fn collect_digests(
             Err(error) if all_failed => return Err(error),
             Err(error) => {
                 notice!("failed to fetch digests from {node}: {error}");
+                report.failed_nodes.push(node);
                 continue;
             }
         };
@@ -336,18 +339,26 @@ pub(crate) async fn find_signed_record(
 }
 
 impl VerifyReport {
+    /// Returns the verdict and the exit code. A single node could have forged its digests, so it
+    /// proves nothing if the others failed to respond.
+    fn verdict(&self) -> (&'static str, u8) {
+        if !self.findings.is_empty() {
+            ("NOT VALID", exit_code::CHECK_FAILED)
+        } else if self.queried_nodes.len() < 2 && !self.failed_nodes.is_empty() {
+            ("unknown", exit_code::CHECK_UNKNOWN)
+        } else {
+            ("valid", 0)
+        }
+    }
+
     fn emit(&self, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
         print_result(globals.output, &serde_json::to_value(self)?, || self.to_text())?;
-        Ok(if self.findings.is_empty() {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::from(exit_code::CHECK_FAILED)
-        })
+        Ok(ExitCode::from(self.verdict().1))
     }
 
     fn to_text(&self) -> String {
         let Self { digests, log_files, until, not_covered, without_witness, .. } = self;
-        let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
+        let (verdict, _) = self.verdict();
         // Escape newlines so that a crafted file name cannot inject output lines.
         let mut lines: Vec<_> =
             self.findings.iter().map(|line| escape(line).into_owned()).collect();
@@ -358,6 +369,10 @@ impl VerifyReport {
         lines.push(format!(
             "{verdict}: verified {digests} digests and {log_files} log files up to {until}"
         ));
+        if !self.failed_nodes.is_empty() {
+            lines
+                .push(format!("not compared with the digests of {}", self.failed_nodes.join(", ")));
+        }
         if *digests == 0 {
             lines.push("check that the location contains the AWSLogs directory".to_owned());
         }

@@ -18,7 +18,7 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{
     super::{BoxError, report::UsageError},
-    files,
+    files::{self, is_policy_file},
     scenario::parse_pair,
 };
 
@@ -100,10 +100,17 @@ fn parse_export(text: &str) -> Result<AccountDetails, BoxError> {
     if !["UserDetailList", "GroupDetailList", "RoleDetailList"].into_iter().any(has) {
         return Err("expected `UserDetailList`, `GroupDetailList` or `RoleDetailList`".into());
     }
-    if has("NextToken") || export.get("IsTruncated").and_then(Value::as_bool) == Some(true) {
-        return Err("it is truncated; export all pages".into());
-    }
+    check_last_page(&export)?;
     Ok(serde_json::from_str(text)?)
+}
+
+/// Fails if an export has further pages.
+pub(super) fn check_last_page(export: &Value) -> Result<(), String> {
+    let has_token = export.get("NextToken").is_some_and(|token| !token.is_null());
+    if has_token || export.get("IsTruncated").and_then(Value::as_bool) == Some(true) {
+        return Err("it is truncated; export all pages".to_owned());
+    }
+    Ok(())
 }
 
 /// Returns `true` if `path` contains an account rather than a single policy.
@@ -140,12 +147,6 @@ fn compile_levels(
             .collect()
     };
     compile_levels.iter().map(level).collect()
-}
-
-/// Returns `true` if the file name has the extension of a policy.
-fn is_policy_file(path: &Path) -> bool {
-    let extension = path.extension().unwrap_or_default();
-    ["json", "yaml", "yml"].iter().any(|known| extension.eq_ignore_ascii_case(known))
 }
 
 /// Skips an entry that is not part of the layout, unless it could contain policies.

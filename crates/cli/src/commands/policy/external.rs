@@ -9,9 +9,10 @@ use std::{
 use serde_json::{Value, json};
 use tidegate_base::AccountId;
 use tidegate_base::text::escape;
-use tidegate_policy::{PolicyKind, PolicySource, catalog::ServiceDefinitions};
+use tidegate_policy::{PolicyKind, PolicySource, PrincipalKind, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
-    Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, TrustZone, external_access,
+    Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, SearchLimit, TrustZone,
+    external_access,
 };
 
 use super::{
@@ -23,6 +24,7 @@ use super::{
     account::{AccountContextArgs, compile_policy},
     compare::{truncated_list, witness_json},
     decision::statement_json,
+    files::pluralize,
     registry::{Registry, note_restriction},
     scenario::parse_pair,
     who_can::{policy_must_allow, verdict_json},
@@ -109,11 +111,16 @@ pub(super) async fn run(
             analyze(&resource.arn, policy);
         }
     }
+    let roles = account.members.iter().filter(|m| m.principal.kind == PrincipalKind::AssumedRole);
+    for role in roles.filter(|role| !account.trust.contains_key(&*role.arn)) {
+        result.unknown.insert((role.arn.to_string(), Exposure::Public, SearchLimit::NoTrustPolicy));
+    }
     let is_registered = |arn: &str| registered.iter().any(|resource| resource.arn == arn);
     result
         .findings
         .retain(|found| !(found.caller.is_unique_id() && is_registered(&found.resource)));
-    print_result(format, &to_json(&result), || to_text(&result))?;
+    let (roles, resources) = (account.trust.len(), args.resource_policy.len() + registered.len());
+    print_result(format, &to_json(&result), || to_text(&result, roles, resources))?;
     let exposure = match args.fail_on {
         FailOn::Never => None,
         FailOn::Public => Some(Exposure::Public),
@@ -189,7 +196,7 @@ fn to_json(result: &ExternalAccessReport) -> Value {
     })
 }
 
-fn to_text(result: &ExternalAccessReport) -> String {
+fn to_text(result: &ExternalAccessReport, roles: usize, resources: usize) -> String {
     let unknown = result.unknown.iter().map(|(resource, exposure, reason)| {
         let (access, reason) = (exposure_name(*exposure), reason.description());
         let resource = escape(resource);
@@ -198,7 +205,9 @@ fn to_text(result: &ExternalAccessReport) -> String {
     let mut notes: Vec<String> = unknown.collect();
     if result.findings.is_empty() {
         return if notes.is_empty() {
-            "no external access (proved)\n".to_owned()
+            let roles = pluralize(roles, "role", "roles");
+            let resources = pluralize(resources, "other resource", "other resources");
+            format!("no external access (proved) to {roles} and {resources}\n")
         } else {
             notes.concat()
         };

@@ -107,6 +107,12 @@ pub(crate) fn find_each(
     Ok(found)
 }
 
+/// Returns `true` if the file name has the extension of a policy.
+pub(super) fn is_policy_file(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    ["json", "yaml", "yml"].iter().any(|known| extension.eq_ignore_ascii_case(known))
+}
+
 /// Recursively collects JSON and YAML files, along with any errors from traversal.
 fn walk(dir: &Path, depth: usize, files: &mut Vec<(PathBuf, Result<(), ReadFileError>)>) {
     let mut push_error = |path: &Path, source| {
@@ -114,17 +120,16 @@ fn walk(dir: &Path, depth: usize, files: &mut Vec<(PathBuf, Result<(), ReadFileE
         files.push((path.clone(), Err(ReadFileError { path, source })));
     };
     if depth > DEPTH_MAX {
-        return;
+        return push_error(dir, io::Error::other("the directory is nested too deeply"));
     }
     let entries = match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) => entries,
         Err(source) => return push_error(dir, source),
     };
     for path in entries.into_iter().map(|entry| entry.path()) {
-        let extension = path.extension().and_then(|e| e.to_str()).unwrap_or_default();
         if path.is_dir() {
             walk(&path, depth + 1, files);
-        } else if matches!(extension, "json" | "yaml" | "yml") {
+        } else if is_policy_file(&path) {
             files.push((path, Ok(())));
         }
     }

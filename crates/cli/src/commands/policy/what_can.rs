@@ -154,7 +154,7 @@ const SERVICES_MAX: usize = 40;
 
 fn to_text(found: &WhatCan, expand: Option<&Catalog<'_>>) -> Result<String, BoxError> {
     if found.grants.is_empty() {
-        return Ok("no permissions\n".to_owned());
+        return Ok("no permissions from its own policies\n".to_owned());
     }
     let mut grants = human::new_table(&["actions", "resources", "condition", "granted by"]);
     for grant in &found.grants {

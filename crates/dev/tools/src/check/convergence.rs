@@ -30,6 +30,8 @@ use super::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts for each final read.
 const FINAL_READ_ATTEMPTS: u32 = 20;
+/// The label under which final reads are counted if all of their attempts fail.
+pub(super) const FINAL_READ: &str = "final read";
 
 /// A node's position and digest by Raft group.
 type GroupPositions = BTreeMap<u32, (u64, String)>;
@@ -92,18 +94,19 @@ pub(crate) async fn wait_for_convergence(shared: &WorkloadState, timeout: Durati
 }
 
 async fn read_all(shared: Arc<WorkloadState>, node: FleetNode) {
-    for register in shared.registers() {
+    'registers: for register in shared.registers() {
         for _ in 0..FINAL_READ_ATTEMPTS {
             let start = shared.recorder.now();
             match operations::read(&node.client(), &register, &ReadOptions::eventual()).await {
                 Ok((state, ..)) => {
                     let kind = EventKind::FinalRead { register: register.number, state };
                     shared.recorder.record(0, node.number, start, kind);
-                    break;
+                    continue 'registers;
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(250)).await,
             }
         }
+        shared.recorder.count_request(FINAL_READ, false);
     }
 }
 

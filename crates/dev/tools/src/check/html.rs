@@ -31,7 +31,7 @@ fn css_class(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "passed",
         Verdict::Violated => "violated",
-        Verdict::NotExercised => "skipped",
+        Verdict::NotExercised | Verdict::Unknown => "skipped",
     }
 }
 
@@ -140,14 +140,11 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
          content=\"width=device-width\"><title>{title}</title><style>{STYLE}</style><h1>{title}</\
          h1>"
     );
-    let converged = outcome.log.converged.map_or_else(
-        || "The nodes did not converge in time.".to_owned(),
-        |after| format!("All nodes converged {} ms after the last fault.", after.as_millis()),
-    );
+    let converged = outcome.convergence();
     write!(
         render,
         "<p>{} sessions for {} s on {} nodes: {writes} writes, {reads} reads, {} faults. \
-         {converged} Seed <code>{}</code>.</p>",
+         Convergence: {converged}. Seed <code>{}</code>.</p>",
         outcome.clients,
         outcome.duration.as_secs(),
         outcome.nodes.len(),

@@ -3,13 +3,14 @@
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use serde_json::{Value, json};
+use tidegate_cli::commands::report::exit_code;
 use tidegate_history::{
     checker::{self, Finding},
     guarantee::Guarantee,
     log::Log,
 };
 
-use super::{nemesis::Fault, recorder::RequestCounts};
+use super::{convergence::FINAL_READ, nemesis::Fault, recorder::RequestCounts};
 
 /// Maximum number of violations listed per guarantee. The rest are only counted.
 const MAX_REPORTED_VIOLATIONS: usize = 5;
@@ -41,6 +42,8 @@ pub(crate) enum Verdict {
     Passed,
     Violated,
     NotExercised,
+    /// Not violated, but some of the required reads failed.
+    Unknown,
 }
 
 impl Verdict {
@@ -50,6 +53,7 @@ impl Verdict {
             Self::Passed => "passed",
             Self::Violated => "violated",
             Self::NotExercised => "not exercised",
+            Self::Unknown => "unknown",
         }
     }
 }
@@ -76,6 +80,8 @@ impl CheckReport {
             Verdict::Violated
         } else if self.exercised(guarantee) == 0 {
             Verdict::NotExercised
+        } else if guarantee == Guarantee::Convergence && self.calls.contains_key(FINAL_READ) {
+            Verdict::Unknown
         } else {
             Verdict::Passed
         }
@@ -84,6 +90,29 @@ impl CheckReport {
     /// Returns `true` if any guarantee was violated.
     pub(crate) fn has_violations(&self) -> bool {
         !self.analysis.findings.is_empty()
+    }
+
+    /// Returns the exit code of the run.
+    pub(crate) fn exit_code(&self) -> u8 {
+        if self.has_violations() {
+            exit_code::CHECK_FAILED
+        } else if self.calls.contains_key(FINAL_READ) {
+            exit_code::CHECK_UNKNOWN
+        } else {
+            0
+        }
+    }
+
+    /// Describes whether the checked nodes converged. The cluster may have others.
+    pub(crate) fn convergence(&self) -> String {
+        let Some(after) = self.log.converged else {
+            return "the nodes did not converge in time".to_owned();
+        };
+        if let Some(counts) = self.calls.get(FINAL_READ) {
+            return format!("unknown, because {} final reads failed", counts.failed);
+        }
+        let (nodes, millis) = (self.nodes.len(), after.as_millis());
+        format!("the {nodes} checked nodes converged {millis} ms after the last fault")
     }
 
     /// Describes the events that show a violation.
@@ -123,7 +152,7 @@ impl CheckReport {
             .map(|(label, c)| (*label, json!({ "succeeded": c.succeeded, "failed": c.failed })))
             .collect();
         json!({
-            "passed": !self.has_violations(),
+            "passed": self.exit_code() == 0,
             "seed": self.seed,
             "clients": self.clients,
             "duration_ms": millis(self.duration),
@@ -171,12 +200,7 @@ impl CheckReport {
              faults, seed {}",
             self.seed
         )?;
-        match self.log.converged {
-            Some(after) => {
-                writeln!(out, "all nodes converged {} ms after the last fault", after.as_millis())?;
-            }
-            None => writeln!(out, "the nodes did not converge in time")?,
-        }
+        writeln!(out, "convergence: {}", self.convergence())?;
         for leftover in &self.leftovers {
             writeln!(out, "failed to delete: {leftover}")?;
         }

@@ -14,7 +14,7 @@ use tidegate_cli::{
     commands::{
         CommandFuture, GlobalOptions,
         output::{print, print_structured},
-        report::{UsageError, exit_code},
+        report::UsageError,
         shutdown_signal,
     },
     files, profile,
@@ -146,7 +146,7 @@ async fn run_workload(
     Ok(result)
 }
 
-/// Runs the check. Exits with 5 if a guarantee was violated.
+/// Runs the check. Exits with 5 if a guarantee was violated, and with 6 if a final read failed.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         let local = match args.local {
@@ -196,11 +196,7 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         if !print_structured(globals.output, &outcome.to_json())? {
             print(&outcome.to_text()?)?;
         }
-        Ok(if outcome.has_violations() {
-            ExitCode::from(exit_code::CHECK_FAILED)
-        } else {
-            ExitCode::SUCCESS
-        })
+        Ok(ExitCode::from(outcome.exit_code()))
     })
 }
 

@@ -219,6 +219,7 @@ impl Backup {
                 "they come from different backups".to_owned(),
             ));
         }
+        self.header.unconfirmed |= part.header.unconfirmed;
         if let Some(period) = part.audit_coverage {
             if self.audit_coverage.replace(period).is_some() {
                 return Err(BackupError::MismatchedParts("the audit log appears twice".to_owned()));
@@ -233,7 +234,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Returns the header of the first part.
+    /// Returns the header of the first part. It is `unconfirmed` if that of any part is.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }

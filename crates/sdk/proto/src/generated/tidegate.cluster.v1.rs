@@ -416,6 +416,12 @@ pub struct DescribeNodeResponse {
     /// The node's copy of the audit log. Unset if the caller is not an operator.
     #[prost(message, optional, tag = "210")]
     pub audit_log: ::core::option::Option<AuditLogUsage>,
+    /// The links with injected faults, such as `eu-central-1 to us-east-1`. Only for operators.
+    #[prost(string, repeated, tag = "320")]
+    pub faulty_links: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// True if the fields that are only for operators are empty because the caller is not one.
+    #[prost(bool, tag = "321")]
+    pub redacted: bool,
 }
 /// The size of a node's audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]

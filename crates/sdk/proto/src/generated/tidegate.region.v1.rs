@@ -148,6 +148,9 @@ pub struct ListQuarantinesResponse {
     pub consistency_metadata: ::core::option::Option<
         super::super::common::v1::ConsistencyMetadata,
     >,
+    /// Nodes that this node has not synchronized with recently. Their quarantines may be missing.
+    #[prost(string, repeated, tag = "4")]
+    pub unsynchronized_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Request message for `LiftQuarantine`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
+use tidegate_audit_log::pull;
 use tidegate_authn::payload_hash;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::clock_status;
@@ -109,7 +110,13 @@ pub(crate) async fn list(
     let (quarantines, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     let groups = account.map_or_else(|| vec![GroupId::DIRECTORY], |id| view.groups_of(id));
     let consistency_metadata = wire::read_metadata_for(cx, &view, &groups)?;
-    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, consistency_metadata })
+    let gaps = pull::gaps(cx.audit_log()?).into_iter();
+    Ok(pb::ListQuarantinesResponse {
+        quarantines,
+        next_page_token,
+        consistency_metadata,
+        unsynchronized_nodes: gaps.map(|(node, ..)| node.to_string()).collect(),
+    })
 }
 
 pub(crate) async fn lift(

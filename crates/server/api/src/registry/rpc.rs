@@ -259,7 +259,7 @@ operations! {
         Tidegate RecordBackup => unary backup::record, Write;
         Tidegate SetClock => unary development::set_clock, Write;
         Tidegate SetLink => unary development::set_link, Write;
-        Tidegate ListLinks => unary development::list_links, Read, Status;
+        Tidegate ListLinks => unary development::list_links, Read;
         Tidegate ClearLinks => unary development::clear_links, Write;
         Tidegate SetPropagationModel => unary development::set_propagation_model, Write;
         Tidegate FreezePropagation => unary development::freeze_propagation, Write;

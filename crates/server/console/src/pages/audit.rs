@@ -76,7 +76,7 @@ pub(crate) async fn event(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         links: propagation_link.into_iter().collect(),
         sections: vec![
             request_details(ctx, &event),
-            decisions.into_html_or("No policies were evaluated."),
+            decisions.into_html_or("The record contains no policy decisions."),
             record.into_html(),
         ],
         ..DetailPage::default()

@@ -68,7 +68,6 @@ async fn sample(ctx: &PageContext<'_>, member: &Member) -> Result<Sample, Consol
         offset_error: Duration::from_millis(half_trip),
         certificate_expires_ms: node.certificate_expires.map(millis),
         ca_expires_ms: node.ca_expires.map(millis),
-        links: Vec::new(),
         node,
     };
     Ok(Sample { name: format!("n{}", member.node), info, status })
@@ -273,5 +272,24 @@ fn backups(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
         section.rows.push(Row::new("Cluster", format!("Last backup {ago}.")));
     }
     section.body = Html::render(&Command::new("tidegate backup create --to backups"));
-    section.into_html_or("The cluster has not been backed up.")
+    section.into_html_or(describe_no_backup(samples))
+}
+
+fn describe_no_backup(samples: &[Sample]) -> &'static str {
+    if samples.is_empty() {
+        "Unknown, because no node responded."
+    } else {
+        "The cluster has not been backed up."
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_are_unknown_without_a_response() {
+        assert!(describe_no_backup(&[]).starts_with("Unknown"));
+        assert!(describe_no_backup(&[Sample::default()]).contains("not been backed up"));
+    }
 }

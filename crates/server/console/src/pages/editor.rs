@@ -118,16 +118,22 @@ pub(crate) async fn check_base(ctx: &PageContext<'_>) -> Result<(), ConsoleError
         return Ok(());
     }
     let target = Target::read(ctx).await?;
-    let message = match &target.existing_name {
+    let message = match (&target.existing_name, &target.list_error) {
         _ if base == fingerprint(&target) => return Ok(()),
-        Some(existing) => format!(
+        (Some(name), Some(error)) => format!(
+            "Could not check whether a policy named {name} exists. {error} Save again to create or \
+             replace it."
+        ),
+        (Some(existing), None) => format!(
             "A policy named {existing} already exists. Choose another name, or save again to \
              replace it."
         ),
-        None if target.name_field.is_some() => return Ok(()),
-        None => "This policy has changed since you opened it. The access changes below compare \
+        (None, _) if target.name_field.is_some() => return Ok(()),
+        (None, _) => {
+            "This policy has changed since you opened it. The access changes below compare \
              your draft with the latest version. Save again to overwrite it."
-            .to_owned(),
+                .to_owned()
+        }
     };
     Err(ConsoleError::new(CONFLICT_CODE, message))
 }

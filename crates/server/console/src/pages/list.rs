@@ -87,6 +87,8 @@ struct ListPage<'a> {
     tabs: Vec<Tab>,
     filters: &'a [(&'a str, &'a str)],
     rows: Vec<TableRow<'a>>,
+    /// The error message, if listing quarantines failed.
+    quarantine_error: Option<String>,
     first: Option<String>,
     next: Option<String>,
     create_button: Html,
@@ -225,10 +227,12 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
     found.truncate(ROWS_MAX);
     let last = found.last().filter(|_| has_more);
     let quarantines = match kind {
-        Kind::User | Kind::Role => super::quarantine::list_active(ctx).await.unwrap_or_default(),
-        Kind::Group | Kind::Policy => Vec::new(),
+        Kind::User | Kind::Role => super::quarantine::list_active(ctx).await,
+        Kind::Group | Kind::Policy => Ok(Vec::new()),
     };
-    let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.principal_id).collect();
+    let quarantine_error = quarantines.as_ref().err().map(|error| error.message.clone());
+    let quarantined: BTreeSet<_> =
+        quarantines.into_iter().flatten().map(|q| q.principal_id).collect();
     let rows = found.iter().map(|entry| TableRow {
         name: entry.name,
         url: access::link_if_open(ctx, kind.page_url(&entry.identifier(ctx, kind))),
@@ -253,6 +257,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>, kind: Kind) -> Result<Page, Cons
         tabs: if kind == Kind::Policy { tabs(ctx, &snapshot, manager) } else { Vec::new() },
         filters: if has_report { &USER_FILTERS } else { &[] },
         rows: rows.collect(),
+        quarantine_error,
         first: (!ctx.query("after").is_empty()).then(|| ctx.request.url_with("after", "")),
         next: last.map(|last| ctx.request.url_with("after", &last.name.to_ascii_lowercase())),
         create_button: create_button(ctx, kind),

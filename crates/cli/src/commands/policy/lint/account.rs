@@ -6,6 +6,8 @@ use serde_json::Value;
 use tidegate_base::percent_decode;
 use tidegate_policy::PolicyKind;
 
+use super::super::account::check_last_page;
+
 /// One policy from an account export.
 #[derive(Debug)]
 pub(super) struct AccountPolicy {
@@ -82,6 +84,9 @@ pub(super) fn policies(text: &str) -> Option<Result<Vec<AccountPolicy>, String>>
     let members = value.as_object()?;
     if members.contains_key("Statement") || !LISTS.iter().any(|list| members.contains_key(*list)) {
         return None;
+    }
+    if let Err(error) = check_last_page(&value) {
+        return Some(Err(error));
     }
     Some(serde_json::from_value(value).map(AccountExport::into_policies).map_err(|e| e.to_string()))
 }

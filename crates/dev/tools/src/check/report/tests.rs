@@ -62,8 +62,19 @@ fn reports_passed_and_unexercised_guarantees() {
     let json = outcome.to_json();
     assert_eq!((&json["passed"], &json["converged_ms"]), (&json!(true), &json!(7)));
     assert_eq!(json["faults"][0]["kind"], "pause");
-    assert!(outcome.to_text().unwrap().contains("all nodes converged 7 ms"));
+    assert!(outcome.to_text().unwrap().contains("the 1 checked nodes converged 7 ms"));
     assert!(render(&outcome).unwrap().contains("<title>No guarantee was violated</title>"));
+}
+
+#[test]
+fn failed_final_read_leaves_convergence_unknown() {
+    let mut outcome = outcome(State::WrittenBy(1));
+    outcome.analysis.exercised.insert(Guarantee::Convergence, 1);
+    outcome.calls.insert(FINAL_READ, RequestCounts { succeeded: 0, failed: 2 });
+    assert_eq!(outcome.verdict(Guarantee::Convergence), Verdict::Unknown);
+    assert_eq!(outcome.exit_code(), exit_code::CHECK_UNKNOWN);
+    assert_eq!(outcome.to_json()["passed"], false);
+    assert!(outcome.to_text().unwrap().contains("unknown, because 2 final reads failed"));
 }
 
 #[test]

@@ -103,6 +103,16 @@ fn fenced_account_is_not_reported_as_free_of_quarantines() {
 }
 
 #[test]
+fn residual_access_in_a_fenced_account_is_unknown() {
+    let mut fixture = Fixture::new();
+    let operator = fixture.caller(OPERATOR, "");
+    let quarantine = fixture.request_quarantine(&operator, arn(BOB)).unwrap();
+    fixture.view.fenced.insert((GroupId(1), ACCOUNT));
+    let found = crate::residual_access(&fixture.view, &operator, &quarantine);
+    assert!(found.last().unwrap().description.starts_with("unknown in 1 "), "{found:?}");
+}
+
+#[test]
 fn rejects_lift_of_decoy_with_same_id() {
     let mut fixture = Fixture::new();
     let operator = fixture.caller(OPERATOR, "");

@@ -74,6 +74,8 @@ pub enum SearchLimit {
     Choices,
     /// There are too many action and resource pairs, or the comparison was canceled.
     Pairs,
+    /// The input has a role without its trust policy.
+    NoTrustPolicy,
     /// Only representative callers were checked.
     Callers,
     /// A proof ran out of steps or time.
@@ -95,6 +97,7 @@ impl SearchLimit {
             Self::Values => "conditions have too many value combinations",
             Self::Choices => "a search for a request context was aborted",
             Self::Pairs => "there are too many action and resource pairs",
+            Self::NoTrustPolicy => "its trust policy was not given",
             Self::Callers => "only representative callers were checked",
             Self::Budget => "the policies are too complex for the analysis budget",
             Self::Unconfirmed => "a request could be neither ruled out nor constructed",

@@ -117,14 +117,15 @@ async fn raft_groups(
             cx.node()
         )));
     }
-    if catch_up(&cluster, &groups).await.is_none() && !request.unconfirmed {
+    let is_unconfirmed = catch_up(&cluster, &groups).await.is_none();
+    if is_unconfirmed && !request.unconfirmed {
         let node = cx.node();
         return Err(not_ready(format!(
             "no quorum could confirm that {node} has all acknowledged writes"
         )));
     }
     let group_ids = groups.iter().map(|group| group.id().0).collect();
-    let chunks = backup::write(cluster, groups, request.backup_id).boxed();
+    let chunks = backup::write(cluster, groups, request.backup_id, is_unconfirmed).boxed();
     Ok((pb::CreateBackupResponse { groups: group_ids, ..Default::default() }, chunks))
 }
 

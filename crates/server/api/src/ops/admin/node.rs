@@ -29,7 +29,7 @@ pub(crate) async fn describe(
     let api = cx.api()?;
     let cluster = &api.cluster;
     if !is_operator(&cluster.views.load(), cx.caller()?) {
-        return Ok(public_health(cluster));
+        return Ok(pb::DescribeNodeResponse { redacted: true, ..public_health(cluster) });
     }
     // These fields reveal other accounts, and how their secrets are stored.
     let (fenced, repaired) = api.controllers.fences.snapshot();
@@ -47,7 +47,9 @@ pub(crate) async fn describe(
         limit_bytes: cluster.config.audit.limit_bytes(),
         window: cluster.config.audit.keep == Keep::Window,
     };
+    let links = cluster.link().links().into_iter();
     Ok(pb::DescribeNodeResponse {
+        faulty_links: links.map(|(from, to, _)| format!("{from} to {to}")).collect(),
         last_backup: (last_backup > 0).then(|| wire::timestamp(UnixMillis(last_backup))),
         audit_log: Some(audit_log),
         cluster_keys: cluster.cluster_key().ids().map(key_name).collect(),

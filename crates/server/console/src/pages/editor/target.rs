@@ -34,6 +34,8 @@ pub(super) struct Target {
     pub(super) name_field: Option<&'static str>,
     /// Name of the existing inline policy that the new one would replace.
     pub(super) existing_name: Option<String>,
+    /// The error message, if listing the inline policies failed. The name is then assumed to exist.
+    pub(super) list_error: Option<String>,
 }
 
 impl Target {
@@ -63,6 +65,7 @@ impl Target {
             text_field: "PolicyDocument",
             name_field: Some("PolicyName"),
             existing_name: None,
+            list_error: None,
         }
     }
 
@@ -126,9 +129,16 @@ impl Target {
             target.heading = format!("Create inline policy for {owner}");
             target.name_field = Some("PolicyName");
             if ctx.request.form.has("Action") {
-                let listed = entity.list("List*Policies").await.unwrap_or_default();
-                let mut names = listed.list("PolicyNames").iter().map(|old| &old.text);
-                target.existing_name = names.find(|old| old.eq_ignore_ascii_case(name)).cloned();
+                target.existing_name = match entity.list("List*Policies").await {
+                    Ok(listed) => {
+                        let mut names = listed.list("PolicyNames").iter().map(|old| &old.text);
+                        names.find(|old| old.eq_ignore_ascii_case(name)).cloned()
+                    }
+                    Err(error) => {
+                        target.list_error = Some(error.message);
+                        Some(name.to_owned())
+                    }
+                };
             }
         } else {
             let response = ctx
