@@ -207,7 +207,7 @@ func (c *Client) Plan(ctx context.Context, r Request, options ...CallOption) (Pl
 		return Plan{}, err
 	}
 	message := &decisionv1.PlanResourcesRequest{
-		Request: request, Consistency: consistencyOf(options),
+		Request: request, Consistency: consistencyOf(options), AbsentKeys: r.AbsentKeys,
 	}
 	response := &decisionv1.PlanResourcesResponse{}
 	if err := c.read(ctx, planResourcesPath, message, response); err != nil {

@@ -1,6 +1,7 @@
 package tidegate
 
 import (
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -78,6 +79,21 @@ const (
 	// OperatorLike matches the whole string against a case-sensitive pattern. "*" matches any
 	// sequence of code points and "?" matches one. A backslash makes the next character literal.
 	OperatorLike Operator = "like"
+
+	// OperatorNumberLessThan tests that the tag is a decimal number that is less than the value.
+	// Both are rounded to a float64. Numeric and date tests are false if the tag does not parse.
+	OperatorNumberLessThan Operator = "number_less_than"
+	// OperatorNumberLessThanEquals tests that the tag is a number that is at most the value.
+	OperatorNumberLessThanEquals Operator = "number_less_than_equals"
+	// OperatorNumberGreaterThan tests that the tag is a number that is greater than the value.
+	OperatorNumberGreaterThan Operator = "number_greater_than"
+	// OperatorNumberGreaterThanEquals tests that the tag is a number that is at least the value.
+	OperatorNumberGreaterThanEquals Operator = "number_greater_than_equals"
+	// OperatorDateLessThan tests that the tag is a date before the value, which is in milliseconds
+	// since the Unix epoch.
+	OperatorDateLessThan Operator = "date_less_than"
+	// OperatorDateGreaterThanEquals tests that the tag is a date at or after the value.
+	OperatorDateGreaterThanEquals Operator = "date_greater_than_equals"
 )
 
 func (f AllOf) matches(name string, tags map[string]string) bool {
@@ -116,6 +132,18 @@ func (f Comparison) matches(name string, tags map[string]string) bool {
 		return exists && lowerASCII(value) == f.Value
 	case OperatorLike:
 		return exists && like(f.Value, value)
+	case OperatorNumberLessThan:
+		return parseNumber(value) < parseNumber(f.Value)
+	case OperatorNumberLessThanEquals:
+		return parseNumber(value) <= parseNumber(f.Value)
+	case OperatorNumberGreaterThan:
+		return parseNumber(value) > parseNumber(f.Value)
+	case OperatorNumberGreaterThanEquals:
+		return parseNumber(value) >= parseNumber(f.Value)
+	case OperatorDateLessThan, OperatorDateGreaterThanEquals:
+		millis, isDate := parseDate(value)
+		bound, err := strconv.ParseInt(f.Value, 10, 64)
+		return isDate && err == nil && (millis < bound) == (f.Operator == OperatorDateLessThan)
 	}
 	return false
 }
@@ -218,6 +246,18 @@ func toOperator(operator decisionv1.ComparisonOperator) Operator {
 		return OperatorEqualsIgnoreASCIICase
 	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_LIKE:
 		return OperatorLike
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_NUMBER_LESS_THAN:
+		return OperatorNumberLessThan
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_NUMBER_LESS_THAN_EQUALS:
+		return OperatorNumberLessThanEquals
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_NUMBER_GREATER_THAN:
+		return OperatorNumberGreaterThan
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_NUMBER_GREATER_THAN_EQUALS:
+		return OperatorNumberGreaterThanEquals
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_DATE_LESS_THAN:
+		return OperatorDateLessThan
+	case decisionv1.ComparisonOperator_COMPARISON_OPERATOR_DATE_GREATER_THAN_EQUALS:
+		return OperatorDateGreaterThanEquals
 	}
 	return ""
 }

@@ -30,6 +30,10 @@ type Request struct {
 	Tags map[string]string
 	// Context contains other condition keys, each with one or more values.
 	Context map[string][]string
+	// AbsentKeys are your application's condition keys that no check of these resources sends.
+	// [Client.Plan] fails if it depends on such a key that is neither here nor in Context. Other
+	// methods ignore the field.
+	AbsentKeys []string
 	// ResourcePolicy is the resource's policy, as a JSON document.
 	ResourcePolicy string
 	// ResourceOwner is the ID of the account that owns the resource. It defaults to the account in

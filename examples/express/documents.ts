@@ -18,7 +18,7 @@ db.exec(`
     ('taxes', 'bob', 'private', 'Tax return');
 `);
 
-export function list({ sql, params }: { sql: string; params: string[] }): Document[] {
+export function list({ sql, params }: { sql: string; params: (string | number)[] }): Document[] {
   return db.all(
     `SELECT * FROM documents WHERE ${sql} ORDER BY id`,
     params,

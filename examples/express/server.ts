@@ -1,6 +1,6 @@
 // A document service whose customers are not IAM users.
 
-import { Client, toSql } from "@tidegate/client";
+import { Client, type TagColumns, toSql, toTags } from "@tidegate/client";
 import { authorize } from "@tidegate/client/express";
 import express, { type Response } from "express";
 
@@ -9,12 +9,15 @@ import * as documents from "./documents.js";
 const tidegate = new Client();
 const ROLE = "arn:aws:iam::000000000001:role/customer";
 const PREFIX = "arn:aws:docs::000000000001:document/";
-const TAG_COLUMNS = { owner: "owner", visibility: "visibility" };
+const TAG_COLUMNS: TagColumns = {
+  owner: { column: "owner", type: "text" },
+  visibility: { column: "visibility", type: "text" },
+};
 const customer = (res: Response) => ({ principal: ROLE, subject: { id: res.locals.customerId } });
 const can = (action: string) =>
   authorize<{ id: string }>(tidegate, action, (req, res) => {
-    const { id, owner, visibility } = documents.get(req.params.id);
-    return { ...customer(res), resource: PREFIX + id, tags: { owner, visibility } };
+    const row = documents.get(req.params.id);
+    return { ...customer(res), resource: PREFIX + row.id, tags: toTags(row, TAG_COLUMNS) };
   });
 
 const app = express();

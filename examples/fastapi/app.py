@@ -12,6 +12,7 @@ from store import Customer, Db, Document, current_customer
 
 ROLE = "arn:aws:iam::000000000001:role/customer"
 PREFIX = "arn:aws:docs::000000000001:document/"
+# Checks send these attributes as they are, so that they agree with the list filter.
 TAGS = {"owner": Document.owner, "visibility": Document.visibility}
 
 

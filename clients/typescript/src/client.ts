@@ -247,7 +247,9 @@ export class Client {
 
   /**
    * Returns the condition under which the action is allowed on resources whose ARN starts with
-   * `resourcePrefix`. Rejects with `UNSUPPORTED_POLICY` if no condition is equivalent.
+   * `resourcePrefix`. Rejects with `UNSUPPORTED_POLICY` if no condition is equivalent, and with
+   * `VALIDATION_ERROR` if it depends on one of your own condition keys that is in neither `context`
+   * nor `absentKeys`.
    */
   async plan(
     action: string,
@@ -256,7 +258,8 @@ export class Client {
   ): Promise<Plan> {
     const options = optionsOf(rest, wire.PLAN_KEYS);
     const request = wire.toRequest(action, resourcePrefix, options);
-    const input = create(planResources.input, { request });
+    const absentKeys = wire.absentKeys(options.absentKeys);
+    const input = create(planResources.input, { request, absentKeys });
     const { filter, consistencyMetadata } = await this.#read(planResources, input, options);
     return toPlan(fromFilter(filter), wire.fromMetadata(consistencyMetadata));
   }

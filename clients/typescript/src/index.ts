@@ -10,6 +10,7 @@
  */
 
 export { type AwsSdkClient, Client, type ClientOptions } from "./client.js";
+export { type Column, type ColumnType, type TagColumns, toTags } from "./columns.js";
 export { AccessDeniedError, type Reason, TidegateError } from "./errors.js";
 export type { Comparison, Filter, Plan } from "./plan.js";
 export type { CredentialSource, Credentials } from "./signer.js";

@@ -3,6 +3,7 @@
 import { TidegateError, invalid } from "./errors.js";
 import * as pb from "./generated/tidegate/decision/v1/decision_pb.js";
 import type { ConsistencyMetadata, Tags } from "./types.js";
+import { parseDate, parseNumber } from "./values.js";
 import { tagEntries, text } from "./wire.js";
 
 /** A test of a resource's name or of one tag. It is false if the resource lacks the tag. */
@@ -10,8 +11,22 @@ export interface Comparison {
   readonly type: "comparison";
   /** The tag key, in lowercase. Undefined for the name: the part of the ARN after the prefix. */
   readonly tag: string | undefined;
-  /** In a `like` pattern, `*` is any text, `?` is one code point, and `\` is the escape. */
-  readonly operator: "exists" | "equals" | "equalsIgnoreAsciiCase" | "like";
+  /**
+   * In a `like` pattern, `*` is any text, `?` is one code point, and `\` is the escape. Numbers are
+   * compared as doubles, and the value of a date operator is in milliseconds since the Unix epoch.
+   * Numeric and date comparisons are false for a tag that does not parse.
+   */
+  readonly operator:
+    | "exists"
+    | "equals"
+    | "equalsIgnoreAsciiCase"
+    | "like"
+    | "numberLessThan"
+    | "numberLessThanEquals"
+    | "numberGreaterThan"
+    | "numberGreaterThanEquals"
+    | "dateLessThan"
+    | "dateGreaterThanEquals";
   readonly value: string;
 }
 
@@ -35,6 +50,12 @@ const OPERATORS = new Map<pb.ComparisonOperator, Comparison["operator"]>([
   [pb.ComparisonOperator.EQUALS, "equals"],
   [pb.ComparisonOperator.EQUALS_IGNORE_ASCII_CASE, "equalsIgnoreAsciiCase"],
   [pb.ComparisonOperator.LIKE, "like"],
+  [pb.ComparisonOperator.NUMBER_LESS_THAN, "numberLessThan"],
+  [pb.ComparisonOperator.NUMBER_LESS_THAN_EQUALS, "numberLessThanEquals"],
+  [pb.ComparisonOperator.NUMBER_GREATER_THAN, "numberGreaterThan"],
+  [pb.ComparisonOperator.NUMBER_GREATER_THAN_EQUALS, "numberGreaterThanEquals"],
+  [pb.ComparisonOperator.DATE_LESS_THAN, "dateLessThan"],
+  [pb.ComparisonOperator.DATE_GREATER_THAN_EQUALS, "dateGreaterThanEquals"],
 ]);
 
 export function unsupportedFilter(): TidegateError {
@@ -111,6 +132,18 @@ function compare({ operator, value }: Comparison, actual: string): boolean {
       return asciiLowercase(actual) === value;
     case "like":
       return isMatch(parsePattern(value), [...actual]);
+    case "numberLessThan":
+      return parseNumber(actual) < Number(value);
+    case "numberLessThanEquals":
+      return parseNumber(actual) <= Number(value);
+    case "numberGreaterThan":
+      return parseNumber(actual) > Number(value);
+    case "numberGreaterThanEquals":
+      return parseNumber(actual) >= Number(value);
+    case "dateLessThan":
+      return parseDate(actual) < BigInt(value);
+    case "dateGreaterThanEquals":
+      return parseDate(actual) >= BigInt(value);
   }
 }
 

@@ -1,7 +1,7 @@
 /** The arguments and results of the client's methods. */
 
-/** Strings or integers. A tag that is `null` or `undefined` is absent, like SQL's `NULL`. */
-export type Tags = Readonly<Record<string, string | number | bigint | null | undefined>>;
+/** A tag that is `null` or `undefined` is absent, like SQL's `NULL`. */
+export type Tags = Readonly<Record<string, ContextValue | null | undefined>>;
 
 /** A value of a condition key. */
 export type ContextValue = string | number | bigint | boolean | Date;
@@ -65,7 +65,10 @@ export interface CallOptions {
 
 export interface CheckOptions extends RequestOptions, CallOptions {}
 
-export type PlanOptions = Omit<CheckOptions, "tags">;
+export interface PlanOptions extends Omit<CheckOptions, "tags"> {
+  /** Your application's condition keys that no check of these resources sends. */
+  readonly absentKeys?: readonly string[] | undefined;
+}
 
 export interface WaitOptions {
   /** The nodes to wait for: all (the default), a majority of each region, or one region. */

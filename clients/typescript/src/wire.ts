@@ -13,8 +13,8 @@ const REQUEST_KEYS = [
   ...["context", "resourcePolicy", "resourceOwner", "includeMessage"],
 ];
 export const CALL_KEYS = ["consistency", "timeoutMs"];
-export const PLAN_KEYS = [...REQUEST_KEYS, ...CALL_KEYS];
-export const CHECK_KEYS = [...PLAN_KEYS, "tags"];
+export const PLAN_KEYS = [...REQUEST_KEYS, ...CALL_KEYS, "absentKeys"];
+export const CHECK_KEYS = [...REQUEST_KEYS, ...CALL_KEYS, "tags"];
 export const BATCH_KEYS = [...REQUEST_KEYS, "tags", "action", "resource"];
 
 const EFFECTS = new Map<pb.Effect, types.Decision["effect"]>([
@@ -51,11 +51,17 @@ export function nonEmpty(name: string, value: unknown): string {
   return text(name, value);
 }
 
-/** Rejects booleans and fractions, because databases differ in the text that they give them. */
+/** Rejects an unsafe integer, which may be a rounded ID. */
 function tagValue(name: string, value: unknown): string {
-  if (typeof value === "string") return text(name, value);
-  if (typeof value === "bigint" || Number.isSafeInteger(value)) return String(value);
-  throw invalid(`${name} must be a string or an integer`);
+  if (Number.isInteger(value) && !Number.isSafeInteger(value)) {
+    throw invalid(`${name} is too large for a number: use a bigint or a string`);
+  }
+  return contextValue(name, value);
+}
+
+export function absentKeys(keys: readonly string[] = []): string[] {
+  if (!Array.isArray(keys)) throw invalid("absentKeys must be an array of condition keys");
+  return keys.map((key) => nonEmpty("an absent key", key));
 }
 
 /** Returns the tags that are present. */

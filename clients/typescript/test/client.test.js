@@ -26,7 +26,7 @@ test("a missing identity or unreadable input is rejected", async () => {
     { subject: {} },
     { subject: { id: "\ud800" } },
     { tags: new Map([["a", "b"]]) },
-    ...[["b"], true, 0.5, 2 ** 53].map((a) => ({ tags: { a } })),
+    ...[["b"], {}, NaN, 2 ** 53].map((a) => ({ tags: { a } })),
     { context: { "docs:Amount": NaN } },
     { context: { "docs:Amount": undefined } },
     { consistency: "Strong" },

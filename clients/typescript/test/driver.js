@@ -14,6 +14,7 @@ const REQUEST_FIELDS = {
   resource_policy: "resourcePolicy",
   resource_owner: "resourceOwner",
   include_message: "includeMessage",
+  absent_keys: "absentKeys",
 };
 
 function requestOptions(request) {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { PGlite } from "@electric-sql/pglite";
 import sqlite from "node-sqlite3-wasm";
 
-import { toSql } from "../dist/index.js";
+import { toSql, toTags } from "../dist/index.js";
 import { toPlan } from "../dist/plan.js";
 
 const TEXTS = [
@@ -68,7 +68,11 @@ async function check(dialect, texts, query) {
     });
     await query(`INSERT INTO t VALUES (${id}, ${first}, ${second}, ${size})`, values);
   }
-  const tags = { Team: "t.group", size: "size", unused: null };
+  const tags = {
+    Team: { column: "t.group", type: "text" },
+    size: { column: "size", type: "integer" },
+    unused: null,
+  };
   for (const filter of filters()) {
     const plan = toPlan(filter, {});
     const { sql, params } = toSql(plan, { dialect, name: "name", tags });
@@ -132,12 +136,50 @@ test("a condition that cannot be exact is an error", () => {
   }
 });
 
+test("a column needs a supported type that fits the operator", () => {
+  const convert = (column, operator) => () =>
+    toSql(
+      { filter: compare(operator, "1", "a") },
+      { dialect: "sqlite", name: "id", tags: { a: column } },
+    );
+  for (const column of ["a", { column: "a" }, { column: "a", type: "json" }]) {
+    assert.throws(convert(column, "equals"), /JSON field .* column of its own/);
+  }
+  const mismatches = { text: "numberLessThan", number: "equals", integer: "dateLessThan" };
+  for (const [type, operator] of Object.entries(mismatches)) {
+    assert.throws(convert({ column: "a", type }, operator), /change the policy's operator/);
+  }
+});
+
+test("a value of another type is neither listed nor sent", () => {
+  const db = new sqlite.Database();
+  const cases = [
+    ["text", "equals", ["1", "x'61'"]],
+    ["boolean", "equals", ["2", "'true'"]],
+    ["integer", "numberLessThan", ["1.5", "'a'"]],
+    ["number", "numberLessThan", ["1e999", "''"]],
+    ["date", "dateLessThan", ["'2026-02-30'", "2460000"]],
+    ["timestamp", "dateLessThan", ["'2026-01-01 10:00:00'", "'2026-02-30T10:00:00Z'", "1"]],
+  ];
+  for (const [type, operator, values] of cases) {
+    const tags = { a: { column: "a", type } };
+    const plan = { filter: not(compare(operator, "0", "a")) };
+    const { sql, params } = toSql(plan, { dialect: "sqlite", name: "id", tags });
+    for (const value of values) {
+      const row = db.get(`SELECT a, ${sql} AS ok FROM (SELECT ${value} AS a)`, params);
+      assert.equal(row.ok, 0, value);
+      assert.throws(() => toTags(row, tags), /is not a valid/, value);
+    }
+    assert.throws(() => toTags({}, tags), /no column "a"/);
+  }
+  db.close();
+});
+
 test("quotes columns and numbers parameters", () => {
   const options = { dialect: "postgresql", name: 'd.a"b', firstParameter: 3 };
-  assert.deepEqual(toSql({ filter: compare("equals", "'") }, options), {
-    sql: '("d"."a""b" IS NOT NULL AND CAST("d"."a""b" AS TEXT) COLLATE "C" = $3)',
-    params: ["'"],
-  });
+  const { sql, params } = toSql({ filter: compare("equals", "'") }, options);
+  assert.ok(sql.includes('CAST("d"."a""b" AS TEXT) COLLATE "C" = $3'), sql);
+  assert.deepEqual(params, ["'"]);
 });
 
 test("the largest plan is within SQLite's depth limit", () => {

@@ -1,9 +1,10 @@
-"""One cluster, with a process for each node, that all client libraries share."""
+"""The servers that all client libraries share. The cluster has a process for each node."""
 
 import pytest
 
 from support.clients import ClientCluster
 from support.cluster import NODES, dev_cluster
+from support.databases import postgresql_server
 
 
 @pytest.fixture(scope="package")
@@ -13,3 +14,9 @@ def cluster(tidegate):
         started.wait_for_nodes(*NODES)
         started.populate()
         yield started
+
+
+@pytest.fixture(scope="package")
+def postgresql():
+    with postgresql_server() as url:
+        yield url

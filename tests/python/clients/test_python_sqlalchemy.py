@@ -13,8 +13,11 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from tidegate import AllOf, AnyOf, Comparison, Not, Operator, Plan, TidegateError
 from tidegate.sqlalchemy import to_filter
 
+from support.databases import url_of
+
 CHARACTERS = "aaAAk\u212aéÉe😀1 \n%_!*?[]^\\'"
-URLS = ["sqlite://", *os.environ.get("SQLALCHEMY_URLS", "").split()]
+TEXT_OPERATORS = [Operator.EQUALS, Operator.EQUALS_IGNORE_ASCII_CASE, Operator.LIKE]
+URLS = ["sqlite", "postgresql", *os.environ.get("SQLALCHEMY_URLS", "").split()]
 # On SQLite and MySQL, the column ignores case.
 TEXT = sa.String(20).with_variant(sa.String(20, collation="NOCASE"), "sqlite")
 
@@ -30,6 +33,7 @@ class Row(Base):
     name: Mapped[str] = mapped_column(TEXT)
     team: Mapped[str | None] = mapped_column(TEXT)
     size: Mapped[int | None]
+    void: Mapped[bool | None]
 
 
 def ascii_lower(text: str) -> str:
@@ -69,7 +73,7 @@ def random_filter(rng: random.Random, depth: int):
     if depth and rng.random() < 0.4:
         return rng.choice([AllOf, AnyOf])(tuple(random_filter(rng, depth - 1) for _ in range(2)))
     tag = rng.choice([None, None, "team", "team", "size", "unused"])
-    operator = rng.choice([*Operator, Operator.LIKE])
+    operator = rng.choice([*TEXT_OPERATORS, Operator.EXISTS, Operator.LIKE])
     value = rng.choice(["1", "01", "1 ", "-1"]) if tag == "size" else random_text(rng)
     if operator is Operator.LIKE:
         literals = ["\\" + c if c in "*?\\" else c for c in value]
@@ -82,7 +86,7 @@ def random_filter(rng: random.Random, depth: int):
 
 @pytest.fixture
 def db(request):
-    engine = sa.create_engine(getattr(request, "param", "sqlite://"))
+    engine = sa.create_engine(url_of(getattr(request, "param", "sqlite"), request))
     Base.metadata.create_all(engine)
     with engine.connect() as connection:
         yield connection
@@ -133,8 +137,9 @@ def test_largest_plan_is_within_the_depth_limit(db):
 @pytest.mark.parametrize("text", ["true", "false", "1"])
 def test_boolean_column_agrees_with_checks(db, value, text):
     plan = Plan(Not(Comparison("void", Operator.EQUALS, text)))
-    condition = to_filter(plan, tags={"void": sa.literal(value, sa.Boolean)})
-    assert bool(db.scalar(sa.select(1).where(condition))) == plan.matches("a", {"void": value})
+    db.execute(sa.insert(Row), {"id": 1, "name": "a", "void": value})
+    condition = to_filter(plan, tags={"void": Row.void})
+    assert bool(db.scalar(sa.select(Row.id).where(condition))) == plan.matches("a", {"void": value})
 
 
 def test_nul_does_not_evade_negated_pattern(db):
@@ -148,13 +153,32 @@ def test_nul_does_not_evade_negated_pattern(db):
     [
         ({}, "the tag `team`"),
         ({"team": Row.team, "Team": Row.name}, "more than case"),
-        ({"team": sa.column("team", sa.Uuid)}, "cast it"),
-        ({"team": sa.column("team", sa.Enum("a"))}, "cast it"),
+        ({"team": sa.column("team", sa.CHAR(2))}, "column of its own"),
+        ({"team": sa.column("team", sa.PickleType)}, "column of its own"),
+        ({"team": sa.column("team", sa.String().with_variant(sa.JSON, "sqlite"))}, "dialects"),
+        ({"team": sa.column("team", sa.DateTime)}, "in_utc"),
+        ({"team": sa.column("team", sa.Float(asdecimal=True))}, "asdecimal"),
+        ({"team": sa.cast(Row.team, sa.Integer)}, "without the cast"),
+        ({"team": sa.cast(Row.team, sa.String(2))}, "without the cast"),
     ],
 )
 def test_inexact_mapping_is_an_error(tags, message):
     with pytest.raises(TidegateError, match=message):
         to_filter(Plan(Not(Comparison("team", Operator.EXISTS, ""))), tags=tags)
+
+
+@pytest.mark.parametrize(
+    ("column", "operator", "message"),
+    [
+        (Row.team, Operator.NUMBER_LESS_THAN, "column of numbers"),
+        (Row.size, Operator.DATE_LESS_THAN, "column of dates"),
+        (sa.column("a", sa.Numeric), Operator.EQUALS, "column of strings"),
+        (sa.column("a", sa.DateTime(timezone=True)), Operator.DATE_LESS_THAN, "in_utc"),
+    ],
+)
+def test_column_must_fit_the_operator(db, column, operator, message):
+    with pytest.raises(TidegateError, match=message):
+        to_filter(Plan(Comparison("a", operator, "1")), tags={"a": column}).compile(db)
 
 
 def test_unknown_dialect_is_an_error():

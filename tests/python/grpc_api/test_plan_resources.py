@@ -101,13 +101,52 @@ def test_a_plan_needs_permission_even_for_the_caller(env):
 
 
 def test_an_inexpressible_statement_is_named(env):
-    condition = {"NumericGreaterThan": {"aws:ResourceTag/Level": "3"}}
-    deny = READ | {"Sid": "Level", "Effect": "Deny", "Condition": condition}
+    condition = {"IpAddress": {"aws:ResourceTag/Host": "10.0.0.0/8"}}
+    deny = READ | {"Sid": "Host", "Effect": "Deny", "Condition": condition}
     user = env.user({"Action": "docs:*"}, deny)
     response = plan(env.root, user.arn)
     assert response.code == "UNSUPPORTED_POLICY"
-    assert "/Own statement 2 `Level`" in response.message
+    assert "/Own statement 2 `Host`" in response.message
     assert plan(env.root, user.arn, action="docs:Write").body["filter"] == ALWAYS
+
+
+@pytest.mark.parametrize(
+    "element",
+    [
+        {"Condition": {"NumericGreaterThan": {"docs:Amount": "1000"}}},
+        {"Condition": {"Null": {"docs:Amount": "false"}}},
+        {"Condition": {"StringEquals": {"aws:username": "${docs:Amount, 'none'}"}}},
+        {"Resource": PREFIX + "${docs:Amount}"},
+    ],
+)
+def test_an_application_key_must_be_sent_or_declared_absent(env, element):
+    user = env.user({"Action": "docs:*"}, READ | {"Effect": "Deny"} | element)
+    response = plan(env.root, user.arn)
+    assert response.code == "VALIDATION_ERROR"
+    assert "/Own statement 2" in response.message and "`docs:Amount`" in response.message
+    assert plan(env.root, user.arn, context=[{"key": "docs:amount", "values": ["5"]}]).ok
+    assert plan(env.root, user.arn, action="docs:Write").body["filter"] == ALWAYS
+    request = {"principal": user.arn, "action": "docs:Read", "resource": PREFIX}
+    assert env.root.call_ok(PLAN, request=request, absent_keys=["DOCS:AMOUNT"])["filter"] == ALWAYS
+    assert not env.root.call(PLAN, {"request": request, "absent_keys": ["docs:Other"]}).ok
+
+
+def test_global_keys_and_claims_are_absent_as_in_a_decision(env):
+    keys = ("aws:SourceVpc", "aws:PrincipalTag/team", "tidegate:Subject", "saml:sub")
+    denies = (READ | {"Effect": "Deny", "Condition": {"StringEquals": {key: "a"}}} for key in keys)
+    assert plan(env.root, env.user(READ, *denies).arn).body["filter"] == ALWAYS
+
+
+def test_the_linter_accepts_typed_conditions_on_tags(env, tmp_path):
+    condition = {
+        "NumericLessThan": {"aws:ResourceTag/Amount": "100"},
+        "DateLessThan": {"aws:ResourceTag/Due": "2030-01-01T00:00:00Z"},
+        "Bool": {"aws:ResourceTag/Open": "true"},
+    }
+    statement = {"Action": "ec2:StopInstances", "Condition": condition}
+    (tmp_path / "policy.json").write_text(policy_document(statement))
+    output = env.cluster.tidegate("policy", "lint", str(tmp_path / "policy.json"))
+    assert "TYPE_MISMATCH" not in output.stdout + output.stderr
 
 
 def test_large_plans_are_queued_and_limited(env):

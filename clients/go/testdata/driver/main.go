@@ -31,10 +31,11 @@ type request struct {
 	Action, Resource string
 	Tags             map[string]string
 	Context          map[string][]string
-	WebIdentityToken *string `json:"web_identity_token"`
-	ResourcePolicy   string  `json:"resource_policy"`
-	ResourceOwner    string  `json:"resource_owner"`
-	IncludeMessage   bool    `json:"include_message"`
+	WebIdentityToken *string  `json:"web_identity_token"`
+	ResourcePolicy   string   `json:"resource_policy"`
+	ResourceOwner    string   `json:"resource_owner"`
+	IncludeMessage   bool     `json:"include_message"`
+	AbsentKeys       []string `json:"absent_keys"`
 }
 
 func (r request) convert() tidegate.Request {
@@ -42,7 +43,7 @@ func (r request) convert() tidegate.Request {
 		AsCaller: r.Principal == nil, Subject: r.Subject, WebIdentityToken: r.WebIdentityToken,
 		Action: r.Action, Resource: r.Resource, Tags: r.Tags, Context: r.Context,
 		ResourcePolicy: r.ResourcePolicy, ResourceOwner: r.ResourceOwner,
-		IncludeMessage: r.IncludeMessage,
+		IncludeMessage: r.IncludeMessage, AbsentKeys: r.AbsentKeys,
 	}
 	if r.Principal != nil {
 		converted.Principal = *r.Principal

@@ -17,7 +17,7 @@ from ._core import Core, Exchange, Operation, Step
 from ._errors import AccessDenied, TidegateError, invalid
 from ._plan import Plan
 from ._proto import Message
-from ._request import Consistency, Options, Request
+from ._request import Consistency, Options, PlanOptions, Request
 from ._results import Decision, Explanation, Failure
 from ._transport import Signer, parse_endpoint
 
@@ -150,11 +150,15 @@ class Client(_BaseClient):
         """Like `check`, with an explanation. Requires `tidegate:Explain`."""
         return _run(self._core.explain(action, resource, dict(options)))
 
-    def plan(self, action: str, resource_prefix: str, **options: Unpack[Options]) -> Plan:
+    def plan(self, action: str, resource_prefix: str, **options: Unpack[PlanOptions]) -> Plan:
         """Returns the condition under which `check` allows a resource whose ARN has a prefix.
 
         Takes the options of `check`, except `tags`. Fails with the reason `UNSUPPORTED_POLICY` if
         no filter is equivalent to the policies.
+
+        If the result depends on one of your own condition keys, that key must be in `context`, or
+        in `absent_keys` to declare that no check sends it. Otherwise the reason is
+        `VALIDATION_ERROR`.
         """
         return _run(self._core.plan(action, resource_prefix, dict(options)))
 
@@ -211,7 +215,7 @@ class AsyncClient(_BaseClient):
         """See `Client.explain`."""
         return await _run_async(self._core.explain(action, resource, dict(options)))
 
-    async def plan(self, action: str, resource_prefix: str, **options: Unpack[Options]) -> Plan:
+    async def plan(self, action: str, resource_prefix: str, **options: Unpack[PlanOptions]) -> Plan:
         """See `Client.plan`."""
         return await _run_async(self._core.plan(action, resource_prefix, dict(options)))
 

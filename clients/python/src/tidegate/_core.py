@@ -20,7 +20,7 @@ from ._agent import AgentToken
 from ._errors import TidegateError, invalid
 from ._plan import Plan, to_plan
 from ._proto import Message, Method
-from ._request import AtLeast, Consistency, Request, to_consistency, to_request
+from ._request import AtLeast, Consistency, Request, to_absent_keys, to_consistency, to_request
 from ._results import Decision, Explanation, Failure, error_of, to_decision, to_result
 from ._transport import Node, Signer, Stream
 
@@ -135,7 +135,9 @@ class Core:
         return Explanation(to_decision(response), response.text, tuple(response.missing_keys))
 
     def plan(self, action: str, prefix: str, options: dict[str, Any]) -> Operation[Plan]:
-        return to_plan((yield from self._read_one(_proto.PLAN, action, prefix, options)))
+        absent = to_absent_keys(options.pop("absent_keys", ()))
+        read = self._read_one(_proto.PLAN, action, prefix, options, absent_keys=absent)
+        return to_plan((yield from read))
 
     def wait(
         self, token: str | None, region: str | None, followers: bool, timeout: float
@@ -195,10 +197,10 @@ class Core:
         return to_decision(response)
 
     def _read_one(
-        self, method: Method, action: str, resource: str, options: dict[str, Any]
+        self, method: Method, action: str, resource: str, options: dict[str, Any], **fields: Any
     ) -> Operation[Message]:
         consistency, timeout = options.pop("consistency", None), options.pop("timeout", None)
-        message = method.request(request=to_request(action, resource, **options))
+        message = method.request(request=to_request(action, resource, **options), **fields)
         return self._read(method, message, consistency, timeout)
 
     def _read(

@@ -13,6 +13,7 @@ from ._errors import TidegateError, invalid
 from ._proto import Message
 from ._request import Tags, tag_values
 from ._results import staleness_of
+from ._values import parse_date, parse_number
 
 T = TypeVar("T")
 _LOWERCASE = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
@@ -26,6 +27,14 @@ class Operator(enum.Enum):
     EQUALS_IGNORE_ASCII_CASE = 3
     LIKE = 4
     """`*` matches any text and `?` one character. A backslash makes the next one literal."""
+    NUMBER_LESS_THAN = 5
+    """Both numbers are rounded to a `float`. False if the tag is not a number."""
+    NUMBER_LESS_THAN_EQUALS = 6
+    NUMBER_GREATER_THAN = 7
+    NUMBER_GREATER_THAN_EQUALS = 8
+    DATE_LESS_THAN = 9
+    """The value is in milliseconds since the Unix epoch. False if the tag is not a date."""
+    DATE_GREATER_THAN_EQUALS = 10
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -132,8 +141,11 @@ def _evaluate(node: Filter, name: str, tags: Mapping[str, str]) -> bool:
         case Not(operand):
             return not _evaluate(operand, name, tags)
     actual = name if node.tag is None else tags.get(node.tag)
-    if actual is None:
-        return False
+    return actual is not None and passes(node, actual)
+
+
+def passes(node: Comparison, actual: str) -> bool:
+    """Evaluates a comparison for the text of a name or tag."""
     match node.operator:
         case Operator.EXISTS:
             return True
@@ -143,6 +155,18 @@ def _evaluate(node: Filter, name: str, tags: Mapping[str, str]) -> bool:
             return actual.translate(_LOWERCASE) == node.value
         case Operator.LIKE:
             return _regex(node.value).fullmatch(actual) is not None
+        case Operator.NUMBER_LESS_THAN:
+            return parse_number(actual) < float(node.value)
+        case Operator.NUMBER_LESS_THAN_EQUALS:
+            return parse_number(actual) <= float(node.value)
+        case Operator.NUMBER_GREATER_THAN:
+            return parse_number(actual) > float(node.value)
+        case Operator.NUMBER_GREATER_THAN_EQUALS:
+            return parse_number(actual) >= float(node.value)
+        case Operator.DATE_LESS_THAN:
+            return parse_date(actual) < int(node.value)
+        case Operator.DATE_GREATER_THAN_EQUALS:
+            return parse_date(actual) >= int(node.value)
 
 
 def _unsupported(what: str) -> TidegateError:

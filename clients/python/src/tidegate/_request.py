@@ -1,9 +1,10 @@
 """Authorization requests, and their conversion to messages."""
 
 import dataclasses
+import enum
 import json
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Literal, TypeAlias, TypedDict, Unpack
 from uuid import UUID
@@ -12,8 +13,8 @@ from . import _proto
 from ._errors import invalid
 from ._proto import Message
 
-Scalar: TypeAlias = str | bool | int | float | Decimal | datetime | UUID
-Tags: TypeAlias = Mapping[str, str | bool | int | UUID | None]
+Scalar: TypeAlias = str | bool | int | float | Decimal | date | UUID | enum.Enum
+Tags: TypeAlias = Mapping[str, Scalar | None]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -72,6 +73,12 @@ class Options(Fields, CallOptions, total=False):
     """The keyword arguments of a check."""
 
 
+class PlanOptions(Options, total=False):
+    """The keyword arguments of a plan."""
+
+    absent_keys: Sequence[str]
+
+
 class Request:
     """One request of a batch. The arguments are those of `Client.check`."""
 
@@ -90,6 +97,8 @@ def _identity(name: str, value: object) -> str:
 
 
 def _text(key: str, value: Scalar) -> str:
+    if isinstance(value, enum.Enum):
+        return _text(key, value.value)
     if isinstance(value, str):
         return value
     if isinstance(value, bool):
@@ -98,11 +107,11 @@ def _text(key: str, value: Scalar) -> str:
         return str(int(value))
     if isinstance(value, float | Decimal) and (number := Decimal(str(value))).is_finite():
         return format(number, "f")
-    if isinstance(value, datetime) and value.tzinfo:
+    if isinstance(value, date) and (not isinstance(value, datetime) or value.tzinfo):
         return value.isoformat()
     if isinstance(value, UUID):
         return str(value)
-    kinds = "a string, boolean, finite number, UUID or datetime with a time zone"
+    kinds = "a string, boolean, finite number, UUID, enum, date or datetime with a time zone"
     raise invalid(f"`{key}` must be {kinds}, not {value!r}")
 
 
@@ -161,6 +170,12 @@ def to_request(
     except (TypeError, ValueError) as error:
         raise invalid(f"the request has a field that cannot be encoded: {error}") from error
     return request
+
+
+def to_absent_keys(keys: Sequence[str]) -> list[str]:
+    if isinstance(keys, str) or not all(isinstance(key, str) for key in keys):
+        raise invalid("`absent_keys` must be a list of condition keys")
+    return list(keys)
 
 
 def to_consistency(consistency: Consistency) -> Message | None:

@@ -6,7 +6,7 @@ details are logged, and are not sent to the user.
 
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Annotated, Any, Generic, TypeVar, Unpack
 
 from fastapi import Depends, HTTPException
@@ -25,6 +25,10 @@ C = TypeVar("C", Client, AsyncClient)
 
 class _Options(ResourceFields, CallOptions, total=False):
     pass
+
+
+class _PlanOptions(_Options, total=False):
+    absent_keys: Sequence[str]
 
 
 @contextlib.contextmanager
@@ -69,7 +73,7 @@ class Permissions(_Base[Client]):
         with _http_errors():
             return self.client.require(action, resource, **self.identity, **options)
 
-    def plan(self, action: str, resource_prefix: str, **options: Unpack[_Options]) -> Plan:
+    def plan(self, action: str, resource_prefix: str, **options: Unpack[_PlanOptions]) -> Plan:
         with _http_errors():
             return self.client.plan(action, resource_prefix, **self.identity, **options)
 
@@ -85,6 +89,8 @@ class AsyncPermissions(_Base[AsyncClient]):
         with _http_errors():
             return await self.client.require(action, resource, **self.identity, **options)
 
-    async def plan(self, action: str, resource_prefix: str, **options: Unpack[_Options]) -> Plan:
+    async def plan(
+        self, action: str, resource_prefix: str, **options: Unpack[_PlanOptions]
+    ) -> Plan:
         with _http_errors():
             return await self.client.plan(action, resource_prefix, **self.identity, **options)

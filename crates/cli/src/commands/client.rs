@@ -60,7 +60,14 @@ pub enum ClientCommand {
         let help = "ARN prefix, such as `arn:aws:docs::123456789012:document/`";
         arg.value_name("PREFIX").help(help).default_value(None::<&str>).required(true)
     }))]
-    Plan(AuthorizeArgs),
+    Plan {
+        /// The request to plan
+        #[command(flatten)]
+        args: AuthorizeArgs,
+        /// Application's condition key that no decision on these resources sends; repeatable
+        #[arg(long = "absent-key", value_name = "KEY")]
+        absent_keys: Vec<String>,
+    },
     /// Wait until a change has propagated
     Wait {
         /// Consistency token of the change
@@ -176,7 +183,7 @@ pub fn run(command: ClientCommand, globals: &GlobalOptions) -> CommandFuture<'_>
     Box::pin(async move {
         use ClientCommand::{Authorize, Explain, Plan};
         let agent = match &command {
-            Authorize(args) | Explain(args) | Plan(args) => args.agent.clone(),
+            Authorize(args) | Explain(args) | Plan { args, .. } => args.agent.clone(),
             _ => None,
         };
         execute(command, globals).await.map_err(|error| match agent {
@@ -195,7 +202,7 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
         ClientCommand::Authorize(_)
             | ClientCommand::CanI(_)
             | ClientCommand::Explain(_)
-            | ClientCommand::Plan(_)
+            | ClientCommand::Plan { .. }
     );
     globals.allow_only(if is_authorization { READ_OPTIONS } else { &[] })?;
     let client = &connect(&command, globals).await?;
@@ -205,7 +212,9 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
         ClientCommand::Authorize(args) => authorize(client, args, globals).await,
         ClientCommand::CanI(args) => authorize(client, args.into(), globals).await,
         ClientCommand::Explain(args) => explain(client, args, globals).await,
-        ClientCommand::Plan(args) => plan::run(client, build_request(args)?, globals).await,
+        ClientCommand::Plan { args, absent_keys } => {
+            plan::run(client, build_request(args)?, absent_keys, globals).await
+        }
         ClientCommand::Wait { token, scope } => {
             let result = follow_propagation(client, &token, &scope, globals).await?;
             let followers = result.followers.iter();
@@ -232,7 +241,7 @@ async fn execute(command: ClientCommand, globals: &GlobalOptions) -> Result<Exit
 /// Connects to the agent that the command names, which needs no profile, or else to the nodes.
 async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Client, BoxError> {
     use ClientCommand::{Authorize, Explain, Plan};
-    if let Authorize(args) | Explain(args) | Plan(args) = command
+    if let Authorize(args) | Explain(args) | Plan { args, .. } = command
         && let Some(agent) = &args.agent
     {
         if !globals.at.is_empty() {

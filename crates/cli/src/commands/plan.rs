@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use tidegate_base::UnixMillis;
 use tidegate_client::Client;
 use tidegate_proto::decision::v1::{
     AuthorizationRequest, Comparison, ComparisonOperator, Filter, FilterList, PlanResourcesRequest,
@@ -18,11 +19,12 @@ const UNKNOWN: &str = "the filter has an element that this version of tidegate d
 pub(super) async fn run(
     client: &Client,
     request: AuthorizationRequest,
+    absent_keys: Vec<String>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let consistency = globals.consistency.0.clone();
-    let response =
-        client.send(&PlanResourcesRequest { request: Some(request), consistency }).await?;
+    let request = PlanResourcesRequest { request: Some(request), consistency, absent_keys };
+    let response = client.send(&request).await?;
     let json = proto_to_json("tidegate.decision.v1.PlanResourcesResponse", &response)?;
     if !print_structured(globals.output, &json)? {
         print(&response.filter.and_then(|filter| render(&filter, 0, false)).ok_or(UNKNOWN)?)?;
@@ -58,5 +60,27 @@ fn describe(comparison: &Comparison) -> Option<String> {
             format!("{attribute} = {value:?}, ignoring ASCII case")
         }
         ComparisonOperator::Like => format!("{attribute} like {value:?}"),
+        ComparisonOperator::NumberLessThan => format!("{attribute} < {value}"),
+        ComparisonOperator::NumberLessThanEquals => format!("{attribute} <= {value}"),
+        ComparisonOperator::NumberGreaterThan => format!("{attribute} > {value}"),
+        ComparisonOperator::NumberGreaterThanEquals => format!("{attribute} >= {value}"),
+        ComparisonOperator::DateLessThan => format!("{attribute} < {}", describe_date(value)?),
+        ComparisonOperator::DateGreaterThanEquals => {
+            format!("{attribute} >= {}", describe_date(value)?)
+        }
+    })
+}
+
+/// Formats milliseconds since the epoch, as RFC 3339 for the years 1970 to 9999.
+fn describe_date(value: &str) -> Option<String> {
+    const YEAR_10000: i64 = 253_402_300_800_000;
+    let millis: i64 = value.parse().ok()?;
+    if !(0..YEAR_10000).contains(&millis) {
+        return Some(format!("{millis} ms since 1970"));
+    }
+    let date = UnixMillis(millis.unsigned_abs()).to_string();
+    Some(match millis % 1000 {
+        0 => date,
+        fraction => date.replace('Z', &format!(".{fraction:03}Z")),
     })
 }

@@ -21,7 +21,7 @@ pub struct Condition {
     pub(crate) operator: Operator,
     /// The condition key.
     pub key: Key,
-    expected: PolicyValues,
+    pub(crate) expected: PolicyValues,
     /// The policy values under [`Rules::Strict`], if they differ.
     strict: Option<Box<PolicyValues>>,
     /// Whether the result can depend on the [`Rules`] in use.
@@ -32,7 +32,7 @@ pub struct Condition {
 
 /// The policy values, parsed as the operator's type.
 #[derive(Clone, Debug)]
-enum PolicyValues {
+pub(crate) enum PolicyValues {
     Equals(Box<[Template]>),
     EqualsIgnoringCase(Box<[Template]>),
     Like(Box<[Template]>),
@@ -47,9 +47,9 @@ enum PolicyValues {
 
 /// The policy values that parsed, and whether any did not.
 #[derive(Clone, Debug)]
-struct ParsedValues<T> {
-    values: Box<[T]>,
-    has_invalid: bool,
+pub(crate) struct ParsedValues<T> {
+    pub(crate) values: Box<[T]>,
+    pub(crate) has_invalid: bool,
 }
 
 impl<T> ParsedValues<T> {

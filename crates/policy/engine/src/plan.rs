@@ -11,6 +11,7 @@
 
 mod condition;
 mod filter;
+mod order;
 mod pattern;
 mod statement;
 mod term;
@@ -44,6 +45,20 @@ pub enum PlanError {
         /// The part of it that cannot be expressed.
         reason: &'static str,
     },
+    /// The result depends on an application's key that is neither in the request nor known to be
+    /// absent.
+    #[error(
+        "{} tests the condition key `{key:.200}`, which the request neither sends nor declares \
+         absent: if it is the same for all resources, send it in the context; if no check sends \
+         it, declare it as an absent key; if it differs between resources, make it a resource tag",
+        describe(.statement)
+    )]
+    UndeclaredKey {
+        /// The statement.
+        statement: StatementRef,
+        /// The key.
+        key: String,
+    },
     /// The filter exceeds [`COMPARISONS_MAX`] or [`TEXT_BYTES_MAX`].
     #[error(
         "the filter exceeds the limit of {COMPARISONS_MAX} comparisons or {} KiB: use a longer \
@@ -68,15 +83,20 @@ fn describe(statement: &StatementRef) -> String {
 ///
 /// The request's resource must include the colon that ends an ARN's account field. The request must
 /// have neither resource tags nor [unknown keys](crate::UnknownKeys).
-pub fn plan(set: &PolicySet, request: &Request<'_>) -> Result<Filter, PlanError> {
-    let mut planner = Planner { set, builder: Builder::new(request), denies: Vec::new() };
+///
+/// A key outside the `aws` namespace that the request lacks is unknown, unless `is_absent` returns
+/// `true` for its lowercase name.
+pub fn plan(
+    set: &PolicySet,
+    request: &Request<'_>,
+    is_absent: &dyn Fn(&str) -> bool,
+) -> Result<Filter, PlanError> {
+    let mut planner =
+        Planner { set, builder: Builder::new(request, is_absent), denies: Vec::new() };
     let allowed = meets_all(requirements(&mut planner, set, request)?);
     let term = Term::all([allowed, !Term::any(planner.denies)]);
     request.budget.check()?;
-    let filter = planner
-        .builder
-        .finish(term)
-        .map_err(|(statement, reason)| PlanError::Unsupported { statement, reason })?;
+    let filter = planner.builder.finish(term)?;
     let (comparisons, bytes) = filter.size();
     if comparisons > COMPARISONS_MAX || bytes > TEXT_BYTES_MAX {
         return Err(PlanError::TooLarge);

@@ -64,17 +64,19 @@ fn identity_key<'r>(
 ) -> Option<&'r str> {
     // An actual session ignores the context's session keys.
     let has_session = resolved.principal.session.is_some() || request.web_identity.is_some();
+    (request.context.keys())
+        .find(|key| (!has_session && IDENTITY_KEYS.contains(key)) || is_provider_claim(state, key))
+}
+
+/// Returns `true` if the lowercase `key` is a claim of one of the account's identity providers.
+pub(super) fn is_provider_claim(state: &AccountState, key: &str) -> bool {
     let providers = || state.resources(ResourceKind::OidcProvider).map(|found| &*found.value.name);
-    let is_claim = |key: &str, provider: &str| {
+    let is_claim = |provider: &str| {
         key.split_at_checked(provider.len()).is_some_and(|(prefix, rest)| {
             rest.starts_with(':') && prefix.eq_ignore_ascii_case(provider)
         })
     };
-    request.context.keys().find(|key| {
-        (!has_session && IDENTITY_KEYS.contains(key))
-            || is_claim(key, "saml")
-            || (!key.starts_with("aws:") && providers().any(|name| is_claim(key, name)))
-    })
+    is_claim("saml") || (!key.starts_with("aws:") && providers().any(is_claim))
 }
 
 /// Requires `tidegate:AssertSubject` on the principal if the request asserts anything about its

@@ -1,6 +1,6 @@
 //! Query plans: one decision for all resources whose ARNs start with a prefix.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_base::UnixMillis;
 use tidegate_model::registered_resource::ResourceArn;
@@ -10,13 +10,15 @@ use tidegate_policy::{
 };
 
 use super::{
-    AuthorizationRequest, AuthorizationResponse, evaluate::implicit_deny, evaluation, invalid,
-    principal::subject, registered, supplied,
+    AuthorizationRequest, AuthorizationResponse, asserted::is_provider_claim,
+    evaluate::implicit_deny, evaluation, invalid, principal::subject, registered, supplied,
 };
 use crate::{Caller, Reason, ServiceError, View, authenticate::check_principal};
 
 /// Maximum length of a resource prefix.
 const PREFIX_BYTES_MAX: usize = 2_048;
+/// The fixed cost of a key that is declared absent, in steps of a [`Budget`].
+const ABSENT_KEY_STEPS: usize = 500;
 
 /// The resources on which a principal may perform an action.
 #[derive(Clone, Debug)]
@@ -28,7 +30,8 @@ pub struct Plan {
 }
 
 /// Plans `request`, whose resource is a literal ARN prefix. The plan selects nothing if the
-/// principal is quarantined or its credentials are invalid.
+/// principal is quarantined or its credentials are invalid. `absent_keys` are the application's
+/// condition keys that no decision on these resources sends.
 ///
 /// A filter contains the names and tag values that policies mention. Unlike a decision, it
 /// therefore requires `tidegate:Authorize` even if the principal is the caller.
@@ -36,11 +39,13 @@ pub struct Plan {
 /// # Errors
 ///
 /// `UnsupportedPolicy` if no filter is equivalent to the policies, `LimitExceeded` if the filter is
-/// too large, and the errors of [`decide`](super::decide).
+/// too large, `ValidationError` if it depends on an application's key that is neither in the
+/// context nor in `absent_keys`, and the errors of [`decide`](super::decide).
 pub fn plan_resources(
     view: &View,
     caller: &Caller,
     request: &AuthorizationRequest<'_>,
+    absent_keys: &[String],
     now: UnixMillis,
     budget: Budget<'_>,
 ) -> Result<Plan, ServiceError> {
@@ -56,9 +61,15 @@ pub fn plan_resources(
     if outcome.is_vetoed {
         return Ok(Plan { filter: Filter::Constant(false), outcome });
     }
+    budget.spend(absent_keys.iter().map(|key| ABSENT_KEY_STEPS + key.len()).sum());
+    budget.check()?;
+    let absent: BTreeSet<_> = absent_keys.iter().map(|key| key.to_ascii_lowercase()).collect();
+    // A claim describes the principal, so it cannot differ between resources.
+    let is_absent = |key: &str| absent.contains(key) || is_provider_claim(&caller.state, key);
     let filter = evaluation.with_external_request(|policies, request| {
         let policies = policies.unwrap_or(&resolved.policies);
-        plan::plan(policies, &Request { budget, ..*request }).map_err(|e| to_service_error(&e))
+        plan::plan(policies, &Request { budget, ..*request }, &is_absent)
+            .map_err(|e| to_service_error(&e))
     })?;
     Ok(Plan { filter, outcome })
 }
@@ -68,6 +79,7 @@ fn to_service_error(error: &PlanError) -> ServiceError {
         PlanError::Unsupported { .. } => {
             ServiceError::new(Reason::UnsupportedPolicy, error.to_string())
         }
+        PlanError::UndeclaredKey { .. } => invalid(error.to_string()),
         PlanError::TooLarge => ServiceError::new(Reason::LimitExceeded, error.to_string()),
         PlanError::Exhausted(exhausted) => (*exhausted).into(),
     }

@@ -118,7 +118,11 @@ fn check_type(condition: &SpannedCondition<'_>, key: ConditionKey, diagnostics: 
         | (ValueType::String, Comparison::BinaryEquals) => true,
         (ValueType::Date, Comparison::Numeric(_)) => is_epoch_time,
         // Tags and encryption contexts have user-defined values, which can be ARNs.
+        // Applications also put numbers, dates and booleans into tags.
         (ValueType::String, Comparison::ArnLike) => key.name.contains("${"),
+        (ValueType::String, Comparison::Numeric(_) | Comparison::Date(_) | Comparison::Bool) => {
+            key.name.contains("Tag/${")
+        }
         // AWS managed policies often compare ARNs as strings. Only the wildcard semantics differ.
         (ValueType::String | ValueType::Arn, _) => is_string_operator,
         _ => false,

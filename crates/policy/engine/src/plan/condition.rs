@@ -5,12 +5,13 @@
 
 use super::{
     filter::{Attribute, Test},
+    order::{self, Bound},
     pattern::{self, Token},
     term::{Builder, Term},
 };
 use crate::{
     Exhausted,
-    condition::Condition,
+    condition::{Condition, PolicyValues},
     key::{Key, Values, tag_key},
     operator::{Comparison, Qualifier},
     rules::Rules,
@@ -21,8 +22,9 @@ use crate::{
 pub(super) const AMBIGUOUS_KEY: &str =
     "it refers to a condition key that the request has in several spellings";
 const EMPTY_KEY: &str = "it refers to a resource tag with an empty key";
-const TYPED_OPERATOR: &str = "it compares a resource tag as a number, date, address or binary \
-                              value; use a string operator";
+const TYPED_OPERATOR: &str =
+    "it compares a resource tag as an address or a binary value; use a string operator";
+const INFINITE_NUMBER: &str = "it compares a resource tag with a number that is too large";
 const TWO_TAGS: &str = "it compares a resource tag with another resource tag";
 const TAG_VARIABLE: &str = "a variable that refers to a resource tag must be the whole value of a \
                             string operator";
@@ -37,6 +39,9 @@ pub(super) fn passes(
 ) -> Result<Term, Exhausted> {
     let request = builder.request;
     builder.spend(16 + condition.referenced_keys().count())?;
+    if let Some(term) = builder.undeclared(condition.referenced_keys())? {
+        return Ok(term);
+    }
     if !condition.referenced_keys().any(|key| matches!(key, Key::ResourceTag(_))) {
         return Ok(Term::Constant(condition.evaluate(request) >= required));
     }
@@ -94,8 +99,8 @@ impl Reduction<'_, '_> {
             let if_empty = term.evaluate(&|test| match test {
                 Test::Exists => true,
                 Test::Equals(value) | Test::EqualsIgnoreAsciiCase(value) => value.is_empty(),
-                // A lone `*` is `Exists`, and every other pattern needs a character.
-                Test::Like(_) => false,
+                // A lone `*` is `Exists`. Other patterns, numbers and dates need a character.
+                _ => false,
             });
             term = except(term, if_empty, is_empty);
         }
@@ -113,7 +118,7 @@ impl Reduction<'_, '_> {
             Comparison::Numeric(_)
             | Comparison::Date(_)
             | Comparison::BinaryEquals
-            | Comparison::IpAddress => return self.builder.opaque(TYPED_OPERATOR),
+            | Comparison::IpAddress => return self.on_typed_value(tag),
             _ if templates.iter().any(pattern::uses_resource_tag) => {
                 return self.builder.opaque(TWO_TAGS);
             }
@@ -140,6 +145,26 @@ impl Reduction<'_, '_> {
             matches.push(!self.builder.compare(tag, Test::Like("*:*:*:*:*:*".to_owned()))?);
         }
         Ok(Term::any(matches).not_if(operator.negated))
+    }
+
+    fn on_typed_value(&mut self, tag: &Attribute) -> Result<Term, Exhausted> {
+        let negated = self.condition.operator.negated;
+        // A negation is certain only if a match is impossible, and possible unless one is certain.
+        let is_possible_enough = (self.required == Truth::Unknown) != negated;
+        let required = if is_possible_enough { Truth::Unknown } else { Truth::True };
+        let matches = match &self.condition.expected {
+            PolicyValues::Number(_, list) if list.values.iter().any(|n| n.is_infinite()) => {
+                self.builder.opaque(INFINITE_NUMBER)
+            }
+            PolicyValues::Number(order, list) => {
+                order::matches(self.builder, tag, (*order, list), Bound::number, required)
+            }
+            PolicyValues::Date(order, list) => {
+                order::matches(self.builder, tag, (*order, list), Bound::date, required)
+            }
+            _ => self.builder.opaque(TYPED_OPERATOR),
+        };
+        Ok(matches?.not_if(negated))
     }
 
     fn on_boolean(&self, tag: &Attribute) -> Result<Term, Exhausted> {

@@ -45,6 +45,19 @@ pub enum Test {
     /// A match of the whole value. `*` matches any code points, `?` matches one, and a backslash
     /// makes the next character literal.
     Like(String),
+    /// The value is a number less than this one. Both are rounded to the nearest `f64`. This test
+    /// and the following ones are false for a value that does not parse.
+    NumberLessThan(String),
+    /// The value is a number less than or equal to this one.
+    NumberLessThanEquals(String),
+    /// The value is a number greater than this one.
+    NumberGreaterThan(String),
+    /// The value is a number greater than or equal to this one.
+    NumberGreaterThanEquals(String),
+    /// The value is a date before this one, in milliseconds since the Unix epoch.
+    DateLessThan(i64),
+    /// The value is a date at or after this one.
+    DateGreaterThanEquals(i64),
 }
 
 impl Comparison {
@@ -55,10 +68,14 @@ impl Comparison {
             Attribute::Tag(key) => key.len(),
         };
         match &self.test {
-            Test::Exists => key,
-            Test::Equals(text) | Test::EqualsIgnoreAsciiCase(text) | Test::Like(text) => {
-                key + text.len()
-            }
+            Test::Exists | Test::DateLessThan(_) | Test::DateGreaterThanEquals(_) => key,
+            Test::Equals(text)
+            | Test::EqualsIgnoreAsciiCase(text)
+            | Test::Like(text)
+            | Test::NumberLessThan(text)
+            | Test::NumberLessThanEquals(text)
+            | Test::NumberGreaterThan(text)
+            | Test::NumberGreaterThanEquals(text) => key + text.len(),
         }
     }
 }

@@ -48,6 +48,8 @@ fn covers_resource(
             builder.opaque(condition::AMBIGUOUS_KEY)?
         } else if !must_resolve && !can_match(template, builder.request.resource) {
             Term::Constant(false)
+        } else if let Some(term) = builder.undeclared(template.variable_keys())? {
+            term
         } else if pattern::uses_resource_tag(template) {
             builder.opaque(TAG_VARIABLE)?
         } else {

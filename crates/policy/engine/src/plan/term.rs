@@ -3,11 +3,16 @@
 use core::ops::Not;
 use std::collections::BTreeSet;
 
-use super::filter::{Attribute, Comparison, Filter, Test};
-use crate::{Exhausted, Request, StatementRef};
+use super::{
+    PlanError,
+    filter::{Attribute, Comparison, Filter, Test},
+};
+use crate::{Exhausted, Request, StatementRef, key::Key};
 
 /// The approximate memory that a leaf of a term takes, besides its text.
 const LEAF_BYTES: usize = 96;
+/// The steps that finding out whether a key is declared absent takes, besides reading its name.
+const DECLARATION_STEPS: usize = 512;
 
 /// A [`Filter`] under construction. Operands are sorted, distinct and never constant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,18 +117,25 @@ impl Term {
     }
 }
 
+/// The reason why a term is opaque.
+enum Cause {
+    Unsupported(&'static str),
+    UndeclaredKey(Box<str>),
+}
+
 /// Creates the leaves of terms, and charges them to the request's budget.
 pub(super) struct Builder<'a> {
     pub(super) request: &'a Request<'a>,
+    is_absent: &'a dyn Fn(&str) -> bool,
     /// The reason for each opaque term.
-    reasons: Vec<&'static str>,
+    reasons: Vec<Cause>,
     /// The statement of each opaque term, except for those of the current statement.
     statements: Vec<StatementRef>,
 }
 
 impl<'a> Builder<'a> {
-    pub(super) fn new(request: &'a Request<'a>) -> Self {
-        Self { request, reasons: Vec::new(), statements: Vec::new() }
+    pub(super) fn new(request: &'a Request<'a>, is_absent: &'a dyn Fn(&str) -> bool) -> Self {
+        Self { request, is_absent, reasons: Vec::new(), statements: Vec::new() }
     }
 
     pub(super) fn spend(&self, steps: usize) -> Result<(), Exhausted> {
@@ -146,8 +158,33 @@ impl<'a> Builder<'a> {
 
     /// Returns a new opaque term, which simplification assumes nothing about.
     pub(super) fn opaque(&mut self, reason: &'static str) -> Result<Term, Exhausted> {
+        self.push_opaque(Cause::Unsupported(reason))
+    }
+
+    /// Returns an opaque term if one of `keys` is an application's key that the request neither
+    /// has nor declares absent. Individual decisions may send a different value for each resource.
+    pub(super) fn undeclared<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k Key>,
+    ) -> Result<Option<Term>, Exhausted> {
+        for key in keys {
+            let Key::Context(name) = key else { continue };
+            self.spend(self.request.context.lookup_cost())?;
+            if name.starts_with("aws:") || key.values(self.request).is_some() {
+                continue;
+            }
+            self.spend(DECLARATION_STEPS + name.len())?;
+            if !(self.is_absent)(name) {
+                self.retain(name.len())?;
+                return self.push_opaque(Cause::UndeclaredKey(name.clone())).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn push_opaque(&mut self, cause: Cause) -> Result<Term, Exhausted> {
         self.retain(LEAF_BYTES)?;
-        self.reasons.push(reason);
+        self.reasons.push(cause);
         Ok(Term::Opaque(self.reasons.len() - 1))
     }
 
@@ -157,9 +194,22 @@ impl<'a> Builder<'a> {
     }
 
     /// Fails with the statement and the reason of an opaque part of `term`.
-    pub(super) fn finish(mut self, term: Term) -> Result<Filter, (StatementRef, &'static str)> {
+    pub(super) fn finish(mut self, term: Term) -> Result<Filter, PlanError> {
         term.into_filter().map_err(|number| {
-            (self.statements.swap_remove(number), self.reasons.swap_remove(number))
+            let statement = self.statements.swap_remove(number);
+            match self.reasons.swap_remove(number) {
+                Cause::Unsupported(reason) => PlanError::Unsupported { statement, reason },
+                Cause::UndeclaredKey(key) => {
+                    PlanError::UndeclaredKey { key: as_written(&key, &statement), statement }
+                }
+            }
         })
     }
+}
+
+/// Returns a lowercase key as the statement's policy spells it.
+fn as_written(key: &str, statement: &StatementRef) -> String {
+    let text = statement.policy.text();
+    let start = text.to_ascii_lowercase().find(key);
+    start.and_then(|start| text.get(start..start + key.len())).unwrap_or(key).to_owned()
 }

@@ -1,5 +1,6 @@
 //! Holds plans against the evaluator's decisions on individual resources.
 
+use core::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::{
@@ -10,6 +11,7 @@ use proptest::{
     test_runner::{Config, TestRunner},
 };
 use serde_json::{Value as Json, json};
+use tidegate_base::parse_date;
 
 use super::*;
 use crate::{
@@ -46,7 +48,15 @@ fn matches(filter: &Filter, name: &str, tags: &Tags) -> bool {
                 Attribute::Tag(key) => tags.get(key.as_str()).copied(),
             };
             let chars = |text: &str| text.chars().collect::<Vec<_>>();
+            let number = value.and_then(crate::condition::number);
+            let order = |bound: &str| number?.partial_cmp(&bound.parse().unwrap());
             value.is_some_and(|value| match test {
+                Test::NumberLessThan(bound) => order(bound).is_some_and(Ordering::is_lt),
+                Test::NumberLessThanEquals(bound) => order(bound).is_some_and(Ordering::is_le),
+                Test::NumberGreaterThan(bound) => order(bound).is_some_and(Ordering::is_gt),
+                Test::NumberGreaterThanEquals(bound) => order(bound).is_some_and(Ordering::is_ge),
+                Test::DateLessThan(bound) => parse_date(value).is_some_and(|date| date < *bound),
+                Test::DateGreaterThanEquals(bound) => parse_date(value) >= Some(*bound),
                 Test::Exists => true,
                 Test::Equals(expected) => value == expected,
                 Test::EqualsIgnoreAsciiCase(expected) => value.to_ascii_lowercase() == *expected,
@@ -139,6 +149,23 @@ fn resource() -> impl Strategy<Value = String> {
     ]
 }
 
+const NUMERIC_OPERATORS: &[&str] = &[
+    "NumericEquals",
+    "NumericNotEquals",
+    "NumericLessThan",
+    "NumericLessThanEquals",
+    "NumericGreaterThan",
+    "NumericGreaterThanEquals",
+];
+const DATE_OPERATORS: &[&str] = &[
+    "DateEquals",
+    "DateNotEquals",
+    "DateLessThan",
+    "DateLessThanEquals",
+    "DateGreaterThan",
+    "DateGreaterThanEquals",
+];
+
 fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>)> {
     const STRINGS: &[&str] = &[
         "a",
@@ -186,6 +213,8 @@ fn condition() -> impl Strategy<Value = (String, &'static str, Vec<&'static str>
         2 => of(STRING_OPERATORS, KNOWN, STRINGS),
         4 => of(&["Bool", "Null"], TAGS, &["true", "false", "${docs:One}"]),
         4 => of(&["ArnLike", "ArnNotEquals"], TAGS, ARNS),
+        5 => of(NUMERIC_OPERATORS, TAGS, &["0", "1.5", "2026", "many"]),
+        5 => of(DATE_OPERATORS, TAGS, &["2026", "2026-01-01T00:00:00.001Z", "soon"]),
         1 => of(&["NumericLessThan", "StringEquals"], &[TAG, "aws:ResourceTag/"], &["1"]),
     ];
     let qualifier = select(&["", "", "ForAllValues:", "ForAnyValue:"][..]);
@@ -293,6 +322,13 @@ fn rows() -> impl Strategy<Value = Vec<(String, Tags)>> {
         "true",
         "FALSE",
         "0",
+        "-0",
+        "15e-1",
+        "1e999",
+        "2026",
+        "2025-12-31",
+        "2026-01-01T00:00:00.0019Z",
+        "1767225601",
         "arn:aws:s3:::a",
         "arn:aws:s3:::b:c",
         "arn:aws:a:b:::a",
@@ -321,7 +357,9 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
             resource_account: owner.map(|owner| owner.parse().unwrap()),
             ..Request::new(&principal, &action, prefix, &context)
         };
-        let Ok(filter) = plan(&set, &request) else {
+        // Unless the key is declared absent, a plan must be right for any value of it.
+        let is_declared = rows[0].0.len() % 4 != 1;
+        let Ok(filter) = plan(&set, &request, &|_| is_declared) else {
             count("unsupported");
             return Ok(());
         };
@@ -330,6 +368,9 @@ fn every_plan_agrees_with_the_decision_on_each_resource() {
         let mut results = BTreeSet::new();
         for (name, tags) in rows {
             let (resource, mut context) = (format!("{prefix}{name}"), context.clone());
+            if let Some(value) = tags.get("y").filter(|_| !is_declared) {
+                context.add("docs:Missing", *value);
+            }
             for (key, value) in &tags {
                 context.add(&format!("aws:ResourceTag/{key}"), *value);
             }
@@ -368,6 +409,7 @@ fn plan_within(steps: u64, statements: &[Json]) -> Result<Filter, PlanError> {
     plan(
         &PolicySet { identity, ..PolicySet::default() },
         &Request { budget: limit.budget(), ..request },
+        &|key| key == "docs:absent",
     )
 }
 
@@ -382,24 +424,38 @@ fn with(mut statement: Json, element: &str, value: Json) -> Json {
 
 #[test]
 fn an_inexpressible_statement_fails_only_if_it_matters() {
-    let numeric = |effect| {
-        let condition = json!({"NumericLessThan": {"aws:ResourceTag/level": "3"}});
-        with(with(statement(effect, "*"), "Condition", condition), "Sid", json!("Level"))
+    let address = |effect| {
+        let condition = json!({"IpAddress": {"aws:ResourceTag/host": "10.0.0.0/8"}});
+        with(with(statement(effect, "*"), "Condition", condition), "Sid", json!("Host"))
     };
     let plan = |statements: &[Json]| plan_within(u64::MAX, statements);
     for effect in ["Allow", "Deny"] {
-        let message = plan(&[statement("Allow", "a*"), numeric(effect)]).unwrap_err().to_string();
-        assert!(message.starts_with("session/0 statement 2 `Level` (line 1, "), "{message}");
+        let message = plan(&[statement("Allow", "a*"), address(effect)]).unwrap_err().to_string();
+        assert!(message.starts_with("session/0 statement 2 `Host` (line 1, "), "{message}");
     }
     let all = statement("Allow", "*");
     for (statements, expected) in [
-        (vec![numeric("Allow"), all.clone()], true),
-        (vec![numeric("Allow"), statement("Deny", "*")], false),
-        (vec![numeric("Deny")], false),
-        (vec![with(numeric("Deny"), "Action", json!("docs:Write")), all.clone()], true),
-        (vec![with(numeric("Deny"), "Resource", json!("arn:aws:s3:::*")), all], true),
+        (vec![address("Allow"), all.clone()], true),
+        (vec![address("Allow"), statement("Deny", "*")], false),
+        (vec![address("Deny")], false),
+        (vec![with(address("Deny"), "Action", json!("docs:Write")), all.clone()], true),
+        (vec![with(address("Deny"), "Resource", json!("arn:aws:s3:::*")), all], true),
     ] {
         assert_eq!(plan(&statements).unwrap(), Filter::Constant(expected), "{statements:?}");
+    }
+}
+
+#[test]
+fn an_application_key_must_be_sent_or_declared_absent() {
+    let plan = |deny: Json| plan_within(u64::MAX, &[statement("Allow", "*"), deny]);
+    let deny_if =
+        |key: &str| with(statement("Deny", "*"), "Condition", json!({"StringEquals": {key: "b"}}));
+    for deny in [deny_if("docs:Amount"), statement("Deny", "${docs:Amount}")] {
+        let error = plan(deny).unwrap_err();
+        assert!(matches!(&error, PlanError::UndeclaredKey { key, .. } if key == "docs:Amount"));
+    }
+    for key in ["docs:One", "docs:None", "docs:Absent", "aws:SourceVpc", "tidegate:Subject"] {
+        assert_eq!(plan(deny_if(key)).unwrap(), Filter::Constant(true), "{key}");
     }
 }
 
@@ -430,7 +486,8 @@ fn a_waiver_of_several_policy_types_appears_once() {
         ..PolicySet::default()
     };
     let (principal, action) = (principal(4), Action::parse("docs:Read").unwrap());
-    let filter = plan(&set, &Request::new(&principal, &action, PREFIX, &context())).unwrap();
+    let filter =
+        plan(&set, &Request::new(&principal, &action, PREFIX, &context()), &|_| false).unwrap();
     assert_eq!(filter.size().0, 4, "{filter:?}");
 }
 

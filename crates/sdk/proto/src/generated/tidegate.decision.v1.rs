@@ -238,6 +238,11 @@ pub struct PlanResourcesRequest {
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "2")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+    /// The application's condition keys that no decision on these resources sends. The call fails with
+    /// `VALIDATION_ERROR` if the filter depends on a key outside the `aws` namespace that is neither
+    /// in the context nor listed here.
+    #[prost(string, repeated, tag = "3")]
+    pub absent_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Response message for `PlanResources`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -298,7 +303,7 @@ pub struct Comparison {
     /// How to compare.
     #[prost(enumeration = "ComparisonOperator", tag = "2")]
     pub operator: i32,
-    /// The value or pattern. Empty for `EXISTS`.
+    /// The value, pattern or bound. Empty for `EXISTS`.
     #[prost(string, tag = "3")]
     pub value: ::prost::alloc::string::String,
 }
@@ -355,6 +360,20 @@ pub enum ComparisonOperator {
     /// Case-sensitive match of the whole string. `*` matches any sequence of code points, including
     /// newlines, and `?` matches one. A backslash makes the next character literal.
     Like = 4,
+    /// The tag is a decimal number that is less than the value. Both are rounded to the nearest
+    /// double. Numeric and date comparisons are false for a tag that does not parse.
+    NumberLessThan = 5,
+    /// The tag is a number that is less than or equal to the value.
+    NumberLessThanEquals = 6,
+    /// The tag is a number that is greater than the value.
+    NumberGreaterThan = 7,
+    /// The tag is a number that is greater than or equal to the value.
+    NumberGreaterThanEquals = 8,
+    /// The tag is a date, as policies write them, that is before the value. The value is a whole
+    /// number of milliseconds since the Unix epoch, and may be negative.
+    DateLessThan = 9,
+    /// The tag is a date at or after the value.
+    DateGreaterThanEquals = 10,
 }
 impl ComparisonOperator {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -368,6 +387,14 @@ impl ComparisonOperator {
             Self::Equals => "COMPARISON_OPERATOR_EQUALS",
             Self::EqualsIgnoreAsciiCase => "COMPARISON_OPERATOR_EQUALS_IGNORE_ASCII_CASE",
             Self::Like => "COMPARISON_OPERATOR_LIKE",
+            Self::NumberLessThan => "COMPARISON_OPERATOR_NUMBER_LESS_THAN",
+            Self::NumberLessThanEquals => "COMPARISON_OPERATOR_NUMBER_LESS_THAN_EQUALS",
+            Self::NumberGreaterThan => "COMPARISON_OPERATOR_NUMBER_GREATER_THAN",
+            Self::NumberGreaterThanEquals => {
+                "COMPARISON_OPERATOR_NUMBER_GREATER_THAN_EQUALS"
+            }
+            Self::DateLessThan => "COMPARISON_OPERATOR_DATE_LESS_THAN",
+            Self::DateGreaterThanEquals => "COMPARISON_OPERATOR_DATE_GREATER_THAN_EQUALS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -380,6 +407,18 @@ impl ComparisonOperator {
                 Some(Self::EqualsIgnoreAsciiCase)
             }
             "COMPARISON_OPERATOR_LIKE" => Some(Self::Like),
+            "COMPARISON_OPERATOR_NUMBER_LESS_THAN" => Some(Self::NumberLessThan),
+            "COMPARISON_OPERATOR_NUMBER_LESS_THAN_EQUALS" => {
+                Some(Self::NumberLessThanEquals)
+            }
+            "COMPARISON_OPERATOR_NUMBER_GREATER_THAN" => Some(Self::NumberGreaterThan),
+            "COMPARISON_OPERATOR_NUMBER_GREATER_THAN_EQUALS" => {
+                Some(Self::NumberGreaterThanEquals)
+            }
+            "COMPARISON_OPERATOR_DATE_LESS_THAN" => Some(Self::DateLessThan),
+            "COMPARISON_OPERATOR_DATE_GREATER_THAN_EQUALS" => {
+                Some(Self::DateGreaterThanEquals)
+            }
             _ => None,
         }
     }

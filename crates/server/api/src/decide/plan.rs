@@ -22,6 +22,7 @@ impl Api {
         self: &Arc<Self>,
         caller: &mut Caller,
         request: AuthorizationRequest,
+        absent_keys: Vec<String>,
         consistency: &Consistency,
         timeout: Duration,
     ) -> Result<(Filter, ConsistencyMetadata), ServiceError> {
@@ -29,13 +30,14 @@ impl Api {
         let view = self.decision_view(caller, requests, consistency, timeout).await?;
         self.revalidate_caller(caller, &view.view)?;
         let limit = WorkLimit::new(INLINE_STEPS);
-        let result = self.plan_within(&view, caller, &request, limit.budget());
+        let result = self.plan_within(&view, caller, &request, &absent_keys, limit.budget());
         let (view, request, result) = if limit.budget().is_exhausted() {
             let (api, account, caller) = (Arc::clone(self), caller.account, caller.clone());
             let job = self.limits.queues.run(Queue::Decisions, account, |cancel| async move {
                 let is_cancelled = || cancel.is_cancelled();
                 let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
-                let result = api.plan_within(&view, &caller, &request, limit.budget());
+                let result =
+                    api.plan_within(&view, &caller, &request, &absent_keys, limit.budget());
                 (view, request, result)
             });
             Box::pin(job).await?
@@ -61,6 +63,7 @@ impl Api {
         view: &DecisionView,
         caller: &Caller,
         request: &AuthorizationRequest,
+        absent_keys: &[String],
         budget: Budget<'_>,
     ) -> Result<Plan, ServiceError> {
         let (cluster, keys) = (&self.cluster, &view.provider_keys);
@@ -72,7 +75,7 @@ impl Api {
         let validated =
             request.validate_with_keys(cluster.cluster_key(), &global_keys, keys, budget)?;
         request.check_declared_keys(caller.state.service_definitions())?;
-        let plan = plan_resources(&view.view, caller, &validated, now, budget)?;
+        let plan = plan_resources(&view.view, caller, &validated, absent_keys, now, budget)?;
         budget.check()?;
         // Anyone can present a rejected token, which is no use of the role.
         let is_rejected = plan.outcome.is_vetoed && request.has_web_identity();

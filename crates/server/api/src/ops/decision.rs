@@ -78,7 +78,8 @@ pub(crate) async fn plan_resources(
     let request = to_request(input.request.ok_or_else(missing_request)?);
     let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
     let consistency = wire::consistency(&api.cluster, input.consistency.as_ref())?;
-    let (plan, metadata) = api.plan(&mut caller, request, &consistency, cx.remaining()).await?;
+    let (plan, metadata) =
+        api.plan(&mut caller, request, input.absent_keys, &consistency, cx.remaining()).await?;
     Ok(pb::PlanResourcesResponse {
         filter: Some(filter::to_wire_filter(plan)),
         consistency_metadata: Some(wire::to_wire_metadata(&api.cluster, metadata)),

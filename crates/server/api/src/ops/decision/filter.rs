@@ -27,6 +27,16 @@ fn to_wire_comparison(comparison: Comparison) -> pb::Comparison {
         Test::Equals(value) => (ComparisonOperator::Equals, value),
         Test::EqualsIgnoreAsciiCase(value) => (ComparisonOperator::EqualsIgnoreAsciiCase, value),
         Test::Like(pattern) => (ComparisonOperator::Like, pattern),
+        Test::NumberLessThan(bound) => (ComparisonOperator::NumberLessThan, bound),
+        Test::NumberLessThanEquals(bound) => (ComparisonOperator::NumberLessThanEquals, bound),
+        Test::NumberGreaterThan(bound) => (ComparisonOperator::NumberGreaterThan, bound),
+        Test::NumberGreaterThanEquals(bound) => {
+            (ComparisonOperator::NumberGreaterThanEquals, bound)
+        }
+        Test::DateLessThan(millis) => (ComparisonOperator::DateLessThan, millis.to_string()),
+        Test::DateGreaterThanEquals(millis) => {
+            (ComparisonOperator::DateGreaterThanEquals, millis.to_string())
+        }
     };
     pb::Comparison { tag, operator: operator.into(), value }
 }

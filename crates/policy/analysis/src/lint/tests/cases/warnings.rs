@@ -198,7 +198,8 @@ cases! {
         r#"{"Effect":"Deny","Action":"*","Resource":"*",
             "Condition":{"StringEquals":{"aws:SecureTransport":"false"}}}"#
         r#"{"Effect":"Deny","Action":"*",
-            "Resource":"*","Condition":{"NumericLessThan":{"aws:EpochTime":"1700000000"},
+            "Resource":"*","Condition":{"NumericLessThan":{"aws:EpochTime":"1700000000",
+            "aws:ResourceTag/amount":"100"},"DateLessThan":{"aws:PrincipalTag/ends":"2030-01-01"},
             "StringEquals":{"aws:PrincipalArn":"arn:aws:iam::123456789012:role/r"}}}"#
     }
     TypeMismatchBoolean Identity {
