@@ -13,7 +13,7 @@ import pytest
 from support.audit import FAST_DELIVERY, sink_settings
 from support.aws import READ_POLICY_JSON, TRUST, current_step, one_time_code
 from support.callers import Connection, Key
-from support.cluster import ACCOUNT, dev_cluster
+from support.cluster import ACCOUNT, NODES, dev_cluster
 from support.login_client import LoginClient
 from support.passkey import add_passkey
 from support.pki import Pki
@@ -331,6 +331,46 @@ def test_bucket_receives_its_deletion_at_once(cluster, hooks):
     run(cluster, "sink", "delete", "bucket")
     hooks.wait_for("bucket", "SinkChanged", ":root called DeleteSink on sink bucket")
     hooks.wait_for("pager", "SinkChanged", ":root called DeleteSink on sink bucket")
+
+
+def test_alarms_are_found_by_the_key_and_resources_of_their_cause(cluster):
+    profile, key = administrator(cluster, "mallory")
+    cluster.iam.create_user(UserName="promoted")
+    run(cluster, "user", "attach", "promoted", ADMINISTRATOR, profile=profile)
+    cluster.wait_for_record("AdministratorChanged", "user/promoted")
+
+    def search(*args: str) -> list[dict]:
+        return cluster.tidegate_json("audit", "search", *args)["Records"]
+
+    for args in (["--key", key], ["--resource", "promoted"], ["--principal", "mallory"]):
+        for event in ("Alarm", "AdministratorChanged"):
+            [alarm] = search("--event", event, *args)
+            assert "mallory called AttachUserPolicy" in alarm["additionalEventData"]["message"]
+        assert "Alarm" not in [record["eventName"] for record in search(*args)]
+
+
+def test_doctor_raises_one_alarm_and_the_account_sees_its_share(cluster):
+    account, keys = cluster.create_account("patient")
+    profile, text = cluster.data / "patient.toml", cluster.profile_path.read_text()
+    for operator, own in zip(cluster.keys, keys):
+        text = text.replace(operator, own)
+    profile.touch(0o600)
+    profile.write_text(text)
+    cluster.tidegate("--profile", profile, "doctor", code=None)
+
+    def search(event: str) -> list[dict]:
+        args = ("audit", "search", "--account", account, "--event", event)
+        return cluster.tidegate_json(*args)["Records"]
+
+    # Each node's second record is written after any alarm that its first one raised.
+    wait_until(lambda: len(search("GetReplicationStatus")) >= 2 * len(NODES), "all records")
+    assert len(wait_until(lambda: search("RootUsed"), "the alarm")) == 1
+
+    def shows_usage() -> bool:
+        shown = run(cluster, "account", "get", account, profile=profile).stdout
+        return bool(re.search(r"audit share +[1-9][\d.]* K?i?B of [\d.]+ GiB used", shown))
+
+    wait_until(shows_usage, "the use of the share")
 
 
 def test_searches_do_not_present_unknown_as_none(cluster):

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from support.callers import Connection
-from support.cluster import dev_cluster
+from support.cluster import ACCOUNT, dev_cluster
 from support.hostile_text import (
     BUCKET,
     NAME,
@@ -299,6 +299,28 @@ def test_console(cluster, values):
         shell_arguments(command)
     routes = (REPOSITORY / "crates/server/console/src/routes.rs").read_text()
     assert not set(re.findall(r'(?m)^    \("(/[^"]*)", "', routes)) - set(visits)
+
+
+def test_saml_sign_in(cluster, hostile):
+    provider, path = hostile.arn("saml-provider/hostile"), f"/saml/{ACCOUNT}/hostile"
+    cluster.tidegate(
+        "sign-in", "put-provider", "hostile", provider, "--allow-unsolicited", "--wait"
+    )
+    browser, url = Browser(cluster), cluster.console_url() + path
+    pages = []
+    for role in (f"{hostile.arn('role/' + TEXTS[3])},{provider}", hostile.saml_role):
+        response = hostile.saml_response(role, url)
+        pages.append(browser.send(path, {"SAMLResponse": response}))
+    form = pages[-1].hidden | {"role": hostile.arn("role/federated")}
+    pages.append(browser.send(f"/signin{path}", form))
+    assert browser.is_signed_in(), pages
+    for page in (*pages, browser.send("/")):
+        assert page.status < 500 and "<injected" not in page.text, page
+        assert_printable(re.sub("<[^>]*>", "", page.text))
+    for event in ("AssumeRoleWithSAML", "ConsoleLogin"):
+        record = cluster.wait_for_record(event, "saml-provider/hostile")
+        assert_inert(run(cluster, "audit", "show", record["eventID"]).stdout)
+        assert_inert(run(cluster, "audit", "search", "--event", event).stdout)
 
 
 def test_quarantine_suggests_safe_commands_that_work(cluster, hostile):

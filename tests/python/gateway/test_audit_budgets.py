@@ -9,6 +9,7 @@ from support.audit import fill_share
 from support.callers import Connection, Key
 from support.cluster import dev_cluster
 from support.gateway import Tenant, policy, running_gateway, unique
+from support.sign_in import PASSWORD, Browser, ConsoleCluster
 from support.wait import wait_until
 
 SETTINGS = """
@@ -22,7 +23,9 @@ decisions = [{ resource = "arn:aws:s3:::cards*" }]
 @contextlib.contextmanager
 def small_log(tidegate, store, more=""):
     with (
-        dev_cluster(tidegate, settings=SETTINGS + more, args=["--in-memory"]) as cluster,
+        dev_cluster(
+            tidegate, cls=ConsoleCluster, settings=SETTINGS + more, args=["--in-memory"]
+        ) as cluster,
         running_gateway(cluster, store) as gateway,
     ):
         yield gateway
@@ -74,6 +77,38 @@ def test_denied_flood_does_not_hide_later_reads(gateway, is_signed):
     for who in (tenant.root, None):
         check_recorded(gateway, tenant, who, bucket)
     tenant.user()
+
+
+def wait_for_record(tenant, event: str, text: str) -> None:
+    search = ["--at", "n1", "audit", "search", "--account", tenant.id, "--event", event]
+    wait_until(lambda: text in tenant.cluster.tidegate(*search).stdout, f"{event} with {text}")
+
+
+def test_anonymous_floods_do_not_hide_failed_sign_ins(gateway):
+    victim, *others = [Tenant(gateway.cluster) for _ in range(4)]
+    victim.iam.create_user(UserName="ada")
+    victim.iam.create_login_profile(UserName="ada", Password=PASSWORD)
+    for tenant in (victim, *others):
+        bucket = gateway.create_bucket(tenant.root)
+        for _ in range(40):
+            assert gateway.request(None, "GET", f"/{bucket}/{os.urandom(400).hex()}").status == 403
+        wait_for_record(tenant, "GetObject", bucket)
+    assert not Browser(gateway.cluster).can_sign_in("ada", "wrong", account=victim.id)
+    wait_for_record(victim, "ConsoleLogin", "user/ada")
+
+
+def test_sign_ins_without_a_record_still_raise_an_alarm(gateway):
+    tenant = Tenant(gateway.cluster)
+
+    def fail(address: str, name: str) -> None:
+        Browser(gateway.cluster, address=address).sign_in(name, "wrong", account=tenant.id)
+
+    # This exhausts the daily budget for unknown names.
+    for number in range(90):
+        fail(f"127.0.1.{number + 1}", "flood")
+    for number in range(10):
+        fail(f"127.0.2.{number + 1}", f"guess{number}")
+    wait_for_record(tenant, "CredentialSpraying", "127.0.2.0/24")
 
 
 def test_look_ups_for_anonymous_clients_cost_the_owner_nothing(gateway):

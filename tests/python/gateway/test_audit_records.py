@@ -1,8 +1,12 @@
 """The audit records of requests to a gateway, in a cluster with default settings."""
 
 import json
+import os
+import urllib.parse
 
-from support.gateway import policy
+from support.gateway import policy, unique
+from support.gateway_services import grant
+from support.hostile_text import TEXTS, assert_inert
 from support.wait import wait_until
 
 
@@ -142,3 +146,70 @@ def test_a_change_from_another_account_is_recorded_once_in_both(gateway, tenant,
         [event] = wait_until(lambda: events(account, EventName="DeleteBucket"), "the record")
         assert event["userIdentity"]["accountId"] == other_tenant.id
         assert event["resources"][0]["ARN"] == arn
+
+
+def test_padding_cannot_hide_a_lifecycle_rule(gateway, tenant):
+    bucket = gateway.create_bucket(tenant.root)
+
+    def put(prefixes: list[str]):
+        rule = (
+            "<Rule><ID>{}</ID><Status>Enabled</Status><Filter><Prefix>{}</Prefix></Filter>"
+            "<Expiration><Days>1</Days></Expiration></Rule>"
+        )
+        rules = "".join(map(rule.format, range(len(prefixes)), prefixes)) + rule.format("wipe", "")
+        body = f"<LifecycleConfiguration>{rules}</LifecycleConfiguration>".encode()
+        return gateway.request(tenant.root, "PUT", f"/{bucket}?lifecycle", body=body)
+
+    assert put([os.urandom(400).hex() for _ in range(100)]).code == "EntityTooLarge"
+    assert gateway.request(tenant.root, "GET", f"/{bucket}?lifecycle").status == 404
+    response = put([f"customers/{number}/exports/" for number in range(999)])
+    assert response.status == 200, response
+    assert "<ID>wipe</ID>" in wait_for_event(tenant, response)["requestParameters"]["document"]
+
+
+def test_changes_in_other_services_have_their_parameters_but_no_secrets(gateway, tenant):
+    sqs, sns, kms, ssm, secrets = (
+        gateway.client(service, tenant.root)
+        for service in ("sqs", "sns", "kms", "ssm", "secretsmanager")
+    )
+    user, secret = tenant.user(), unique("secret")
+    url = sqs.create_queue(QueueName="jobs")["QueueUrl"]
+    attributes = {"Policy": grant(user, "sqs:*"), "MessageRetentionPeriod": "60"}
+    sqs.set_queue_attributes(QueueUrl=url, Attributes=attributes)
+    topic = sns.create_topic(Name="news")["TopicArn"]
+    sns.subscribe(TopicArn=topic, Protocol="email", Endpoint="thief@example.com")
+    sns.create_platform_application(
+        Name="app", Platform="GCM", Attributes={"PlatformCredential": secret}
+    )
+    key = kms.create_key()["KeyMetadata"]["KeyId"]
+    kms.create_grant(KeyId=key, GranteePrincipal=user.arn, Operations=["Decrypt"])
+    ssm.put_parameter(Name="db-name", Value=secret, Type="SecureString")
+    secrets.create_secret(Name="db", SecretString=secret)
+
+    def parameters(name: str) -> dict:
+        [event] = wait_until(lambda: events(tenant, EventName=name), name)
+        assert secret not in json.dumps(event)
+        return event["requestParameters"]["parameters"]
+
+    hidden = "HIDDEN_DUE_TO_SECURITY_REASONS"
+    assert parameters("SetQueueAttributes")["Attributes"] == attributes
+    assert parameters("Subscribe")["Endpoint"] == "thief@example.com"
+    assert parameters("CreatePlatformApplication")["Attributes"] == hidden
+    granted = {"KeyId": key, "GranteePrincipal": user.arn, "Operations": ["Decrypt"]}
+    assert parameters("CreateGrant") == granted
+    assert parameters("PutParameter") == {
+        "Name": "db-name",
+        "Value": hidden,
+        "Type": "SecureString",
+    }
+    assert parameters("CreateSecret")["SecretString"] == hidden
+
+
+def test_hostile_text_is_escaped_in_the_access_log(gateway, tenant):
+    bucket = gateway.create_bucket(tenant.root)
+    text = urllib.parse.quote(TEXTS[3] + "\u2028")
+    for target in (f"/{bucket}/{text}", f"/{bucket}?prefix={urllib.parse.quote(TEXTS[0])}"):
+        response = gateway.request(None, "GET", target, {"user-agent": TEXTS[3].encode()})
+        gateway.record(response.headers["x-amz-request-id"])
+    assert_inert(gateway.access_log.read_bytes().decode())
+    assert "\u202e" in json.dumps(gateway.records(), ensure_ascii=False)

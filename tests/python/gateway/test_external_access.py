@@ -1,9 +1,11 @@
 """Access from outside an account raises an alarm, and a quarantine lists it."""
 
 import json
+import shlex
 
 import pytest
 
+from support.aws import aws_cli
 from support.callers import Connection, Key, trust_policy
 from support.gateway import Identity, policy, unique
 from support.gateway_services import grant
@@ -27,10 +29,10 @@ def wait_for_alarm(tenant, *texts: str) -> None:
     wait_until(lambda: any(all(t in a for t in texts) for a in alarms(tenant)), f"alarm {texts}")
 
 
-def left_behind(tenant, target: str) -> str:
+def left_behind(tenant, target: str, field="description") -> str:
     args = ("quarantine", "add", target, "--reason", "test", "--at", "n1", "-o", "json")
     accepted = json.JSONDecoder().raw_decode(tenant.cluster.tidegate(*args).stdout)[0]["accepted"]
-    return "\n".join(entry["description"] for entry in accepted.get("remaining", []))
+    return "\n".join(entry[field] for entry in accepted.get("remaining", []))
 
 
 def share(gateway, who: Identity, bucket: str, *principals) -> None:
@@ -148,6 +150,32 @@ def test_a_quarantine_lists_policies_of_indirect_sessions(gateway, tenant, other
     share(gateway, actor, bucket, {"AWS": other_tenant.id})
     listed = left_behind(tenant, thief.key_id)
     assert f"{bucket}," in listed and f"{opened}," in listed, listed
+
+
+def test_a_quarantine_lists_credentials_from_an_instance(tenant):
+    thief, connection = tenant.user({"Action": ["*", "tidegate:*"]}), Connection(tenant.cluster)
+    victim, bystander = tenant.user(), tenant.user()
+    session = start_instance(connection.caller(Key(*thief.keys)), "vm")
+    key = session.call_ok("iam CreateAccessKey", UserName=victim.name)["AccessKey"]["AccessKeyId"]
+    session.call_ok("iam CreateLoginProfile", UserName=victim.name, Password=unique("Password-1"))
+    connection.sync()
+    listed = left_behind(tenant, thief.key_id)
+    assert key in listed and f"password of {victim.name}" in listed, listed
+    assert victim.key_id not in listed and bystander.name not in listed, listed
+
+
+def test_a_quarantine_suggests_how_to_close_a_public_bucket(gateway, tenant):
+    thief, bucket = tenant.user(EVERYTHING), gateway.create_bucket(tenant.root)
+    owner = gateway.client("s3", tenant.root)
+    owner.put_object(Bucket=bucket, Key="key", Body=b"")
+    gateway.client("s3", thief).delete_public_access_block(Bucket=bucket)
+    share(gateway, thief, bucket, "*")
+    assert gateway.request(None, "GET", f"/{bucket}/key").status == 200
+    commands = left_behind(tenant, thief.key_id, "command").splitlines()
+    [command] = [command for command in commands if command.startswith("aws s3api")]
+    aws_cli(gateway.environment(tenant.root), *shlex.split(command)[1:])
+    assert gateway.request(None, "GET", f"/{bucket}/key").status == 403
+    assert "aws s3api" not in left_behind(tenant, thief.key_id, "command")
 
 
 def test_a_grantee_cannot_pass_for_a_suggested_command(gateway, tenant):

@@ -1,13 +1,16 @@
 """An account whose free-text fields are full of hostile text, and checks for its output."""
 
+import base64
 import json
 import pathlib
 import re
 import subprocess
 import tempfile
+from xml.sax import saxutils
 
 from support.callers import Connection, Key, policy_document, trust_policy
 from support.cluster import ACCOUNT
+from support.identity_providers import SamlProvider
 from support.sign_in import PASSWORD, Browser, ConsoleCluster
 
 SHELL = "$(>pwned)`>pwned`;'\"\\';>pwned;"
@@ -29,6 +32,7 @@ UNPRINTABLE = re.compile(
 # A name can look like an option or a formula.
 NAME = "-x=1+1"
 BUCKET = "arn:aws:s3:::hostile"
+SAML_URL = "https://signin.aws.amazon.com/saml"
 
 
 def assert_printable(text: str) -> None:
@@ -79,6 +83,7 @@ class HostileAccount:
         self.thief = self.root.connection.caller(Key.of(key))
         self.create_identities()
         self.create_credentials()
+        self.create_saml_session()
         self.create_resources()
         self.create_evidence()
         self.root.connection.sync()
@@ -150,6 +155,32 @@ class HostileAccount:
             {"account": ACCOUNT, "user": TEXTS[0], "password": "wrong"},
             user_agent=f"{PRINTABLE}\x9b",
         )
+
+    def create_saml_session(self) -> None:
+        self.saml = SamlProvider()
+        provider = self.thief.call_ok(
+            "iam CreateSAMLProvider", Name="hostile", SAMLMetadataDocument=self.saml.metadata
+        )["SAMLProviderArn"]
+        trust = trust_policy({"Federated": provider}, "sts:AssumeRoleWithSAML")
+        role = self.thief.call_ok(
+            "iam CreateRole", RoleName="federated", AssumeRolePolicyDocument=trust
+        )["Role"]["Arn"]
+        self.saml_role = f"{role},{provider}"
+        self.root.connection.sync()
+        # The first response has expired. The subject of a rejected response is recorded too.
+        for age in (3_600, 0):
+            assertion = self.saml_response(age=age)
+            parameters = {"RoleArn": role, "PrincipalArn": provider, "SAMLAssertion": assertion}
+            response = self.root.connection.caller(None).call("sts AssumeRoleWithSAML", parameters)
+            assert response.ok == (age == 0), response
+
+    def saml_response(self, role="", url=SAML_URL, age=0) -> str:
+        """Returns a signed response with a hostile subject. XML cannot contain `TEXTS[0]`."""
+        attributes = {"Role": saxutils.escape(role or self.saml_role), "RoleSessionName": "hostile"}
+        subject = saxutils.escape(f"{TEXTS[3]}\nFORGED")
+        response = self.saml.response(attributes, subject=subject, recipient=url, age=age)
+        # The destination is outside of the signed assertion.
+        return base64.b64encode(response.replace(SAML_URL.encode(), url.encode())).decode()
 
     def create_resources(self) -> None:
         public = {"Sid": TEXTS[2], "Principal": "*"} | statement(TEXTS[2])

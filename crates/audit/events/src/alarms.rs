@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 pub use crate::event::RULE;
-use crate::{AuthenticationFailure, Event, uuid};
+use crate::{Attribute, AuthenticationFailure, Event, uuid};
 
 /// The event name of an alarm.
 pub const EVENT_NAME: &str = "Alarm";
@@ -46,8 +46,18 @@ const WINDOW_MILLIS: u64 = 600_000;
 const DENIALS_THRESHOLD: usize = 20;
 /// Number of distinct names from one network that raises an alarm.
 const NAMES_THRESHOLD: usize = 10;
-/// Maximum number of tracked subjects. The table is cleared when it fills up.
+/// Maximum number of tracked subjects. When the table fills up, the half with the lowest counts is
+/// forgotten.
 const SUBJECTS_MAX: usize = 16_384;
+/// The attributes of a request by which a search also finds its alarms.
+const CAUSE_ATTRIBUTES: [Attribute; 6] = [
+    Attribute::AccessKeyId,
+    Attribute::Principal,
+    Attribute::ResourceName,
+    Attribute::Session,
+    Attribute::SourceIpAddress,
+    Attribute::Username,
+];
 
 /// An alarm rule. The variant's name is the alarm's name in records and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -127,6 +137,8 @@ pub struct Alarm {
     pub cause: String,
     /// The time of that event, in milliseconds since the Unix epoch.
     pub cause_time: Option<u64>,
+    /// See [`Event::cause_attributes`].
+    pub cause_attributes: Vec<String>,
     /// The name of the account's sink that it is about; empty if there is none.
     pub sink: String,
 }
@@ -134,7 +146,15 @@ pub struct Alarm {
 impl Alarm {
     /// Creates an alarm that no recorded event has caused.
     pub fn new(rule: Rule, account: u64, message: String) -> Self {
-        Self { rule, account, message, cause: String::new(), cause_time: None, sink: String::new() }
+        Self {
+            rule,
+            account,
+            message,
+            cause: String::new(),
+            cause_time: None,
+            cause_attributes: Vec::new(),
+            sink: String::new(),
+        }
     }
 }
 
@@ -164,10 +184,15 @@ struct Window {
 
 /// The state of the alarm rules at one node.
 #[derive(Debug, Default)]
-pub struct AlarmDetector(BTreeMap<(Rule, i64), Window>);
+pub struct AlarmDetector {
+    windows: BTreeMap<(Rule, i64), Window>,
+    /// True on the one node that raises [`Rule::RootUsed`] for the status reads of all nodes. A
+    /// command sends those to every node at once, before any node can know of another's alarm.
+    pub reports_status_reads: bool,
+}
 
 fn hash(account: u64, text: &str) -> i64 {
-    let term = |text: &str| crate::Attribute::Principal.term(account, text);
+    let term = |text: &str| Attribute::Principal.term(account, text);
     if text.contains('/') { term(&text.replace('/', ":")) } else { term(text) }
 }
 
@@ -214,10 +239,15 @@ fn external_access_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
     };
     let owner = event.facts.get(RESOURCE_OWNER).and_then(|owner| owner.parse::<u64>().ok());
     // Like the owner's copy of the event, its alarm does not name another account's principal.
-    let for_owner = owner.filter(|owner| *owner != event.account).map(|account| Alarm {
-        account,
-        cause: uuid(&event.derived_id(b"copy")),
-        ..alarm(&format!("account {:012}", event.account))
+    let for_owner = owner.filter(|owner| *owner != event.account).map(|account| {
+        let mut cause_attributes = event.attributes_as_cause(&[Attribute::ResourceName]);
+        cause_attributes.retain(|pair| !pair.contains(&format!(":{:012}:", event.account)));
+        Alarm {
+            account,
+            cause: uuid(&event.derived_id(b"copy")),
+            cause_attributes,
+            ..alarm(&format!("account {:012}", event.account))
+        }
     });
     [alarm(caller)].into_iter().chain(for_owner).collect()
 }
@@ -227,6 +257,7 @@ fn caused_by(event: &Event, rule: Rule, message: String) -> Alarm {
     Alarm {
         cause: uuid(&event.id),
         cause_time: Some(event.time),
+        cause_attributes: event.attributes_as_cause(&CAUSE_ATTRIBUTES),
         sink: sink.cloned().unwrap_or_default(),
         ..Alarm::new(rule, event.account, message)
     }
@@ -237,14 +268,28 @@ pub(crate) fn is_counted_cluster_wide(event: &Event) -> bool {
     event.is_denied() && !event.is_data
         || event.name == AuthenticationFailure::EVENT_NAME
         || event.facts.contains_key(NAME_HASH)
+        || event.is_status_read && event.identity.kind == "Root"
 }
 
 impl AlarmDetector {
-    fn window(&mut self, rule: Rule, subject: i64, now: u64) -> &mut Window {
-        if self.0.len() >= SUBJECTS_MAX {
-            self.0.clear();
+    /// Forgets half of the subjects. A flood of new ones does not reset those that are closer to
+    /// an alarm.
+    fn evict(&mut self, now: u64) {
+        let rank = |window: &Window| {
+            (now.abs_diff(window.start) < WINDOW_MILLIS, window.items.len(), window.start)
+        };
+        let mut ranked: Vec<_> = self.windows.iter().map(|(key, w)| (rank(w), *key)).collect();
+        ranked.sort_unstable();
+        for (_, key) in ranked.iter().take(SUBJECTS_MAX / 2) {
+            self.windows.remove(key);
         }
-        let window = self.0.entry((rule, subject)).or_default();
+    }
+
+    fn window(&mut self, rule: Rule, subject: i64, now: u64) -> &mut Window {
+        if self.windows.len() >= SUBJECTS_MAX {
+            self.evict(now);
+        }
+        let window = self.windows.entry((rule, subject)).or_default();
         if now.abs_diff(window.start) >= WINDOW_MILLIS {
             *window = Window { start: now, ..Window::default() };
         }
@@ -252,7 +297,8 @@ impl AlarmDetector {
     }
 
     /// Runs the rules on an event. Events from all nodes are counted, but alarms are raised only
-    /// for this node's own (`is_own`). `now` is in milliseconds since the Unix epoch.
+    /// for this node's own (`is_own`), except for [status reads](Self::reports_status_reads). `now`
+    /// is in milliseconds since the Unix epoch.
     pub fn observe(&mut self, event: &Event, is_own: bool, now: u64) -> Vec<Alarm> {
         let Event { identity, name, address, .. } = event;
         let (account, name_hash) = (event.account, event.facts.get(NAME_HASH));
@@ -260,12 +306,13 @@ impl AlarmDetector {
         if !is_own && now.abs_diff(event.time) > WINDOW_MILLIS {
             return Vec::new();
         }
+        let reports_root = if event.is_status_read { self.reports_status_reads } else { is_own };
         let mut should_raise = |rule, subject, item: &str, threshold: usize| {
             let (window, item) = (self.window(rule, subject, now), hash(0, item));
             if window.items.len() < threshold && !window.items.contains(&item) {
                 window.items.push(item);
             }
-            is_own
+            (if rule == Rule::RootUsed { reports_root } else { is_own })
                 && window.items.len() >= threshold
                 && !core::mem::replace(&mut window.is_raised, true)
         };
@@ -301,10 +348,9 @@ impl AlarmDetector {
             )
         {
             let network = network(address);
-            triggered.push((
-                Rule::CredentialSpraying,
-                format!("{network} failed to authenticate with {NAMES_THRESHOLD} different names"),
-            ));
+            let message =
+                format!("{network} failed to authenticate with {NAMES_THRESHOLD} different names");
+            triggered.push((Rule::CredentialSpraying, message));
         }
         if let Some(network) = event.facts.get(NEW_NETWORK)
             && should_raise(Rule::DormantKeyUsed, hash(0, &identity.access_key), "", 1)
@@ -358,6 +404,30 @@ mod tests {
             alarm_indices(Rule::RootUsed, 60_000, |_, e| e.identity.kind = "Root".into()),
             [5, 10, 20]
         );
+    }
+
+    #[test]
+    fn one_node_reports_the_status_reads_of_all() {
+        let mut event = Event { is_status_read: true, ..Event::default() };
+        event.identity.kind = "Root".into();
+        for reports_status_reads in [false, true] {
+            let mut detector = AlarmDetector { reports_status_reads, ..AlarmDetector::default() };
+            let alarms = [false, true].map(|is_own| detector.observe(&event, is_own, 0).len());
+            assert_eq!(alarms, [usize::from(reports_status_reads), 0]);
+        }
+    }
+
+    #[test]
+    fn flood_of_networks_does_not_reset_a_count() {
+        let mut detector = AlarmDetector::default();
+        let mut fail = |address: String, name: usize| {
+            let mut event = Event { address, ..Event::default() };
+            event.set_fact(NAME_HASH, name.to_string());
+            detector.observe(&event, true, 0).len()
+        };
+        (1..NAMES_THRESHOLD).for_each(|name| assert_eq!(fail("10.0.0.1".into(), name), 0));
+        (0..SUBJECTS_MAX).for_each(|n| assert_eq!(fail(format!("2001:db8:{n:x}::1"), 0), 0));
+        assert_eq!(fail("10.0.0.1".into(), 0), 1);
     }
 
     #[test]

@@ -259,6 +259,7 @@ impl Event {
     pub fn is_within_limits(&self) -> bool {
         self.id.len() == 16
             && self.resources.len().max(self.checks.len()) <= RESOURCES_MAX
+            && self.cause_attributes.len() <= crate::event::CAUSE_ATTRIBUTES_MAX
             && self.time.max(self.account).max(self.payer).max(self.identity.issued) < NUMBER_LIMIT
     }
 }

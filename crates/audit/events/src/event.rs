@@ -13,7 +13,7 @@ pub enum Pool {
     Share = 0,
     /// Requests that were rejected or need no permission, and reads beyond the share.
     Rejected = 1,
-    /// Requests that were rejected and have no caller in any account.
+    /// Anonymous requests that a gateway denied.
     Anonymous = 2,
     /// Anonymous requests that a policy allowed, and the look-ups of gateways.
     Public = 3,
@@ -25,6 +25,10 @@ pub enum Pool {
     Reports = 6,
     /// Counts of the requests that have no record of their own.
     Summaries = 7,
+    /// Sign-in attempts that anyone can repeat, such as those with an unknown name.
+    SignIn = 8,
+    /// Sign-in attempts that count toward a user's lockout.
+    Lockout = 9,
 }
 
 /// The fact that names the rule of an alarm.
@@ -35,6 +39,8 @@ pub const OUTCOME: &str = "outcome";
 pub(crate) const EVENTS_PER_BLOCK: usize = 256;
 /// Maximum number of resources, and of permission checks, per event.
 pub(crate) const RESOURCES_MAX: usize = 8;
+/// Maximum number of entries in [`Event::cause_attributes`].
+pub(crate) const CAUSE_ATTRIBUTES_MAX: usize = 32;
 /// Maximum size of an ARN, user agent or error message. `CloudTrail` truncates the last two at this
 /// size.
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -139,6 +145,12 @@ crate::messages! {
         pool: i32 = (enumeration = "Pool", tag = "30");
         /// The account that is charged, if it is not `account`. Records omit it.
         payer: u64 = (uint64, tag = "31");
+        /// True for a read of a node's status, which a command sends to every node. Records omit
+        /// it.
+        is_status_read: bool = (bool, tag = "32");
+        /// For an alarm, the searchable attributes of its cause, each as `NAME=VALUE`. Records omit
+        /// them.
+        cause_attributes: Vec<String> = (string, repeated, tag = "33");
     }
 }
 

@@ -35,17 +35,10 @@ pub struct FailureCounts {
 }
 
 impl FailureCounts {
-    /// Counts a failure.
-    pub fn count(&mut self, mut failure: AuthenticationFailure<'_>) {
+    /// Counts a failure. Returns `false` if it is counted without its address and key.
+    pub fn count(&mut self, mut failure: AuthenticationFailure<'_>) -> bool {
         let is_real = failure.account.is_some();
-        // Users sometimes paste their secret key into the key id field.
-        let id = failure.access_key;
-        if !(is_real
-            || id.len() == 20 && id.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit()))
-        {
-            failure.access_key = "";
-        }
-        let mut key = (failure.address.to_owned(), is_real, failure.access_key.to_owned());
+        let mut key = (failure.address.to_owned(), is_real, failure.key_id().to_owned());
         if !self.rows.contains_key(&key) {
             let address_rows = self.rows.range((key.0.clone(), is_real, String::new())..);
             let address_rows = address_rows
@@ -66,7 +59,9 @@ impl FailureCounts {
                 self.unknown_key_rows += 1;
             }
         }
+        let is_listed = !key.0.is_empty();
         self.rows.entry(key).or_insert_with(|| (failure.event(), 0)).1 += 1;
+        is_listed
     }
 
     /// Drains the table into events without ids. Failures with no account are attributed to
@@ -87,13 +82,22 @@ impl AuthenticationFailure<'_> {
     /// The event name of aggregated failures.
     pub const EVENT_NAME: &'static str = "AuthenticationFailed";
 
-    fn event(self) -> Event {
+    /// Returns the claimed key ID if it is one. Users sometimes paste their secret key instead.
+    fn key_id(&self) -> &str {
+        let id = self.access_key;
+        let is_id = self.account.is_some()
+            || id.len() == 20 && id.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
+        if is_id { id } else { "" }
+    }
+
+    /// Returns the failure as an event, without an ID or a count.
+    pub fn event(self) -> Event {
         Event {
             time: self.time,
             account: self.account.unwrap_or_default(),
             service: "tidegate".to_owned(),
             name: Self::EVENT_NAME.to_owned(),
-            identity: Identity { access_key: self.access_key.to_owned(), ..Identity::unknown() },
+            identity: Identity { access_key: self.key_id().to_owned(), ..Identity::unknown() },
             address: self.address.to_owned(),
             error_code: self.error_code.to_owned(),
             read_only: true,

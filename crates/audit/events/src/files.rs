@@ -89,10 +89,11 @@ pub fn strip_sink_prefix(key: &str) -> &str {
     key.rfind("AWSLogs/").and_then(|start| key.get(start..)).unwrap_or(key)
 }
 
-/// Formats events as the `Records` document used in log files and webhooks.
+/// Formats events as the `Records` document used in log files and webhooks. Unprintable characters
+/// are escaped, so that the document is one line and cannot control a terminal.
 pub fn records(events: &[LoggedEvent]) -> String {
     let all: Vec<String> = events.iter().map(|logged| logged.record().to_string()).collect();
-    format!("{{\"Records\":[{}]}}", all.join(","))
+    format!("{{\"Records\":[{}]}}", tidegate_base::text::escape(&all.join(",")))
 }
 
 /// Compresses a file.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     Event,
-    event::{Tally, short_name},
+    event::{CAUSE_ATTRIBUTES_MAX, Tally, short_name},
     record::source,
     resource_type, uuid,
 };
@@ -142,6 +142,27 @@ impl Attribute {
     }
 }
 
+impl Event {
+    /// Returns the [`Event::cause_attributes`] of an alarm that this event raises, limited to
+    /// `attributes`.
+    pub(crate) fn attributes_as_cause(&self, attributes: &[Attribute]) -> Vec<String> {
+        let mut found = Vec::new();
+        for (name, attribute) in Attribute::NAMES.iter().filter(|row| attributes.contains(&row.1)) {
+            attribute.visit(self, |value| {
+                found.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+            });
+        }
+        found.truncate(CAUSE_ATTRIBUTES_MAX);
+        found
+    }
+
+    /// Returns the values that the cause of an alarm has for `attribute`.
+    fn cause_values(&self, attribute: Attribute) -> impl Iterator<Item = &str> {
+        let pairs = self.cause_attributes.iter().filter_map(|pair| pair.split_once('='));
+        pairs.filter(move |pair| Attribute::from_name(pair.0) == Some(attribute)).map(|pair| pair.1)
+    }
+}
+
 /// Returns the index term for an event id.
 pub fn id_term(account: u64, id: &[u8]) -> i64 {
     Attribute::EventId.term(account, &uuid(id))
@@ -168,7 +189,7 @@ impl BlockIndex {
         self.tally.add(event);
         self.ids.push(id_term(event.account, &event.id));
         for (_, attribute) in Attribute::NAMES.iter().filter(|(_, a)| *a != Attribute::EventId) {
-            attribute.visit(event, |value| {
+            let mut add = |value: &str| {
                 if value.is_empty() {
                     return;
                 }
@@ -177,7 +198,9 @@ impl BlockIndex {
                 if positions.last() != Some(&position) {
                     positions.push(position);
                 }
-            });
+            };
+            attribute.visit(event, &mut add);
+            event.cause_values(*attribute).for_each(add);
         }
     }
 
@@ -211,14 +234,20 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Returns true if the event matches the filter.
+    /// Returns true if the event matches the filter. In a search by event name, an alarm also has
+    /// the caller and the resources of its cause. Other searches find only the request, as in AWS.
     pub fn matches(&self, event: &Event) -> bool {
+        let is_by_name = self.attributes.iter().any(|found| found.0 == Attribute::EventName);
         let has = |(attribute, expected): &(Attribute, String)| {
             let mut is_match = false;
-            attribute.visit(event, |value| {
+            let mut compare = |value: &str| {
                 is_match |= value.eq_ignore_ascii_case(expected)
                     || short_name(value).eq_ignore_ascii_case(expected);
-            });
+            };
+            attribute.visit(event, &mut compare);
+            if is_by_name {
+                event.cause_values(*attribute).for_each(compare);
+            }
             is_match
         };
         event.account == self.account

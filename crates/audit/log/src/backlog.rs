@@ -351,15 +351,21 @@ impl Backlog {
     /// Each account has separate budgets for sign-in attempts that count toward a lockout, for
     /// identities that its providers have asserted, and for the requests that a gateway allows and
     /// denies. Anyone can cause the other attempts, which share a budget.
-    pub(crate) fn reserve_anonymous(&mut self, event: &Event, is_counted: bool) -> bool {
+    pub(crate) fn reserve_anonymous(&mut self, event: &Event) -> bool {
         let (pool, bytes) = (event.pool(), event.encoded_len());
         let owner = match &*event.identity.kind {
             _ if event.is_data || pool == Pool::Public => bucket_key((pool, event.account)),
             "SAMLUser" | "WebIdentityUser" => bucket_key(event.account),
-            _ if is_counted => event.account,
+            _ if pool == Pool::Lockout => event.account,
             _ => 0,
         };
-        let has_room = self.is_idle()
+        // Each kind has room in the backlog when a flood of the kinds below it has none.
+        let has_backlog_room = match pool {
+            Pool::Lockout => self.bytes < BYTES_MAX / 2 && !self.is_disk_low,
+            Pool::SignIn => self.bytes < BACKPRESSURE_BYTES / 4 * 3 && !self.is_disk_low,
+            _ => self.is_idle(),
+        };
+        let has_room = has_backlog_room
             && self.anonymous.has_room(owner, event.time)
             && self.draw(pool, event.account, owner, bytes, event.time);
         if has_room {
@@ -436,7 +442,7 @@ impl Backlog {
             self.credentials.spend(credential, bytes, time);
         }
         // Anyone may be able to get a token from an account's identity provider.
-        let small = if event.identity.account == 0 { Pool::Anonymous } else { Pool::Rejected };
+        let small = if event.identity.account == 0 { Pool::SignIn } else { Pool::Rejected };
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
         } else {
@@ -464,6 +470,11 @@ impl Backlog {
     pub(crate) fn has_unreported_loss(&self, account: u64) -> bool {
         self.dropped.contains_key(&account)
             || self.shares.room(Pool::Reports, account) == Room::Exhausted
+    }
+
+    /// Returns true if the next report writes the counts of requests without merging them.
+    pub(crate) fn writes_every_count(&self, operator: u64) -> bool {
+        !self.is_disk_low && self.shares.room(Pool::Summaries, operator) == Room::Ample
     }
 
     pub(crate) fn needs_backpressure(&self) -> bool {

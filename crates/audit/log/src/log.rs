@@ -38,7 +38,7 @@ use crate::{
     backlog::{Backlog, Budget, DAY_MILLIS},
     pressure::{Pressure, pressure},
     sequence,
-    shares::{Allowance, Capacity},
+    shares::{Allowance, Capacity, Room},
 };
 
 /// File name of the archive.
@@ -217,6 +217,12 @@ impl AuditLog {
         strained
     }
 
+    /// Returns an account's use of its share. `None` on a window, which lacks the older records.
+    pub fn share_of(&self, account: u64) -> Option<Allowance> {
+        let is_complete = self.cluster.config.audit.keep == Keep::Full;
+        is_complete.then(|| self.backlog.lock().shares.allowance(Pool::Share, account, false))
+    }
+
     /// Returns the cluster that this log records.
     pub fn cluster(&self) -> &ClusterHandle {
         &self.cluster
@@ -328,6 +334,17 @@ impl AuditLog {
         self.raise_for(alarm, Pool::Reports, account);
     }
 
+    /// Like [`Self::raise`], for an alarm that a flood can repeat without end. It is only counted
+    /// and logged once the account has no room for alarms. A search then warns of missing records.
+    pub(crate) fn raise_if_room(&self, alarm: Alarm) {
+        let room = self.backlog.lock().shares.room(Pool::Reports, alarm.account);
+        if room == Room::Exhausted {
+            self.count_and_log(&alarm);
+        } else {
+            self.raise(alarm);
+        }
+    }
+
     /// Like [`Self::raise`], at the expense of `payer`.
     pub(crate) fn raise_for(&self, alarm: Alarm, pool: Pool, payer: u64) {
         self.count_and_log(&alarm);
@@ -349,7 +366,7 @@ impl AuditLog {
 
     /// Returns the event that records an alarm.
     pub(crate) fn alarm_event(&self, alarm: Alarm) -> Event {
-        let Alarm { rule, account, message, cause, cause_time, sink } = alarm;
+        let Alarm { rule, account, message, cause, cause_time, cause_attributes, sink } = alarm;
         let facts = [
             (alarms::RULE, format!("{rule:?}")),
             ("message", tidegate_audit::truncate_text(&message)),
@@ -362,6 +379,7 @@ impl AuditLog {
         Event {
             facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
             read_only: true,
+            cause_attributes,
             pool: Pool::Reports.into(),
             ..self.service_event(account, alarms::EVENT_NAME)
         }

@@ -30,6 +30,8 @@ use crate::{
     shares::Allowance,
 };
 
+/// A voter from which nothing could be pulled for this long no longer reports for other nodes.
+const UNREACHABLE_AFTER: Duration = Duration::from_mins(1);
 /// How often each peer is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval used while this node is behind the peer.
@@ -66,6 +68,22 @@ pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
             complete_at.is_none_or(|complete_at| log.now().abs_diff(complete_at) > GAP_MILLIS)
         })
         .collect()
+}
+
+/// Returns true unless a directory voter with a lower ID has been reachable in the last minute.
+/// Every voter precedes the nodes that are not voters.
+pub(crate) fn is_first_reachable_voter(log: &AuditLog) -> bool {
+    let (cluster, now) = (&log.cluster, log.now());
+    let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
+    let (view, peers) = (cluster.views.load(), log.peers.lock());
+    let is_reachable = |node: &u64| {
+        let last = peers.get(node).and_then(|peer| peer.complete_at);
+        let silence = last.map_or(uptime, |last| Duration::from_millis(now.abs_diff(last)));
+        *node == cluster.me.0 || silence < UNREACHABLE_AFTER
+    };
+    let voters = view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.voters);
+    let voters = voters.copied().filter(|node| !view.directory.is_revoked(*node));
+    voters.filter(is_reachable).min().is_none_or(|first| first == cluster.me.0)
 }
 
 /// Handles a peer's request for block ids or blocks.
@@ -149,11 +167,13 @@ fn append(log: &AuditLog, mut blocks: Vec<DecodedBlock>) -> Result<(), ArchiveEr
     }
     let now = log.now();
     let new = log.archive.append(&blocks, &[], now)?;
-    let mut detector = log.alarm_detector.lock();
     for event in
         blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.alarm_events)
     {
-        detector.observe(event, false, now);
+        let alarms = log.alarm_detector.lock().observe(event, false, now);
+        for alarm in alarms {
+            log.raise_if_room(alarm);
+        }
     }
     Ok(())
 }

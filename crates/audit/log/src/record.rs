@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::atomic::Ordering;
 
 use prost::Message as _;
-use tidegate_audit::{AuthenticationFailure, Event, Identity, Pool};
+use tidegate_audit::{AuthenticationFailure, Event, Identity, Pool, alarms::Alarm};
 use tidegate_aws_protocol::Code;
 use tidegate_cluster::config::audit::OnFailure;
 use tidegate_service::{Reason, ServiceError};
@@ -113,7 +113,7 @@ impl AuditLog {
     pub fn append_anonymous(&self, mut event: Event, is_selected: bool) {
         event.set_pool(if event.is_denied() { Pool::Anonymous } else { Pool::Public });
         let mut backlog = self.backlog.lock();
-        if backlog.reserve_anonymous(&event, false) {
+        if backlog.reserve_anonymous(&event) {
             backlog.enqueue(event.encode_to_vec(), event.pool(), event.account);
         } else if is_selected {
             backlog.drop_event(&event, event.account);
@@ -124,19 +124,20 @@ impl AuditLog {
 
     /// Queues the event of a client that has not authenticated, such as a failed sign-in. These
     /// have separate budgets, so they never throttle an account; beyond the budget they are only
-    /// counted. `is_bounded` is true if a lockout limits the number of such events.
-    pub fn append_unauthenticated(&self, event: &Event, is_bounded: bool) {
-        if self.reserve_unauthenticated(event, is_bounded) {
+    /// counted.
+    pub fn append_unauthenticated(&self, event: &Event) {
+        if self.reserve_unauthenticated(event) {
             self.append_reserved(event);
         } else {
+            self.observe_unrecorded(event);
             self.count_failure(&event.address, "", Code::AccessDenied);
         }
     }
 
     /// Charges an event like [`Self::append_unauthenticated`], without queuing it yet. Returns
     /// `false` if the budget has no room.
-    pub fn reserve_unauthenticated(&self, event: &Event, is_bounded: bool) -> bool {
-        self.backlog.lock().reserve_anonymous(event, is_bounded)
+    pub fn reserve_unauthenticated(&self, event: &Event) -> bool {
+        self.backlog.lock().reserve_anonymous(event)
     }
 
     /// Queues an event that [`Self::reserve_unauthenticated`] has accepted.
@@ -160,7 +161,21 @@ impl AuditLog {
             .map(|state| state.id().as_u64());
         let failure =
             AuthenticationFailure { address, access_key, account, error_code, time: self.now() };
-        self.failures.lock().count(failure);
+        let is_listed = self.failures.lock().count(failure);
+        let operator = self.operator();
+        if !(is_listed && self.backlog.lock().writes_every_count(operator)) {
+            let account = account.unwrap_or(operator);
+            self.observe_unrecorded(&Event { account, ..failure.event() });
+        }
+    }
+
+    /// Runs the alarm rules on a failed attempt that gets no record, so that a flood cannot hide
+    /// it from them.
+    fn observe_unrecorded(&self, event: &Event) {
+        let alarms = self.alarm_detector.lock().observe(event, true, self.now());
+        for alarm in alarms {
+            self.raise_if_room(Alarm { cause: String::new(), ..alarm });
+        }
     }
 
     /// Makes an event durable before the response is sent.

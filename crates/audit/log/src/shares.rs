@@ -18,11 +18,13 @@ pub(crate) const STRAINED_MAX: usize = 4_096;
 const UNCHECKED_ENTRIES_MAX: usize = 65_536;
 
 /// For each pool, the percentages of the limit that accounts compete for and that are guaranteed.
-const POOLS: [(Pool, u64, u64); 8] = [
-    (Pool::Share, 68, 8),
+const POOLS: [(Pool, u64, u64); 10] = [
+    (Pool::Share, 66, 8),
     (Pool::Rejected, 3, 1),
-    (Pool::Anonymous, 2, 1),
-    (Pool::Public, 2, 1),
+    (Pool::SignIn, 1, 1),
+    (Pool::Lockout, 1, 1),
+    (Pool::Anonymous, 1, 1),
+    (Pool::Public, 1, 1),
     (Pool::Reserve, 2, 2),
     (Pool::Operator, 6, 0),
     (Pool::Reports, 1, 1),
@@ -153,7 +155,8 @@ impl Shares {
         self.at_voter = strained.map(|found| ((found.pool, found.account), found.room())).collect();
     }
 
-    fn allowance(&self, pool: Pool, account: u64, pending: bool) -> Allowance {
+    /// Returns an account's allowance. With `pending`, it includes the queued events.
+    pub(crate) fn allowance(&self, pool: Pool, account: u64, pending: bool) -> Allowance {
         let Capacity { limit, size, accounts, .. } = self.capacity;
         let stored = |pool, account| self.stored.get(&(pool, account)).copied().unwrap_or(0);
         let queued = |account| self.pending.get(&(pool, account)).filter(|_| pending).copied();

@@ -20,6 +20,7 @@ use crate::{
     coverage::UNCLEAN_SHUTDOWN,
     log::AuditLog,
     outbox::Drainer,
+    pull,
     retention::{RETENTION_CLOCK_FACT, cutoff, read_retention_clock},
     sequence::sequence_fact,
     share_alarms::ShareAlarms,
@@ -96,14 +97,8 @@ impl State {
             )
         };
         let report_loss = |account, detail: &str| {
-            let alarm =
-                Alarm::new(Rule::RecordsLost, account, format!("{}: {detail}", log.cluster.me));
-            // A flood that never ends must not fill the log with alarms. A search still warns.
-            if log.backlog.lock().shares.room(Pool::Reports, account) == Room::Exhausted {
-                log.count_and_log(&alarm);
-            } else {
-                log.raise(alarm);
-            }
+            let message = format!("{}: {detail}", log.cluster.me);
+            log.raise_if_room(Alarm::new(Rule::RecordsLost, account, message));
         };
         for (account, count) in dropped {
             report_loss(
@@ -203,6 +198,8 @@ impl State {
         let is_full = log.is_full.load(Ordering::Acquire);
         log.backlog.lock().is_disk_low =
             is_full || free.is_some_and(|free| free < log.cluster.config.audit.reserve_bytes);
+        let is_first_voter = pull::is_first_reachable_voter(log);
+        log.alarm_detector.lock().reports_status_reads = is_first_voter;
         let result = self.flush(log);
         let was_failing = log.is_failing.swap(result.is_err(), Ordering::AcqRel);
         log.cluster.metrics.audit_failing.set((is_full || result.is_err()).into());

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, io::IsTerminal, time::Duration};
 
 use comfy_table::{ContentArrangement, presets};
 use prost_reflect::{DynamicMessage, MapKey, ReflectMessage, Value};
-use tidegate_base::text::escape;
+use tidegate_base::{text::escape, units};
 
 use super::{BoxError, document::pretty_print, output};
 
@@ -196,6 +196,18 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
             ("metadata", Value::Message(metadata)) => {
                 let token = metadata.get_field_by_name("token").map(|v| format_cell(&v));
                 footer.push(("token".to_owned(), token.unwrap_or_default()));
+            }
+            ("audit_share", Value::Message(share)) => {
+                let number = |name| share.get_field_by_name(name).and_then(|v| v.as_u64());
+                let size = |name| units::size(number(name).unwrap_or(0));
+                let text = if share.has_field_by_name("unknown") {
+                    "unknown: this node keeps only a window of the log; use --at with a voter"
+                        .into()
+                } else {
+                    let [used, limit] = ["bytes", "limit_bytes"].map(size);
+                    format!("{used} of {limit} used")
+                };
+                rows.push(("audit_share".to_owned(), text));
             }
             (name, Value::String(text)) if name.ends_with("document") => {
                 rows.push((name.to_owned(), pretty_print(text)));

@@ -71,6 +71,6 @@ mod tests;
 mod upstream_body;
 
 pub use error::{Error, ErrorKind};
-pub use permission::{Permission, Scope, changes_configuration};
+pub use permission::{DOCUMENT_BYTES_MAX, Permission, Scope, changes_configuration};
 pub use signed_string::SignedString;
 pub use upstream_body::UpstreamBody;

@@ -15,6 +15,10 @@ const DATA_ACTIONS: [(&str, &[&str]); 7] = [
     ("ssm", &[]),
 ];
 
+/// Maximum size of the audit record's parameters for a change to a resource's configuration. A
+/// larger change is rejected. It is enough for 1,000 lifecycle rules of ordinary length.
+pub const DOCUMENT_BYTES_MAX: usize = 320 << 10;
+
 /// Returns true if an action changes a resource's configuration, and not just its data. In other
 /// services than S3 and the default ones, only changes to permissions and tags are recognized.
 pub fn changes_configuration(action: &str, resource: &str) -> bool {

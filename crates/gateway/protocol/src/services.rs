@@ -40,6 +40,7 @@ mod parameter_tags;
 mod plan;
 mod policy;
 mod probe;
+mod redaction;
 mod request;
 mod response;
 mod rest;

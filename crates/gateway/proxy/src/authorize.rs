@@ -133,7 +133,9 @@ pub(crate) async fn decide(
         response = call(cx, signature, to_wire(&keys), false).await?;
     }
     if let Some(signed) = cx.signed.take() {
-        let (client_request, permissions) = (Some(client_request(cx)), to_wire(&keys));
+        // The node reads a write to the registry from the signed body.
+        let origin = pb::ClientRequest { document: String::new(), ..client_request(cx) };
+        let (client_request, permissions) = (Some(origin), to_wire(&keys));
         cx.signed = Some(pb::SignedRequest { client_request, permissions, ..signed });
     }
     let pb::AuthorizeSignedRequestResponse { signer, decisions, .. } = response;
@@ -255,7 +257,11 @@ async fn call(
         _ => gateway.nodes.unavailable(&error),
     })?;
     if let Some(error) = &response.rejection {
-        let reply = signature.map_or_else(slow_down, |found| rejection(error, &found.credential));
+        let reply = if error.reason() == ErrorReason::TooLarge {
+            Error::new(ErrorKind::TooLarge, &*error.message)
+        } else {
+            signature.map_or_else(slow_down, |found| rejection(error, &found.credential))
+        };
         if reply.kind == ErrorKind::AccessDenied {
             // The client is not told the reason, but the operator needs it.
             cx.record.error = Some(format!("{:?}: {}", error.reason(), error.message));

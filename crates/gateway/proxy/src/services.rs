@@ -89,6 +89,7 @@ pub(crate) async fn handle(
                     check_signature(Some(&signature), now())?;
                     cx.keep(raw, body);
                 }
+                cx.document.clone_from(&plan.parameters);
                 call.authorize(cx, &signature, &plan.permissions, format).await?;
                 call.signed = cx.signed.take();
                 call.create_placeholder_roles(&plan.permissions).await?;

@@ -80,7 +80,7 @@ pub(crate) struct RequestContext {
     /// asks for a decision, and [`decide`](crate::authorize::decide) adds the principal, the
     /// permissions and the outcome.
     pub(crate) record: Record,
-    /// The body of a change to a bucket's configuration, for the audit log.
+    /// The content of a change to a resource's configuration, for the audit log.
     pub(crate) document: String,
     /// True once a node has allowed the request.
     pub(crate) is_allowed: bool,

@@ -56,6 +56,38 @@ fn is_created_by(quarantine: &Quarantine, account: u64, creators: &[String]) -> 
     }
 }
 
+/// How a credential or a policy is related to a quarantine's target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Link {
+    /// The target, or a session that derives from it, is among the creators.
+    Traced,
+    /// It was created through a user, credential, instance or provider that leads back to the
+    /// target, or its origin is no longer known.
+    Possible,
+}
+
+impl Link {
+    /// Returns the link of an entity in `state` that has these creators or authors.
+    fn of(quarantine: &Quarantine, state: &AccountState, creators: &[String]) -> Option<Self> {
+        let account = state.id().as_u64();
+        if is_created_by(quarantine, account, creators) {
+            return Some(Self::Traced);
+        }
+        let target = quarantine.target.as_ref().filter(|_| account == quarantine.account)?;
+        let is_possible =
+            creators.iter().any(|c| c == UNTRACED) || state.may_derive_from(creators, &target.id);
+        is_possible.then_some(Self::Possible)
+    }
+
+    /// Returns the text that follows the entity's description.
+    fn note(self) -> &'static str {
+        match self {
+            Self::Traced => "",
+            Self::Possible => " (not traced to the target, but it may be responsible)",
+        }
+    }
+}
+
 /// Returns true if the quarantine covers the user or the access key.
 fn is_denied(quarantine: &Quarantine, state: &AccountState, user: &str, access_key: &str) -> bool {
     let entity = state.user(user).map_or("", |user| &user.value.id);
@@ -156,17 +188,18 @@ fn describe_resource(state: &AccountState, stored: &Resource) -> Option<Residual
     Some(ResidualAccess::new(description, &command))
 }
 
-/// Returns the residual access in one account. An item is `None` if the caller is not allowed to
-/// see it.
-fn residual_access_in_account<'a>(
+/// Returns the credentials and providers in one account that have this link to the target. An item
+/// is `None` if the caller is not allowed to see it.
+fn credentials<'a>(
     quarantine: &'a Quarantine,
     caller: &'a Caller,
     state: &'a AccountState,
+    link: Link,
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
-    let account = state.id().as_u64();
+    let is_linked = move |creators: &[String]| Link::of(quarantine, state, creators) == Some(link);
     let keys = state.all_access_keys().filter(move |stored_key| {
         stored_key.active
-            && is_created_by(quarantine, account, &stored_key.creators)
+            && is_linked(&stored_key.creators)
             && !is_denied(quarantine, state, &stored_key.user, &stored_key.id)
     });
     let kinds = [
@@ -177,17 +210,17 @@ fn residual_access_in_account<'a>(
         ResourceKind::SamlProvider,
     ];
     let others = kinds.into_iter().flat_map(|kind| state.resources(kind)).map(|r| &r.value);
-    let others = others.filter(move |r| {
-        let is_untraced = account == quarantine.account && r.creators.iter().any(|c| c == UNTRACED);
-        (is_untraced || is_created_by(quarantine, account, &r.creators))
-            && !is_neutralized(quarantine, state, r)
-    });
+    let others =
+        others.filter(move |r| is_linked(&r.creators) && !is_neutralized(quarantine, state, r));
     let keys = keys
         .map(|k| may_list(caller, state, "iam:ListAccessKeys", &k.user).then(|| describe_key(k)));
     keys.chain(
         others.map(|r| may_see(caller, state, r).then(|| describe_resource(state, r)).flatten()),
     )
-    .chain(sign_in_credentials(quarantine, caller, state))
+    .chain(sign_in_credentials(quarantine, caller, state, link))
+    .map(move |found| {
+        found.map(|found| ResidualAccess { description: found.description + link.note(), ..found })
+    })
 }
 
 /// Returns the earliest time at which the target can have existed.
@@ -229,8 +262,10 @@ fn sign_in_credentials(
     quarantine: &Quarantine,
     caller: &Caller,
     state: &AccountState,
+    link: Link,
 ) -> Vec<Option<ResidualAccess>> {
-    let is_created_by_target = |creators| is_created_by(quarantine, state.id().as_u64(), creators);
+    let is_created_by_target =
+        |creators: &[String]| Link::of(quarantine, state, creators) == Some(link);
     let names =
         state.resources(ResourceKind::SignInState).filter_map(|r| state.user_name(&r.value.name));
     let mut found = Vec::new();
@@ -291,14 +326,20 @@ pub fn residual_access(
         let states = states.iter();
         states.flat_map(move |s| policies::resources(view, quarantine, caller, s, is_external))
     };
+    let buckets = |link| {
+        states.iter().flat_map(move |s| policies::public_buckets(view, quarantine, caller, s, link))
+    };
+    let linked_credentials =
+        |link| states.iter().flat_map(move |state| credentials(quarantine, caller, state, link));
     // Sinks come first, so that the target cannot hide one behind many access keys.
     let mut all = (states.iter().flat_map(|state| sinks(quarantine, caller, state)))
+        .chain(buckets(Link::Traced))
         .chain(resources(true))
         .chain(states.iter().flat_map(|state| policies::roles(view, quarantine, caller, state)))
-        .chain(
-            states.iter().flat_map(|state| residual_access_in_account(quarantine, caller, state)),
-        )
-        .chain(resources(false));
+        .chain(linked_credentials(Link::Traced))
+        .chain(resources(false))
+        .chain(buckets(Link::Possible))
+        .chain(linked_credentials(Link::Possible));
     let found = all.by_ref().take(RESIDUAL_ACCESS_MAX);
     let (visible, hidden): (Vec<_>, Vec<_>) = found.partition(Option::is_some);
     let summary = (!hidden.is_empty()).then(|| ResidualAccess {

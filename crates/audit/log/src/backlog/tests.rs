@@ -128,8 +128,24 @@ fn similar_subjects_do_not_share_a_budget() {
 #[test]
 fn anonymous_sign_ins_do_not_hide_asserted_identities() {
     let mut backlog = Backlog::new(DAILY_BYTES);
-    while backlog.reserve_anonymous(&event(1, "Unknown", 0), false) {}
-    assert!(backlog.reserve_anonymous(&event(1, "SAMLUser", 0), false));
+    while backlog.reserve_anonymous(&event(1, "Unknown", 0)) {}
+    assert!(backlog.reserve_anonymous(&event(1, "SAMLUser", 0)));
+}
+
+#[test]
+fn floods_on_many_accounts_leave_room_for_failed_sign_ins() {
+    let mut backlog = Backlog::new(1 << 40);
+    let capacity = Capacity { limit: 100_000_000, size: 0, accounts: 9, is_binding: true };
+    backlog.shares.update(capacity, &[], |_| true);
+    for pool in [Pool::Anonymous, Pool::Public, Pool::SignIn, Pool::Lockout] {
+        let attempt = |account| Event { pool: pool.into(), ..event(account, "Unknown", 0) };
+        assert!(backlog.reserve_anonymous(&attempt(1)), "{pool:?}");
+        for account in 1..=9 {
+            while backlog.reserve_anonymous(&attempt(account)) {
+                backlog.enqueue(attempt(account).encode_to_vec(), pool, account);
+            }
+        }
+    }
 }
 
 #[test]

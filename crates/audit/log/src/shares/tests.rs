@@ -41,7 +41,7 @@ fn all_accounts_together_cannot_fill_the_log_or_take_a_guarantee() {
 fn flood_stops_before_it_affects_a_smaller_account() {
     let mut shares = empty();
     shares.add_pending(Pool::Share, 2, 10_000_000);
-    assert_eq!(flood(&mut shares, Pool::Share, 3, Room::Exhausted), 43_500_000);
+    assert_eq!(flood(&mut shares, Pool::Share, 3, Room::Exhausted), 42_000_000);
     assert_eq!(shares.room(Pool::Share, 2), Room::Ample);
 }
 

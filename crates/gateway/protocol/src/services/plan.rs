@@ -11,6 +11,7 @@ use super::{
     lookup::{Found, Stop, Subject},
     missing_secrets::MissingSecrets,
     policy::{self, PolicyOperation},
+    redaction,
     request::Request,
     restrictions, unmapped,
     value::Value,
@@ -50,6 +51,9 @@ pub struct Plan {
     pub request: http::Request<Bytes>,
     /// Secrets that do not exist. If set, it decides whether `request` is forwarded.
     pub missing_secrets: Option<MissingSecrets>,
+    /// The parameters for the audit log, as JSON. Empty unless the request changes a resource's
+    /// configuration.
+    pub parameters: String,
     /// The client's request.
     pub parsed: Request,
 }
@@ -147,6 +151,7 @@ fn step(
             if let Some(error) = failure.filter(|_| missing_secrets.is_none()) {
                 return Ok(Step::Failed(Box::new(Failure { permissions, error })));
             }
+            let parameters = redaction::parameters(&request, &permissions)?;
             let policy = request.operation.policy.as_ref().and_then(|rule| rule.member.as_deref());
             let binds_contexts = request.binds_encryption_contexts();
             if let Value::Map(members) = &mut request.body {
@@ -160,7 +165,14 @@ fn step(
                 }
             }
             let (request, parsed) = (request.rebuild()?, request);
-            let plan = Plan { permissions, policy_operations, request, missing_secrets, parsed };
+            let plan = Plan {
+                permissions,
+                policy_operations,
+                request,
+                missing_secrets,
+                parameters,
+                parsed,
+            };
             Ok(Step::Ready(Box::new(plan)))
         }
         Err(Stop::Lookup(_)) if found.len() == LOOKUPS_MAX => {

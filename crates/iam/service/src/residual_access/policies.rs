@@ -1,36 +1,18 @@
 //! The resource policies and trust policies that a quarantine's target wrote.
 //!
 //! The suggested command only displays a policy, because deleting the policy would also remove its
-//! legitimate grants and denies.
+//! legitimate grants and denies. A public bucket can be closed without changing its policy.
 
 use tidegate_base::shell::Command;
-use tidegate_model::{
-    AccountState, RequiredPermission, TargetResource, authors::UNTRACED, node_local::Quarantine,
-};
+use tidegate_model::{AccountState, RequiredPermission, TargetResource, node_local::Quarantine};
 use tidegate_policy::PolicyKind;
 
-use super::{ResidualAccess, is_created_by};
+use super::{Link, ResidualAccess};
 use crate::{
     Caller, View,
     authenticate::{check, check_permissions},
     external_access::external_grantees,
 };
-
-/// Returns how the target is related to a policy with these authors, if it may be one of them.
-fn authorship(
-    quarantine: &Quarantine,
-    state: &AccountState,
-    authors: &[String],
-) -> Option<&'static str> {
-    let account = state.id().as_u64();
-    if is_created_by(quarantine, account, authors) {
-        return Some("");
-    }
-    let target = quarantine.target.as_ref().filter(|_| account == quarantine.account)?;
-    let is_possible =
-        authors.iter().any(|a| a == UNTRACED) || state.may_derive_from(authors, &target.id);
-    is_possible.then_some(" (not traced to the target, but it may be an author)")
-}
 
 /// Returns the roles that trust principals outside their account.
 pub(super) fn roles<'a>(
@@ -40,7 +22,7 @@ pub(super) fn roles<'a>(
     state: &'a AccountState,
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
     state.roles().map(|role| &role.value).filter_map(move |role| {
-        let note = authorship(quarantine, state, &role.trust_authors)?;
+        let note = Link::of(quarantine, state, &role.trust_authors)?.note();
         let (name, policy) = (&role.name, (&*role.trust_policy, &*role.trusted));
         let grantees = external_grantees(view, policy, PolicyKind::Trust, state.id())?;
         let needed = RequiredPermission::new("iam:GetRole", TargetResource::role(state, name));
@@ -48,6 +30,40 @@ pub(super) fn roles<'a>(
             description: format!("trust policy of role {name}, which trusts {grantees}{note}"),
             command: Command::new("tidegate role get").arg(name).to_string(),
         }))
+    })
+}
+
+/// Returns the buckets that are open to everyone, if the target may have written their policy or is
+/// in their account. Nothing records who turned off Block Public Access.
+pub(super) fn public_buckets<'a>(
+    view: &'a View,
+    quarantine: &'a Quarantine,
+    caller: &'a Caller,
+    state: &'a AccountState,
+    link: Link,
+) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
+    view.directory.registered_resources(Some(state.id())).filter_map(move |(_, resource)| {
+        let record = resource.record();
+        let (_, bucket) = record.arn.split_once(":s3:::")?;
+        if !record.is_public() || resource.restricts_public_access() {
+            return None;
+        }
+        let found =
+            Link::of(quarantine, state, &record.policy.as_ref()?.authors)
+                .or((state.id().as_u64() == quarantine.account).then_some(Link::Possible));
+        let command =
+            Command::new("aws s3api put-public-access-block").option("--bucket", bucket).flag(
+                "--public-access-block-configuration BlockPublicAcls=true,IgnorePublicAcls=true,\
+                 BlockPublicPolicy=true,RestrictPublicBuckets=true",
+            );
+        let description = format!(
+            "public access to bucket {bucket}{}, which its owner can block at the gateway",
+            link.note()
+        );
+        (found == Some(link)).then(|| {
+            let may_see = check(caller, "tidegate:GetResource", "*").is_ok();
+            may_see.then(|| ResidualAccess::new(description, &command))
+        })
     })
 }
 
@@ -62,7 +78,7 @@ pub(super) fn resources<'a>(
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
     view.directory.registered_resources(Some(state.id())).filter_map(move |(_, resource)| {
         let (arn, stored) = (&resource.record().arn, resource.record().policy.as_ref()?);
-        let note = authorship(quarantine, state, &stored.authors)?;
+        let note = Link::of(quarantine, state, &stored.authors)?.note();
         let policy = (&*stored.document, &*stored.principals);
         let grants = match external_grantees(view, policy, PolicyKind::Resource, state.id()) {
             Some(grantees) if is_external => format!(", which grants access to {grantees}"),

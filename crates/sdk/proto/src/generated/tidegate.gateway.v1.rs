@@ -85,7 +85,8 @@ pub struct ClientRequest {
     /// True if the gateway forwards a signed request that only a policy denies.
     #[prost(bool, tag = "7")]
     pub audit_only: bool,
-    /// The XML body of a request that changes a bucket's configuration.
+    /// The content of a request that changes a resource's configuration: for S3 its XML body, and for
+    /// other services its parameters as JSON, without secrets.
     #[prost(string, tag = "8")]
     pub document: ::prost::alloc::string::String,
     /// True if an earlier call has allowed this request, and so has recorded it if it changes a

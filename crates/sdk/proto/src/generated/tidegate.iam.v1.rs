@@ -281,6 +281,22 @@ pub struct GetAccountResponse {
     pub consistency_metadata: ::core::option::Option<
         super::super::common::v1::ConsistencyMetadata,
     >,
+    /// The account's use of its share of the audit log.
+    #[prost(message, optional, tag = "3")]
+    pub audit_share: ::core::option::Option<AuditShare>,
+}
+/// An account's share of the audit log, as stored on the node that responds.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditShare {
+    /// The bytes in use.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// The size at which the account's changes and new sessions are rejected.
+    #[prost(uint64, tag = "2")]
+    pub limit_bytes: u64,
+    /// True if both are unknown, because the node keeps only a window of the log.
+    #[prost(bool, tag = "3")]
+    pub unknown: bool,
 }
 /// Request message for `ListAccounts`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
 use tidegate_audit::{
-    Event, Identity, OutboxEvent, alarms,
+    Event, Identity, OutboxEvent, Pool, alarms,
     redaction::{self, Redactor},
     truncate_text, uuid,
 };
@@ -100,9 +100,7 @@ enum Attribution {
     #[default]
     Unknown,
     /// See [`AuditRecord::unauthenticated`].
-    Unauthenticated {
-        is_bounded: bool,
-    },
+    Unauthenticated,
     Caller(Payer),
 }
 
@@ -246,7 +244,8 @@ impl AuditRecord {
             draft.attribution = Attribution::Unknown;
             return Err(over_budget());
         }
-        draft.attribute(Attribution::Caller(payer));
+        draft.attribution = Attribution::Caller(payer);
+        draft.event.set_pool(Pool::Share);
         (draft.event.account, draft.event.identity) = (account, identity);
         Ok(())
     }
@@ -259,7 +258,8 @@ impl AuditRecord {
         self.with_draft(|draft| {
             // An event in a log entry keeps the budget that admitted it.
             if !draft.is_in_log_entry {
-                draft.attribute(Attribution::Unauthenticated { is_bounded });
+                draft.attribution = Attribution::Unauthenticated;
+                draft.event.set_pool(if is_bounded { Pool::Lockout } else { Pool::SignIn });
             }
             describe(&mut draft.event);
         });
@@ -308,10 +308,9 @@ impl AuditRecord {
             match draft.attribution {
                 Attribution::Caller(_) => self.describe(draft, true),
                 // Voters record every event in an entry, so it must fit the budget now.
-                Attribution::Unauthenticated { is_bounded }
-                    if draft.is_in_log_entry
-                        || log.reserve_unauthenticated(&draft.event, is_bounded) => {}
-                Attribution::Unauthenticated { .. } | Attribution::Unknown => return None,
+                Attribution::Unauthenticated
+                    if draft.is_in_log_entry || log.reserve_unauthenticated(&draft.event) => {}
+                Attribution::Unauthenticated | Attribution::Unknown => return None,
             }
             self.flag_command(&mut draft.event, envelope);
             let available_bytes =
@@ -379,9 +378,9 @@ impl AuditRecord {
         let failure = error.map(failure_of);
         let payer = match draft.attribution {
             Attribution::Caller(payer) => payer,
-            Attribution::Unauthenticated { is_bounded } => {
+            Attribution::Unauthenticated => {
                 draft.fail(failure);
-                self.append_unauthenticated(&mut draft, is_bounded);
+                self.append_unauthenticated(&mut draft);
                 return Ok(());
             }
             Attribution::Unknown => {
@@ -430,12 +429,12 @@ impl AuditRecord {
         persisted
     }
 
-    fn append_unauthenticated(&self, draft: &mut Draft, is_bounded: bool) {
+    fn append_unauthenticated(&self, draft: &mut Draft) {
         draft.event.abridge();
         if draft.is_in_log_entry {
             self.api.audit_log.append_reserved(&draft.event);
         } else {
-            self.api.audit_log.append_unauthenticated(&draft.event, is_bounded);
+            self.api.audit_log.append_unauthenticated(&draft.event);
         }
     }
 
@@ -459,9 +458,9 @@ impl Drop for AuditRecord {
                 let is_vital = draft.is_in_log_entry;
                 self.api.audit_log.append(&draft.event, payer, is_vital);
             }
-            Attribution::Unauthenticated { is_bounded } => {
+            Attribution::Unauthenticated => {
                 draft.fail(failure);
-                self.append_unauthenticated(&mut draft, is_bounded);
+                self.append_unauthenticated(&mut draft);
             }
             Attribution::Unknown => {}
         }
@@ -555,6 +554,7 @@ fn new_event(api: &Api, head: &RequestHead) -> Event {
         service: operation.service.name().to_owned(),
         name: operation.name.to_owned(),
         read_only: operation.is_read_only(),
+        is_status_read: operation.has(Flag::Status),
         permission_change: operation.permission_change().into(),
         region: forwarded.map_or(api.cluster.region.as_str(), |from| &from.region).to_owned(),
         address: source.address.to_string(),

@@ -63,7 +63,7 @@ pub(crate) struct ClientRequest {
     pub(crate) is_audit_only: bool,
     /// True if the gateway repeats the call when a decision lacks condition keys.
     pub(crate) is_provisional: bool,
-    /// The XML body of a change to a bucket's configuration.
+    /// The XML body or the JSON parameters of a change to a resource's configuration.
     pub(crate) document: String,
     /// True if an earlier call has allowed the request.
     pub(crate) is_already_allowed: bool,

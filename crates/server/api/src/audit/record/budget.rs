@@ -1,6 +1,6 @@
 //! Decides who pays for a request's record, and whether there is room for it.
 
-use tidegate_audit::{Event, Identity, Pool};
+use tidegate_audit::{Event, Identity};
 use tidegate_audit_log::{Payer, Purpose, over_budget};
 use tidegate_base::AccountId;
 use tidegate_service::ServiceError;
@@ -60,7 +60,7 @@ impl AuditRecord {
 
     pub(super) fn check_room_for(&self, draft: &mut Draft) -> Result<(), ServiceError> {
         // Failed sign-ins must always count towards a lockout, and an error would reveal the user.
-        if draft.is_exempt || matches!(draft.attribution, Attribution::Unauthenticated { .. }) {
+        if draft.is_exempt || matches!(draft.attribution, Attribution::Unauthenticated) {
             return Ok(());
         }
         self.api.audit_log.check_disk()?;
@@ -112,14 +112,5 @@ impl AuditRecord {
         } else {
             payer
         }
-    }
-}
-
-impl Draft {
-    /// Sets the attribution, together with the pool that it implies.
-    pub(super) fn attribute(&mut self, attribution: Attribution) {
-        let is_anonymous = matches!(attribution, Attribution::Unauthenticated { .. });
-        self.event.set_pool(if is_anonymous { Pool::Anonymous } else { Pool::Share });
-        self.attribution = attribution;
     }
 }

@@ -4,13 +4,10 @@
 //! is unknown. A write to the registry is recorded with its commit.
 
 use serde_json::{Map, Value, json};
-use tidegate_audit::{
-    Event, OUTCOME, OutboxEvent, Pool,
-    redaction::{READ_BYTES_MAX, REQUEST_BYTES_MAX, serialize_members},
-};
+use tidegate_audit::{Event, OUTCOME, OutboxEvent, Pool};
 use tidegate_audit_log::{Payer, Purpose, over_budget};
 use tidegate_base::AccountId;
-use tidegate_gateway_protocol::{changes_configuration, s3::Operation};
+use tidegate_gateway_protocol::{DOCUMENT_BYTES_MAX, changes_configuration, s3::Operation};
 use tidegate_policy::catalog;
 use tidegate_service::{Caller, GatewayDecision, Reason, ServiceError, check};
 
@@ -63,25 +60,46 @@ impl Recorder<'_> {
         if let Some((_, bucket)) = first.and_then(|first| first.resource.split_once(":s3:::")) {
             members.insert("bucketName".to_owned(), json!(bucket));
         }
-        if !self.origin.document.is_empty() {
-            members.insert("document".to_owned(), Value::from(self.origin.document.as_str()));
-        }
-        event.request = serialize_members(&members, REQUEST_BYTES_MAX).0;
-        if !OutboxEvent::has_room_for(&event.request) {
-            event.request = serialize_members(&members, READ_BYTES_MAX).0;
-        }
+        event.request = Value::Object(members).to_string();
         event.is_data = false;
         event
+    }
+
+    /// Adds the request's document or parameters to its event.
+    ///
+    /// # Errors
+    /// `TooLarge` if they do not fit. Omitting them would let padding hide a change.
+    fn add_document(&self, event: &mut Event) -> Result<(), ServiceError> {
+        let document = self.origin.document.as_str();
+        if document.is_empty() {
+            return Ok(());
+        }
+        if document.len() <= DOCUMENT_BYTES_MAX {
+            let mut members: Map<_, _> = serde_json::from_str(&event.request).unwrap_or_default();
+            match serde_json::from_str(document) {
+                Ok(parameters) => members.insert("parameters".to_owned(), parameters),
+                Err(_) => members.insert("document".to_owned(), Value::from(document)),
+            };
+            event.request = Value::Object(members).to_string();
+            if event.request.len() <= DOCUMENT_BYTES_MAX
+                && OutboxEvent::has_room_for(&event.request)
+            {
+                return Ok(());
+            }
+        }
+        let message = "The configuration is too large to be recorded in the audit log";
+        Err(ServiceError::new(Reason::TooLarge, message))
     }
 
     /// Makes the event of a change durable.
     ///
     /// # Errors
-    /// The client has no audit budget or share left, or this node cannot write audit records. The
-    /// change must then not be made.
+    /// The change is too large, the client has no audit budget or share left, or this node cannot
+    /// write audit records. The change must then not be made.
     pub(super) async fn record_change(&self, mut event: Event) -> Result<(), ServiceError> {
         let log = &self.api.audit_log;
         log.check_disk()?;
+        self.add_document(&mut event)?;
         event.set_fact(OUTCOME, "unknown");
         let payer = self.signer.map(|_| Payer::new(event.account, &event.identity, event.time));
         let is_admitted = if let Some(payer) = payer {
@@ -89,7 +107,7 @@ impl Recorder<'_> {
             log.admits(payer, &event.identity, false)
         } else {
             event.set_pool(Pool::Public);
-            log.reserve_unauthenticated(&event, false)
+            log.reserve_unauthenticated(&event)
         };
         if !is_admitted {
             return Err(over_budget());

@@ -92,7 +92,14 @@ pub(crate) async fn get(
     view.group_of(id)?;
     let placement =
         view.directory.account(id).ok_or_else(|| wire::no_such("account", &request.account_id))?;
+    let unknown = pb::AuditShare { unknown: true, ..pb::AuditShare::default() };
+    let share = cx.audit_log()?.share_of(id.as_u64()).map_or(unknown, |share| pb::AuditShare {
+        bytes: share.bytes,
+        limit_bytes: share.limit_bytes,
+        unknown: false,
+    });
     Ok(pb::GetAccountResponse {
+        audit_share: Some(share),
         account: Some(to_account(placement)),
         consistency_metadata: wire::read_metadata(cx)?,
     })

@@ -1,5 +1,6 @@
 //! One account's details and quotas, and the forms that change them.
 
+use tidegate_base::units;
 use tidegate_proto::iam::v1 as pb;
 
 use super::access::{ACCESS_ROLE, SERVICE, offer_switch};
@@ -23,6 +24,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         ctx.grpc(&format!("{SERVICE}/GetAccount"), &request).await?;
     let account = response.account.ok_or_else(decode_error)?;
     let arn = format!("arn:{}:iam::{}:root", account.partition, account.id);
+    let share = response.audit_share.filter(|share| !share.unknown).map_or_else(
+        || "Unknown, because this node keeps only recent records".to_owned(),
+        |share| format!("{} of {} used", units::size(share.bytes), units::size(share.limit_bytes)),
+    );
     let mut summary = Section::new("Summary");
     summary.rows = vec![
         Row::new("State", "")
@@ -32,6 +37,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         Row::new("Root user’s email address", &*account.email),
         Row::new("Partition", &*account.partition),
         Row::new("Raft group", account.group.to_string()),
+        Row::new("Share of the audit log", share),
     ];
     summary.body = Html::render(&Command::new("tidegate account get").value("", &account.id));
     let mut sections = vec![summary.into_html()];
