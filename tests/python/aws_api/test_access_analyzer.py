@@ -224,3 +224,44 @@ def test_terraform_validator_reports_the_same_as_with_aws(cluster, report, argum
         (public,) = [f for f in actual["BlockingFindings"] if "aws_lambda_permission" in str(f)]
         actual["BlockingFindings"].remove(public)
     assert actual == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "action"),
+    [
+        ("s3:HeadObject", "s3:GetObject"),
+        ("s3:listobjectsv2", "s3:ListBucket"),
+        ("s3:ListBuckets", "s3:ListAllMyBuckets"),
+        ("sqs:SendMessageBatch", "sqs:SendMessage"),
+        ("lambda:Invoke", "lambda:InvokeFunction"),
+    ],
+)
+def test_api_name_that_is_no_action_is_an_error(analyzer, name, action):
+    document = policy_document({"Action": name})
+    (finding,) = analyzer.validate_policy(policyDocument=document, **IDENTITY)["findings"]
+    assert (finding["findingType"], finding["issueCode"]) == ("ERROR", "INVALID_ACTION")
+    assert f"`{action}`" in finding["findingDetails"]
+    # No policy grants such a name, so a check for it would pass for the wrong reason.
+    check = {"policyDocument": policy_document({"Action": action}), "access": [{"actions": [name]}]}
+    error = error_of(analyzer.check_access_not_granted, **check, **IDENTITY)
+    assert error[1] == "ValidationException"
+
+
+def test_federated_wildcard_stands_for_every_provider(analyzer):
+    def trust(**principal):
+        return trust_policy(principal, "sts:AssumeRoleWithWebIdentity")
+
+    def check(existing, new):
+        documents = {"existingPolicyDocument": existing, "newPolicyDocument": new}
+        return analyzer.check_no_new_access(**documents, policyType="RESOURCE_POLICY")["result"]
+
+    every, one = trust(Federated="*"), trust(Federated="accounts.google.com")
+    assert [check(every, one), check(every, every)] == ["PASS", "PASS"]
+    assert [check(one, every), check(every, trust(AWS="111122223333"))] == ["FAIL", "FAIL"]
+    role = "AWS::IAM::AssumeRolePolicyDocument"
+    public = analyzer.check_no_public_access(policyDocument=every, resourceType=role)
+    assert public["result"] == "FAIL"
+    bucket = policy_document(READ | {"Principal": {"Federated": "*"}})
+    for document in (every, bucket):
+        codes = issue_codes(analyzer, document, policyType="RESOURCE_POLICY")
+        assert codes == ["UNSUPPORTED_WILDCARD_IN_PRINCIPAL"]

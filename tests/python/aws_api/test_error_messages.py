@@ -291,7 +291,7 @@ CASES = [
     (
         "iam.attach_user_policy",
         {"UserName": "ada", "PolicyArn": "twenty-characters-no-arn"},
-        "InvalidInput",
+        "ValidationError",
         400,
         "ARN twenty-characters-no-arn is not valid.",
     ),

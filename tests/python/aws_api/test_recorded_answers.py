@@ -189,8 +189,19 @@ def trusted_principals_must_exist(a):
     expected = trust
     for number in (ACCOUNT, other):
         expected = expected.replace(number, f"arn:aws:iam::{number}:root")
-    for response in (created, a.iam.get_role(RoleName="trusting")):
-        assert response["Role"]["AssumeRolePolicyDocument"] == json.loads(expected)
+    assert created["Role"]["AssumeRolePolicyDocument"] == json.loads(trust)
+    read = a.iam.get_role(RoleName="trusting")
+    assert read["Role"]["AssumeRolePolicyDocument"] == json.loads(expected)
+
+
+def policy_tags_are_sorted_by_length_first(a):
+    keys = ["a", "b", "z", "abc", "a" * 10]
+    policy = {"PolicyName": "sorted", "PolicyDocument": READ_POLICY_JSON}
+    a.iam.create_policy(**policy, Tags=tags(**dict.fromkeys(reversed(keys), "")))
+    pages = a.iam.get_paginator("list_policy_tags").paginate(
+        PolicyArn=f"{ARN}:policy/sorted", PaginationConfig={"PageSize": 2}
+    )
+    assert list(pages.search("Tags[].Key")) == keys
 
 
 def untagged_resources_have_an_empty_tag_list(a):
@@ -287,6 +298,7 @@ def report_times_end_in_z(a):
         reads_and_writes_report_a_missing_resource_alike,
         a_short_account_id_is_denied,
         trusted_principals_must_exist,
+        policy_tags_are_sorted_by_length_first,
         untagged_resources_have_an_empty_tag_list,
         lists_of_instance_profiles_omit_tags,
         a_lookup_finds_the_calls_that_changed_a_credential,
@@ -411,11 +423,43 @@ ERRORS = [
         "[Member must have length less than or equal to 40, Member must have length greater than "
         "or equal to 40]",
     ),
+    *(
+        (
+            operation,
+            {"PolicyArn": "arn:aws:iam::aws:policy/ReadOnlyAccess", **more},
+            ("AccessDenied", 403),
+            f"Cannot {change} policies outside your own account.",
+        )
+        for operation, more, change in (
+            ("delete_policy", {}, "delete"),
+            ("delete_policy_version", {"VersionId": "v1"}, "delete policy versions for"),
+            ("set_default_policy_version", {"VersionId": "v1"}, "update"),
+            ("create_policy_version", {"PolicyDocument": READ_POLICY_JSON}, "create versions for"),
+        )
+    ),
+    *(
+        (
+            f"attach_{kind}_policy",
+            {f"{kind.title()}Name": name, "PolicyArn": NO_ARN},
+            INVALID,
+            f"ARN {NO_ARN} is not valid.",
+        )
+        for kind, name in (("user", "ada"), ("group", "devs"), ("role", "reader"))
+    ),
     (
-        "delete_policy",
-        {"PolicyArn": "arn:aws:iam::aws:policy/ReadOnlyAccess"},
-        ("AccessDenied", 403),
-        "Cannot delete policies outside your own account.",
+        "list_entities_for_policy",
+        {"PolicyArn": f"{ARN}:policy/none"},
+        MISSING,
+        f"Policy {ARN}:policy/none does not exist or is not attachable.",
+    ),
+    (
+        "update_account_password_policy",
+        {"MinimumPasswordLength": 129, "MaxPasswordAge": 2000, "PasswordReusePrevention": 25},
+        INVALID,
+        "3 validation errors detected: "
+        f"Value at 'minimumPasswordLength' {MUST} have value less than or equal to 128; "
+        f"Value at 'passwordReusePrevention' {MUST} have value less than or equal to 24; "
+        f"Value at 'maxPasswordAge' {MUST} have value less than or equal to 1095",
     ),
     (
         "delete_saml_provider",

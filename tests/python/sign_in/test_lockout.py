@@ -15,6 +15,7 @@ from support.sign_in import (
     totp,
     user_with_mfa,
 )
+from support.wait import wait_until
 
 
 def test_attempts_across_nodes_lock_at_exactly_five_and_ten(cluster):
@@ -169,6 +170,26 @@ def test_modern_and_pci_password_rules(cluster):
     cluster.iam.update_account_password_policy(MaxPasswordAge=1, HardExpiry=True)
     assert own.sign_in("lou", NEW_PASSWORD).heading == "Your password has expired"
     cluster.iam.delete_account_password_policy()
+
+
+def test_failure_uses_mfa_only_if_the_user_has_a_device(cluster):
+    user_with_mfa(cluster, "has-device")
+    cluster.create_user("no-device")
+
+    def records(name: str) -> list[str]:
+        found = cluster.tidegate_json(
+            "audit", "search", "--event", "ConsoleLogin", "--limit", "1000"
+        )
+        return sorted(
+            record["additionalEventData"]["MFAUsed"]
+            for record in found["Records"]
+            if record["userIdentity"].get("userName") == name and "errorMessage" in record
+        )
+
+    for name, expected in (("no-device", ["No", "No"]), ("has-device", ["No", "Yes"])):
+        Browser(cluster, address="127.8.8.8").sign_in(name, "wrong", code="123456")
+        wait_until(lambda: len(records(name)) == 2, "both steps are recorded")
+        assert records(name) == expected
 
 
 def test_sign_ins_are_audited_in_cloudtrail_format(cluster):

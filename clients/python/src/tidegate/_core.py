@@ -95,11 +95,15 @@ class Core:
         _CORES.add(self)
 
     def _create_nodes(self) -> None:
+        self._lock_type = threading.Lock
         self._nodes = [Node(a, self._ca, self._signer) for a in self._addresses]
         self.close = weakref.finalize(self, _close_all, self._nodes)
 
-    def after_fork(self) -> None:
-        """Replaces the connections and locks, whose threads do not exist in a child process."""
+    def reset(self) -> None:
+        """Replaces the connections and locks, after a fork or after monkey-patching.
+
+        Their threads do not exist in a child process, and a real lock would block all greenlets.
+        """
         self.tokens.lock = threading.Lock()
         if isinstance(self._signer, Signer):
             self._signer.lock = threading.Lock()
@@ -232,6 +236,9 @@ class Core:
         self, attempt: Attempt[T], extra_tokens: tuple[str, ...], timeout: float | None
     ) -> Operation[T]:
         """Runs `attempt` on one node after another, until it succeeds or the deadline passes."""
+        # `gunicorn --preload` patches a worker after the application has created its client.
+        if self._lock_type is not threading.Lock:
+            self.reset()
         remaining = self._timeout if timeout is None else check_timeout(timeout)
         now, count = time.monotonic(), len(self._nodes)
         deadline = now + remaining
@@ -314,7 +321,7 @@ def _close_all(nodes: list[Node]) -> None:
 
 def _after_fork() -> None:
     for core in _CORES:
-        core.after_fork()
+        core.reset()
 
 
 _CORES: weakref.WeakSet[Core] = weakref.WeakSet()

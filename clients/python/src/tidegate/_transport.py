@@ -15,7 +15,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from google.protobuf.message import DecodeError
 
-from . import _proto
+from . import _gevent, _proto
 from ._agent import AgentToken
 from ._errors import TidegateError, invalid
 from ._proto import Message, Method
@@ -85,7 +85,8 @@ class Signer:
             with self.lock:
                 credentials = self._credentials()
             if hasattr(credentials, "get_frozen_credentials"):
-                credentials = credentials.get_frozen_credentials()
+                with _gevent.credentials_lock():
+                    credentials = credentials.get_frozen_credentials()
         except Exception as error:
             message = f"failed to load AWS credentials: {error}"
             raise TidegateError("MISSING_AUTHENTICATION_TOKEN", message, retryable=True) from error
@@ -107,6 +108,7 @@ class Node:
         self._ca = ca
         self._lock = threading.Lock()
         self._channel: Any = None
+        self._gevent_pool: Any = None
         self._stream: Stream | None = None
         self._is_closed = False
 
@@ -114,6 +116,8 @@ class Node:
         with self._lock:
             if self._is_closed:
                 raise closed()
+            if self._channel is None:
+                self._gevent_pool = _gevent.reserve_thread()
             if self._channel is None and isinstance(self.signer, AgentToken):
                 # A proxy from the environment must not see the token or answer in its place.
                 local = (("grpc.default_authority", "localhost"), ("grpc.enable_http_proxy", 0))
@@ -156,10 +160,13 @@ class Node:
         with self._lock:
             self._is_closed = True
             stream, channel = self._stream, self._channel
+            pool, self._gevent_pool = self._gevent_pool, None
         if stream:
             stream.fail(closed())
         if channel:
             channel.close()
+        if pool is not None:
+            pool.maxsize -= 1
 
 
 class Stream:

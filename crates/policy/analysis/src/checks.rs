@@ -9,7 +9,7 @@ use tidegate_policy::{
 };
 
 use crate::{
-    lint::suggest::nearest,
+    lint::suggest::intended_action,
     reachability::{
         SearchLimit,
         compare::{allow_statements, relevant_classes},
@@ -99,7 +99,7 @@ pub fn access_not_granted(
 /// # Errors
 ///
 /// Returns [`CheckError::InvalidParameter`] if `action` is malformed, or if it is not in the
-/// catalog but is one typo away from an action that is.
+/// catalog but is a typo of an action that is, or the name of an API that requires one.
 pub fn validate_action(action: &str, catalog: &Catalog<'_>) -> Result<(), CheckError> {
     let invalid =
         |hint: &str| CheckError::InvalidParameter(format!("invalid action `{action}`: {hint}"));
@@ -110,7 +110,7 @@ pub fn validate_action(action: &str, catalog: &Catalog<'_>) -> Result<(), CheckE
         && let Some(service) = catalog.service(prefix)
         && !name.contains(['*', '?'])
         && catalog.action(action).is_none()
-        && let Some(known) = nearest(name, service.actions().iter().map(|action| action.name))
+        && let Some(known) = intended_action(service, name)
     {
         return Err(invalid(&format!("did you mean `{prefix}:{known}`?")));
     }

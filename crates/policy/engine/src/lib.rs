@@ -135,6 +135,7 @@ pub mod internals;
 mod logic;
 pub mod plan;
 mod policy_set;
+pub mod resource_control;
 pub mod simulate;
 mod type_results;
 mod typo;

@@ -154,8 +154,8 @@ codes! {
             "The service in the action does not exist and appears to be a misspelling of a known \
              service.",
         InvalidAction "INVALID_ACTION"
-            "The action does not use the format `service:Name`, or appears to be a misspelling of \
-             a known action.",
+            "The action does not use the format `service:Name`, appears to be a misspelling of a \
+             known action, or names an API operation that is not an action.",
         InvalidGlobalConditionKey "INVALID_GLOBAL_CONDITION_KEY"
             "The key begins with `aws:` but is not an AWS global condition key.",
         InvalidServiceConditionKey "INVALID_SERVICE_CONDITION_KEY"
@@ -278,6 +278,8 @@ codes! {
              custom, or misspelled.",
         UnknownAction "UNKNOWN_ACTION"
             "The action is not in the AWS Service Authorization Reference.",
+        RcpActionWithoutEffect "RCP_ACTION_WITHOUT_EFFECT"
+            "Resource control policies (RCPs) do not apply to this action at AWS.",
         UnknownResourceType "UNKNOWN_RESOURCE_TYPE"
             "The ARN does not match any resource type in the AWS Service Authorization Reference.",
         // AWS managed policies use ARNs that differ from the formats in the reference.

@@ -37,6 +37,7 @@ enum PrincipalPattern {
     UniqueId(Box<str>),
     AnyService,
     Service(Box<str>),
+    AnyProvider,
     /// The ARN or the domain of an identity provider.
     Provider(Box<str>),
     /// An account's canonical user ID.
@@ -100,6 +101,7 @@ impl PrincipalPattern {
             ("*", _) | ("AWS", "*") => Self::Anyone,
             ("Service", "*") => Self::AnyService,
             ("Service", name) => Self::Service(name.into()),
+            ("Federated", "*") => Self::AnyProvider,
             ("Federated", name) => Self::Provider(name.into()),
             ("CanonicalUser", id) => Self::CanonicalUser(id.into()),
             (_, text) => {
@@ -155,6 +157,7 @@ impl PrincipalPattern {
                     && (**name == *principal.arn
                         || principal.service_names.iter().any(|known| **name == **known))
             }
+            (Self::AnyProvider, PrincipalMatch::Identity) => kind == PrincipalKind::Federated,
             (Self::Provider(name), PrincipalMatch::Identity) => {
                 kind == PrincipalKind::Federated && **name == *principal.arn
             }

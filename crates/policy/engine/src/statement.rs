@@ -12,10 +12,11 @@ use crate::{
     injected_bugs::{Bug, bug},
     key::Key,
     principal_element::{PrincipalElement, PrincipalMatch},
+    resource_control::{EXEMPT_ACTION, supported_patterns},
     rules::Rules,
     template::Template,
     truth::Truth,
-    wildcard::matches_within,
+    wildcard::{matches_within, wildcard_matches},
 };
 
 /// A compiled statement.
@@ -31,6 +32,8 @@ pub struct CompiledStatement {
     principals: Option<Box<PrincipalElement>>,
     /// The `Action` or `NotAction` patterns.
     pub actions: Element<Box<str>>,
+    /// A lowercase action that matches `actions`, but to which the statement does not apply.
+    pub exempt_action: Option<&'static str>,
     /// `None` if the statement applies to the attached resource.
     pub resources: Option<Element<Template>>,
     /// The same patterns under [`Rules::Strict`], if they differ.
@@ -55,6 +58,17 @@ impl CompiledStatement {
             ActionBlock::Action(actions) => (false, actions),
             ActionBlock::NotAction(actions) => (true, actions),
         };
+        let is_rcp_deny =
+            kind == PolicyKind::ResourceControl && statement.effect == StatementEffect::Deny;
+        let patterns: Box<[Box<str>]> = if is_rcp_deny {
+            actions.iter().flat_map(|action| supported_patterns(action)).collect()
+        } else {
+            let listed = actions.iter().map(|action| in_lower_case(action));
+            listed.chain(implicit_exclusion(statement).map(Into::into)).collect()
+        };
+        let exempt_action = Some(EXEMPT_ACTION).filter(|action| {
+            is_rcp_deny && patterns.iter().any(|pattern| wildcard_matches(pattern, action))
+        });
         let resources = match &statement.resources {
             ResourceBlock::Resource(resources) => Some((false, resources)),
             ResourceBlock::NotResource(resources) => Some((true, resources)),
@@ -84,14 +98,8 @@ impl CompiledStatement {
                 }
                 PrincipalBlock::None => None,
             },
-            actions: Element {
-                negated: no_action,
-                patterns: actions
-                    .iter()
-                    .map(|action| in_lower_case(action))
-                    .chain(implicit_exclusion(statement).map(Into::into))
-                    .collect(),
-            },
+            actions: Element { negated: no_action, patterns },
+            exempt_action,
             resources: resources.map(|(negated, list)| Element {
                 negated,
                 patterns: list.iter().map(|r| Template::new(r, variables)).collect(),
@@ -128,6 +136,7 @@ impl CompiledStatement {
         let (list, action) = (&self.actions, request.action.lower());
         list.patterns.iter().any(|pattern| matches_within(pattern, action, request.budget))
             != list.negated
+            && self.exempt_action != Some(action)
     }
 
     /// Returns `true` if the statement matches the request's resource. An unresolved variable

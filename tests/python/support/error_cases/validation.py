@@ -257,9 +257,6 @@ def missing_entities():
 def invalid_input():
     """Values that satisfy the published constraints but are invalid."""
     for operation, parameters in {
-        "AttachGroupPolicy": {"GroupName": "g"},
-        "AttachRolePolicy": {"RoleName": "r"},
-        "AttachUserPolicy": {"UserName": "u"},
         "CreatePolicyVersion": {"PolicyDocument": READ_POLICY_JSON},
         "DeletePolicy": {},
         "DeletePolicyVersion": {"VersionId": "v2"},

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use super::{
     Diagnostics, Fix, LintCode,
-    suggest::nearest,
+    suggest::{intended_action, nearest},
     view::{SpannedStr, StatementView, is_star},
 };
 use tidegate_policy::{
-    ResourceBlock,
+    PolicyKind, ResourceBlock,
     catalog::{AccessLevel, ArnPattern, Catalog, CatalogAction, ResourceType, Service},
+    resource_control::supported_patterns,
     wildcard_matches,
 };
 
@@ -17,6 +18,9 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
     for (action, covered) in view.actions.iter().zip(&view.expanded_actions) {
         if covered.is_empty() {
             report_unknown_action(view.catalog, *action, diagnostics);
+        }
+        if view.kind == PolicyKind::ResourceControl && supported_patterns(action.text).is_empty() {
+            diagnostics.add(LintCode::RcpActionWithoutEffect, action.span, action.text);
         }
     }
     if let (Some(actions), ResourceBlock::Resource(resources)) =
@@ -46,7 +50,7 @@ fn report_unknown_action(
         let fix = Fix::replace_string(span, &format!("{suggestion}:{name}"));
         return diagnostics.add_with_fix(LintCode::InvalidServiceInAction, span, text, Some(fix));
     };
-    match nearest(name, service.actions().iter().map(|action| action.name)) {
+    match intended_action(service, name) {
         Some(suggestion) => {
             let fix = Fix::replace_string(span, &format!("{prefix}:{suggestion}"));
             diagnostics.add_with_fix(LintCode::InvalidAction, span, text, Some(fix));

@@ -43,6 +43,7 @@ fn template(code: LintCode) -> Option<&'static str> {
         LintCode::InvalidGlobalConditionKey
         | LintCode::InvalidServiceConditionKey
         | LintCode::UnknownConditionKey => "unknown condition key {}",
+        LintCode::RcpActionWithoutEffect => "resource control policies do not apply to {}",
         LintCode::UnknownResourceType => "unknown resource type in {}",
         LintCode::InvalidPartition => "unknown partition in {}",
         LintCode::InvalidArnRegion => "invalid Region in {}",

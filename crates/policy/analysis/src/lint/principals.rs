@@ -38,6 +38,12 @@ pub(super) fn check(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
             diagnostics.add(LintCode::InvalidUserReference, span, text);
         }
     }
+    for principal in view.principals.iter().filter(|principal| principal.kind == "Federated") {
+        let SpannedStr { text, span } = principal.value;
+        if text == "*" {
+            diagnostics.add(LintCode::UnsupportedWildcardInPrincipal, span, text);
+        }
+    }
     if !view.allows() && matches!(view.statement.principals, PrincipalBlock::NotPrincipal(_)) {
         check_not_principal(view, diagnostics);
     }

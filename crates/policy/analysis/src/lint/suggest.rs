@@ -1,9 +1,22 @@
 //! Suggestions for misspelled names.
 
-use tidegate_policy::internals::is_typo;
+use tidegate_policy::{catalog::Service, internals::is_typo};
 
 /// Shorter names are one edit away from too many others.
 const LENGTH_MIN: usize = 4;
+/// Lines of the form `service:Operation Action`.
+const API_NAMES: &str = include_str!("../../data/api-names.txt");
+
+/// Returns the action of `service` that the unknown `name` stands for: the one that authorizes the
+/// API operation of that name, or else the [`nearest`].
+pub(crate) fn intended_action<'a>(service: &'a Service<'_>, name: &str) -> Option<&'a str> {
+    let mut rows = API_NAMES
+        .lines()
+        .filter_map(|line| line.strip_prefix(service.prefix)?.strip_prefix(':')?.split_once(' '));
+    rows.find(|(operation, _)| operation.eq_ignore_ascii_case(name))
+        .map(|(_, action)| action)
+        .or_else(|| nearest(name, service.actions().iter().map(|action| action.name)))
+}
 
 /// Returns the known name that is one typo away from `name`, ignoring case, if there is exactly
 /// one.
@@ -26,6 +39,17 @@ pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn api_names_are_not_actions() {
+        let catalog = tidegate_policy::catalog::Catalog::built_in();
+        for line in API_NAMES.lines().filter(|line| !line.starts_with('#')) {
+            let (operation, action) = line.split_once(' ').unwrap();
+            let (service, _) = operation.split_once(':').unwrap();
+            assert!(catalog.action(operation).is_none(), "{line}");
+            assert!(catalog.action(&format!("{service}:{action}")).is_some(), "{line}");
+        }
+    }
 
     #[test]
     fn suggests_only_unambiguous_matches() {

@@ -277,23 +277,29 @@ impl SymbolicEvaluator<'_> {
         source: &Statement,
     ) -> Formula {
         let (ActionBlock::Action(texts) | ActionBlock::NotAction(texts)) = &source.actions;
-        // The compiled statement ends with implicit exclusions that the source does not have.
-        let compiled = &statement.actions.patterns;
-        let patterns = compiled.iter().zip(texts.iter().chain(compiled.iter().skip(texts.len())));
-        let patterns = patterns.enumerate();
-        let candidates =
-            patterns.filter(|(_, (pattern, _))| !self.action.is_trivially_disjoint(pattern));
-        let listed = Formula::any(candidates.map(|(index, (pattern, text))| {
-            let pattern = Glob::new(pattern);
-            if pattern.covers(self.action) {
+        let matches = |(index, pattern): (usize, &str)| {
+            if self.action.is_trivially_disjoint(pattern) {
+                return Formula::False;
+            }
+            let glob = Glob::new(pattern);
+            if glob.covers(self.action) {
                 Formula::True
-            } else if pattern.intersects(self.action) {
-                Formula::Is(context.literal(index, Predicate::Action(text.clone())))
+            } else if glob.intersects(self.action) {
+                // Compiling can add and remove patterns, so the source may not have this one.
+                let text = texts.get(index).filter(|text| text.eq_ignore_ascii_case(pattern));
+                let text = text.cloned().unwrap_or_else(|| pattern.into());
+                Formula::Is(context.literal(index, Predicate::Action(text)))
             } else {
                 Formula::False
             }
-        }));
-        if statement.actions.negated { listed.negated() } else { listed }
+        };
+        let patterns = &statement.actions.patterns;
+        let listed = Formula::any(patterns.iter().map(|p| &**p).enumerate().map(matches));
+        match statement.exempt_action {
+            Some(exempt) => Formula::all([listed, matches((patterns.len(), exempt)).negated()]),
+            None if statement.actions.negated => listed.negated(),
+            None => listed,
+        }
     }
 
     fn covers_resource(

@@ -111,7 +111,7 @@ impl<'a> IndexBuilder<'a> {
 
     /// Returns the ID and initials of each of the statement's action patterns.
     fn intern_actions(&mut self, statement: &'a CompiledStatement) -> Vec<(u32, Initials)> {
-        if statement.actions.negated {
+        if statement.actions.negated || statement.exempt_action.is_some() {
             return vec![(NOT_ACTION, Initials::ALL)];
         }
         let mut number = |pattern: &'a str| {

@@ -47,7 +47,10 @@ pub(super) fn principals(
                 Json::Number(digits) if member.key() == "AWS" => digits,
                 _ => string(item, expected)?,
             };
-            if !is_valid_principal(member.key(), text) {
+            // Reference policies for analysis use this. `aws::check` keeps it from being stored.
+            let is_any_provider =
+                grammar.kind == PolicyKind::Resource && member.key() == "Federated" && text == "*";
+            if !is_any_provider && !is_valid_principal(member.key(), text) {
                 let code = match member.key() {
                     _ if text.contains(['*', '?']) => LintCode::UnsupportedWildcardInPrincipal,
                     "Service" => LintCode::InvalidServicePrincipalFormat,

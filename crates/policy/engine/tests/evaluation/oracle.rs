@@ -18,6 +18,13 @@ pub(crate) enum Verdict {
     Deny(&'static str),
 }
 
+fn supports_rcps(action: &str) -> bool {
+    let action = action.to_ascii_lowercase();
+    let is_listed = |service: &str| action.starts_with(&format!("{service}:"));
+    include_str!("../../data/rcp-services.txt").lines().any(is_listed)
+        && action != "kms:retiregrant"
+}
+
 /// Decides by the flow chart on AWS's page "Policy evaluation logic".
 pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
     let caller = &spec.caller;
@@ -43,9 +50,10 @@ pub(crate) fn decide(texts: &PolicyJsonSet, spec: &RequestSpec) -> Verdict {
     let (no_levels, no_bounds) = (Vec::new(), linked || !has_account);
     let resource_control = if linked { &no_levels } else { &texts.resource_control };
     let service_control = if no_bounds { &no_levels } else { &texts.service_control };
+    let rcp_denies = if supports_rcps(&spec.action) { resource_control } else { &no_levels };
 
     let groups: [(&'static str, Vec<Json>); 7] = [
-        ("resource control policy", resource_control.concat()),
+        ("resource control policy", rcp_denies.concat()),
         ("service control policy", service_control.concat()),
         ("VPC endpoint policy", endpoint.clone()),
         (resource_type, resource.clone()),

@@ -119,7 +119,9 @@ fn record_failure(
         account,
         identity: candidate.map(|candidate| audit::identity(&candidate.state, &candidate.user)),
         name_hash: hex::encode(req.keyed_hash(&[user, email])).chars().take(8).collect(),
-        has_mfa: !matches!(req.parts.uri.path(), "/signin" | "/signin/reason"),
+        // After a wrong password, users without a device are asked for a code too.
+        has_mfa: !matches!(req.parts.uri.path(), "/signin" | "/signin/reason")
+            && candidate.is_some_and(|found| found.state.factor_count(&found.user) > 0),
         is_counted,
     };
     audit::record_failure(req, failure);

@@ -174,7 +174,10 @@ impl Violations {
     }
 
     /// Returns a `ValidationError` if any constraint was violated.
-    pub(super) fn finish(self) -> Result<(), AwsError> {
+    pub(super) fn finish(mut self) -> Result<(), AwsError> {
+        // IAM reports this member of a password policy last, unlike the order in its model.
+        let last = "Value at 'maxPasswordAge'";
+        self.messages.sort_by_key(|message| message.starts_with(last));
         let message = match (self.messages.as_slice(), self.dedicated_message) {
             ([], None) => return Ok(()),
             ([], Some(message)) => message,

@@ -135,11 +135,7 @@ impl ApplyContext<'_> {
     }
 
     fn delete_policy(&mut self, c: &Delete) -> ApplyResult {
-        if self.is_aws_managed(&c.name) {
-            let message = "Cannot delete policies outside your own account.";
-            return Err(Rejection::new(RejectionKind::AccessDenied, message));
-        }
-        let policy = self.policy(&c.name)?;
+        let policy = self.policy(&c.name, "delete")?;
         check_etag(&c.etag, policy.revision)?;
         if self.account.entities_for(&c.name).next().is_some() {
             return Err(Rejection::new(

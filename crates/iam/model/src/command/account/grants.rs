@@ -245,7 +245,9 @@ impl Apply for PutInline {
 /// Returns the error for attaching a policy that does not exist.
 fn no_policy(arn: &str) -> Rejection {
     if policy_name(arn).is_none() {
-        return Rejection::invalid_arn(arn);
+        // Only attaching reports this message with this code.
+        let kind = RejectionKind::ValidationError.into();
+        return Rejection { kind, ..Rejection::invalid_arn(arn) };
     }
     Rejection::new(
         RejectionKind::NoSuchEntity,

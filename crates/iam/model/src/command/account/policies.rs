@@ -72,7 +72,7 @@ impl Apply for CreatePolicyVersion {
     }
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
-        let policy = cx.policy(&self.arn)?;
+        let policy = cx.policy(&self.arn, "create versions for")?;
         check_managed(&self.document)?;
         if policy.versions.len() >= VERSIONS_MAX {
             let message = format!(
@@ -119,7 +119,8 @@ impl Apply for PolicyVersion {
             );
             Rejection::new(RejectionKind::NoSuchEntity, message)
         };
-        let policy = cx.policy(&self.arn).map_err(|error| match error.kind() {
+        let change = if self.delete { "delete policy versions for" } else { "update" };
+        let policy = cx.policy(&self.arn, change).map_err(|error| match error.kind() {
             RejectionKind::NoSuchEntity => no_version(),
             _ => error,
         })?;
@@ -179,17 +180,13 @@ messages! {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn is_aws_managed(&self, arn: &str) -> bool {
+    /// Returns the customer managed policy that a command changes. `change` describes the change in
+    /// the error for an AWS managed policy.
+    pub(crate) fn policy(&self, arn: &str, change: &str) -> Result<&PolicyState, Rejection> {
         let aws_arn = self.account.aws_managed(arn);
-        aws_arn.is_some_and(|arn| arn.starts_with("arn:aws:iam::aws:policy/"))
-    }
-
-    pub(crate) fn policy(&self, arn: &str) -> Result<&PolicyState, Rejection> {
-        if self.is_aws_managed(arn) {
-            return Err(Rejection::new(
-                RejectionKind::AccessDenied,
-                "AWS managed policies can't be changed.",
-            ));
+        if aws_arn.is_some_and(|arn| arn.starts_with("arn:aws:iam::aws:policy/")) {
+            let message = format!("Cannot {change} policies outside your own account.");
+            return Err(Rejection::new(RejectionKind::AccessDenied, message));
         }
         self.account.policy(arn).map(|p| &**p).ok_or_else(|| match policy_name(arn) {
             Some(_) => {

@@ -87,7 +87,7 @@ impl Apply for ChangeTags {
                     .put(Key::Role(cx.account_id, lower), &Role { tags, ..role.value.clone() });
             }
             ObjectKind::Policy => {
-                let mut meta = cx.policy(&self.name)?.meta.clone();
+                let mut meta = cx.policy(&self.name, "update")?.meta.clone();
                 meta.tags = updated_tags(&meta.tags, self, TagKeyCase::Distinct)?;
                 cx.changes.put(Key::Policy(cx.account_id, meta.name.to_ascii_lowercase()), &meta);
             }

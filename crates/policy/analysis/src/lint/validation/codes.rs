@@ -47,6 +47,7 @@ pub(super) fn to_issue(finding: &Finding) -> Option<Issue> {
         | LintCode::MultivaluedKeyInVariable
         | LintCode::NotPrincipalWithoutAccount
         | LintCode::PolicySizeExceedsSessionPolicyQuota
+        | LintCode::RcpActionWithoutEffect
         | LintCode::RedundantConditionValue
         | LintCode::RedundantPrincipal
         | LintCode::ResourceMismatch

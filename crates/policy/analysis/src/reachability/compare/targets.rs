@@ -48,7 +48,10 @@ impl ActionCell<'_> {
 fn action_patterns<'a>(
     statements: impl IntoIterator<Item = &'a CompiledStatement>,
 ) -> BTreeSet<&'a str> {
-    statements.into_iter().flat_map(|s| s.actions.patterns.iter().map(|p| &**p)).collect()
+    let statements = statements.into_iter();
+    statements
+        .flat_map(|s| s.actions.patterns.iter().map(|p| &**p).chain(s.exempt_action))
+        .collect()
 }
 
 /// Returns the action cells, and `true` if they are complete.

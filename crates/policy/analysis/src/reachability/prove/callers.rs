@@ -51,7 +51,9 @@ impl CallerClass {
         let principal = &self.caller.principal;
         match principal.kind {
             PrincipalKind::Anonymous => true,
-            PrincipalKind::Federated => shared_providers::issuer(&principal.arn).is_some(),
+            PrincipalKind::Federated => {
+                &*principal.arn == "*" || shared_providers::issuer(&principal.arn).is_some()
+            }
             _ => self.caller.open == Unknowns::Account && !self.has_named_id(),
         }
     }
@@ -80,9 +82,9 @@ impl Names {
             caller::principal_entries(documents.iter().copied()).into_iter().chain(more)
         {
             let list = match (&**kind, &**value) {
+                ("Federated", _) => &mut names.providers,
                 (_, "*") => continue,
                 ("Service", _) => &mut names.services,
-                ("Federated", _) => &mut names.providers,
                 ("CanonicalUser", _) => &mut names.canonical_ids,
                 (_, id) if id.starts_with('A') => match id.split_once(':') {
                     Some((role, _)) => {

@@ -243,6 +243,9 @@ impl Builder<'_, '_> {
         let is_deny = statement.effect == StatementEffect::Deny;
         let min_truth = if is_deny { Truth::Unknown } else { Truth::True };
         let mut parts = vec![action, self.any(resource)];
+        if let Some(exempt) = statement.exempt_action {
+            parts.push(!self.matches(Subject::Action, (&Glob::new(exempt)).into()));
+        }
         for entry in &source.conditions {
             parts.push(self.condition(entry, variables, min_truth)?);
         }

@@ -14,7 +14,12 @@ const BOUNDARY_TYPE: &str = "Policy";
 
 /// Converts tags to a list.
 pub(crate) fn tags(tags: &[record::Tag]) -> Value {
-    tags.iter().map(|t| Fields::new().with("Key", &*t.key).with("Value", &*t.value)).collect()
+    tags.iter().map(tag).collect()
+}
+
+/// Returns a `Tag`.
+pub(crate) fn tag(tag: &record::Tag) -> Fields {
+    Fields::new().with("Key", &*tag.key).with("Value", &*tag.value)
 }
 
 /// Returns the `Tags` of an input.
@@ -231,14 +236,4 @@ pub(crate) fn access_key(account: &AccountState, k: &record::AccessKey) -> Field
         .with("AccessKeyId", &*k.id)
         .with("Status", if k.active { "Active" } else { "Inactive" })
         .with_some("CreateDate", (k.created != 0).then_some(UnixMillis(k.created)))
-}
-
-/// Returns tags sorted by key, for pagination.
-pub(crate) fn paged_tags(tags: &[record::Tag]) -> impl Iterator<Item = (String, Value)> {
-    let mut sorted: Vec<&record::Tag> = tags.iter().collect();
-    sorted.sort_by(|a, b| a.key.cmp(&b.key));
-    sorted.into_iter().map(|t| {
-        let fields = Fields::new().with("Key", &*t.key).with("Value", &*t.value);
-        (t.key.clone(), Value::Structure(fields))
-    })
 }

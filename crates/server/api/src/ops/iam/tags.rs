@@ -1,5 +1,7 @@
 //! Tagging, untagging and listing the tags of every taggable resource.
 
+use std::collections::BTreeMap;
+
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{Command, EntityKind, ObjectKind, ResourceKind, resource::ChangeTags};
 
@@ -11,7 +13,7 @@ use crate::{
         identities::providers,
         policies::managed,
         shapes,
-        support::{commit, find_resource, no_such, page, user_or_caller},
+        support::{commit, find_resource, no_such, page_with, user_or_caller},
     },
 };
 
@@ -81,7 +83,11 @@ async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, Ap
         Tagged::Policy => managed::tags(&account, &name)?,
         Tagged::Resource(kind) => find_resource(&account, kind, &name)?.tags.clone(),
     };
-    page(cx, input, "Tags", shapes::paged_tags(&tags))
+    // AWS sorts the tags of a policy by the length of their keys first.
+    let rank = |key: &str| if matches!(target, Tagged::Policy) { key.chars().count() } else { 0 };
+    let tags = tags.iter().map(|tag| (format!("{:03}{}", rank(&tag.key), tag.key), tag));
+    let sorted: BTreeMap<_, _> = tags.collect();
+    page_with(cx, input, "Tags", sorted.into_iter(), shapes::tag)
 }
 
 macro_rules! handlers {

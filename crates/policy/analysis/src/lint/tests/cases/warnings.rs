@@ -95,6 +95,10 @@ cases! {
         r#"{"Effect":"Allow","Action":"s3:GetAlbum","Resource":"*"}"#
         r#"{"Effect":"Allow","Action":"s3:GetA*","Resource":"*"}"#
     }
+    RcpActionWithoutEffect ResourceControl {
+        r#"{"Effect":"Deny","Principal":"*","Action":"lambda:*","Resource":"*"}"#
+        r#"{"Effect":"Deny","Principal":"*","Action":"kms:*","Resource":"*"}"#
+    }
     UnknownResourceType Identity {
         r#"{"Effect":"Deny","Action":"*","Resource":"arn:aws:iam::123456789012:album/a"}"#
         r#"{"Effect":"Deny","Action":"*","Resource":"arn:aws:iam::123456789012:role/a"}"#

@@ -36,7 +36,9 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         }))
         .await?;
     let role = reply!(committed, Role)?;
-    let fields = shapes::new_role(&committed.account, &role);
+    // Unlike reads, this response repeats the trust policy exactly as it was sent.
+    let fields = shapes::new_role(&committed.account, &role)
+        .with("AssumeRolePolicyDocument", input.text_or_empty("AssumeRolePolicyDocument"));
     Ok(Fields::new().with("Role", extensions::role(fields, &role, committed.reply.revision)))
 }
 

@@ -46,9 +46,24 @@ pub(crate) fn tags(account: &AccountState, arn: &str) -> Result<Vec<record::Tag>
     })
 }
 
+/// Like [`find`], for the operations that report a missing policy as not attachable, under `name`.
+fn find_attachable<'a>(
+    account: &'a AccountState,
+    arn: &str,
+    name: &str,
+) -> Result<PolicyLookup<'a>, ApiError> {
+    find(account, arn).map_err(|error| match error.aws().code {
+        Code::NoSuchEntity => not_attachable(name),
+        _ => error,
+    })
+}
+
+fn not_attachable(name: &str) -> ApiError {
+    ApiError::new(Code::NoSuchEntity, format!("Policy {name} does not exist or is not attachable."))
+}
+
 fn no_version(arn: &str, version: &str) -> ApiError {
-    let message = format!("Policy {arn} version {version} does not exist or is not attachable.");
-    ApiError::new(Code::NoSuchEntity, message)
+    not_attachable(&format!("{arn} version {version}"))
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -152,10 +167,7 @@ pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Field
 pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
-    let policy = find(&account, &arn).map_err(|error| match error.aws().code {
-        Code::NoSuchEntity => no_version(&arn, &id),
-        _ => error,
-    })?;
+    let policy = find_attachable(&account, &arn, &format!("{arn} version {id}"))?;
     let version = match policy {
         PolicyLookup::Customer(p) => {
             let version = parse_version_id(&id).and_then(|n| p.versions.get(&n));
@@ -230,7 +242,7 @@ fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(Strin
 pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let arn = input.text_or_empty("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
-    find(&account, &arn)?;
+    find_attachable(&account, &arn, &arn)?;
     let prefix = input.text_or_empty("PathPrefix");
     let matches_filter = |kind: EntityKind| {
         // The filters for managed policies are valid, and match no entity.
