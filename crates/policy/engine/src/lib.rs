@@ -157,7 +157,7 @@ pub use grants::grants_service;
 pub use lint_code::{LintCode, LintLevel};
 pub use operator::Operator;
 pub use organization::Organization;
-pub use policy_set::PolicySet;
+pub use policy_set::{PolicySet, with_rcp_full_access};
 pub use principal::{Principal, PrincipalKind};
 pub use principal_names::{expand_account_principals, rename_principals};
 pub use request::{Request, ResourceFacts};

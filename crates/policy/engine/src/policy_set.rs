@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, PolicyType, Request,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, PolicyType, Request, StatementEffect,
     combine::applies_to_caller,
     type_results::{EvalContext, LevelResults, TypeResult, TypeResults},
 };
@@ -152,6 +152,27 @@ impl PolicySet {
         results.endpoint = self.endpoint.as_ref().map(|policy| evaluate_one(policy, eval));
         results.resource = resource.map(|policy| evaluate_one(policy, eval));
     }
+}
+
+const RCP_FULL_ACCESS: &str = r#"{"Version": "2012-10-17", "Statement":
+  {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
+
+/// Adds `RCPFullAWSAccess` to each level that lists only denying policies. AWS attaches it to every
+/// level, and it cannot be detached.
+pub fn with_rcp_full_access(
+    mut levels: Vec<Vec<Arc<CompiledPolicy>>>,
+) -> Vec<Vec<Arc<CompiledPolicy>>> {
+    for level in levels.iter_mut().filter(|level| !level.is_empty()) {
+        let mut statements = level.iter().flat_map(|policy| policy.statements());
+        if statements.all(|statement| statement.effect == StatementEffect::Deny)
+            && let Ok(document) =
+                PolicyDocument::parse(RCP_FULL_ACCESS, PolicyKind::ResourceControl)
+        {
+            let source = PolicySource::ResourceControl("p-RCPFullAWSAccess".into());
+            level.push(Arc::new(CompiledPolicy::compile(source, &document)));
+        }
+    }
+    levels
 }
 
 fn evaluate_one<'a>(policy: &'a Arc<CompiledPolicy>, eval: EvalContext<'a>) -> TypeResult<'a> {

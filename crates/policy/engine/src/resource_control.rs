@@ -3,18 +3,12 @@
 //! An RCP's deny is limited to the supported services when it is compiled. Decisions, plans and
 //! analysis therefore all see the same statement.
 
-use std::sync::Arc;
-
-use crate::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, StatementEffect, wildcard_matches,
-};
+use crate::wildcard_matches;
 
 /// The prefixes of the services that support RCPs, one per line.
 const SERVICES: &str = include_str!("../data/rcp-services.txt");
 /// The only action of those services that RCPs do not affect.
 pub(crate) const EXEMPT_ACTION: &str = "kms:retiregrant";
-const FULL_ACCESS: &str = r#"{"Version": "2012-10-17", "Statement":
-  {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
 
 /// Returns patterns for the actions that match `pattern` and belong to a service that supports
 /// RCPs. They are lowercase. There are none if an RCP that lists `pattern` has no effect.
@@ -24,21 +18,4 @@ pub fn supported_patterns(pattern: &str) -> Vec<Box<str>> {
     let services = SERVICES.lines().filter(|service| wildcard_matches(prefix, service));
     let patterns = services.map(|service| format!("{service}:{name}"));
     patterns.filter(|pattern| pattern != EXEMPT_ACTION).map(Into::into).collect()
-}
-
-/// Adds `RCPFullAWSAccess` to each level that lists only denying policies. AWS attaches it to every
-/// level, and it cannot be detached.
-pub fn with_full_access(
-    mut levels: Vec<Vec<Arc<CompiledPolicy>>>,
-) -> Vec<Vec<Arc<CompiledPolicy>>> {
-    for level in levels.iter_mut().filter(|level| !level.is_empty()) {
-        let mut statements = level.iter().flat_map(|policy| policy.statements());
-        if statements.all(|statement| statement.effect == StatementEffect::Deny)
-            && let Ok(document) = PolicyDocument::parse(FULL_ACCESS, PolicyKind::ResourceControl)
-        {
-            let source = PolicySource::ResourceControl("p-RCPFullAWSAccess".into());
-            level.push(Arc::new(CompiledPolicy::compile(source, &document)));
-        }
-    }
-    levels
 }

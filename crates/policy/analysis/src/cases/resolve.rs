@@ -13,7 +13,7 @@ use super::{
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal, Request,
-    ResourceFacts, SessionContext, Value, resource_control::with_full_access,
+    ResourceFacts, SessionContext, Value, with_rcp_full_access,
 };
 
 /// Maximum requests per case (actions times resources).
@@ -241,7 +241,7 @@ impl PolicyResolver<'_> {
                 PolicyKind::ServiceControl,
                 PolicySource::ServiceControl,
             )?,
-            resource_control: with_full_access(self.levels(
+            resource_control: with_rcp_full_access(self.levels(
                 case.rcp.as_ref(),
                 PolicyKind::ResourceControl,
                 PolicySource::ResourceControl,

@@ -8,7 +8,7 @@ use std::{
 use tidegate_base::{AccountId, Arn, ArnError};
 use tidegate_policy::{
     CompiledPolicy, Organization, PolicyDocument, PolicyError, PolicyKind, PolicySet, PolicySource,
-    Principal, aws_managed, catalog::ServiceDefinitions, resource_control::with_full_access,
+    Principal, aws_managed, catalog::ServiceDefinitions, with_rcp_full_access,
 };
 
 mod details;
@@ -150,7 +150,7 @@ impl Account {
         for member in &mut self.members {
             member.principal.organization.clone_from(&organization);
         }
-        let resource_control = with_full_access(resource_control);
+        let resource_control = with_rcp_full_access(resource_control);
         Self { organization, service_control, resource_control, ..self }
     }
 
