@@ -1,5 +1,6 @@
 """Attempts to abuse or evade quarantines."""
 
+import base64
 import hashlib
 import pathlib
 import ssl
@@ -18,6 +19,7 @@ from support.escalation import (
     boto3_only,
     grpc_only,
 )
+from support.user_status import start_session
 from support.wait import wait_until
 
 
@@ -212,6 +214,33 @@ def test_quarantine_reports_created_identity_providers(env):
     request = {"target": {"principal_arn": eve.arn}, "reason": "a test", "duration": "3600s"}
     disclosed = env.root.call_ok(QUARANTINE, **request)["accepted"].get("remaining", [])
     assert host in str(disclosed), disclosed
+
+
+@grpc_only
+def test_deleting_a_key_does_not_shield_its_sessions(env):
+    """A session outlives its access key, so a deleted key can still be quarantined."""
+    eve = env.user(EVERYTHING)
+    session = start_session(eve, "GetSessionToken")
+    eve.call_ok("iam DeleteAccessKey", UserName=eve.name, AccessKeyId=eve.key.id)
+    session.call_ok("sts GetCallerIdentity")
+    request = {"target": {"access_key_id": eve.key.id}, "reason": "a test", "duration": "3600s"}
+    (note,) = env.root.call_ok(QUARANTINE, **request)["accepted"]["remaining"]
+    assert "mistyped" in note["description"]
+    assert "quarantined" in session.call("StsService/GetCallerIdentity").message
+
+
+@boto3_only
+def test_quarantine_lists_an_uploaded_ssh_key(env):
+    eve, colleague = env.user(EVERYTHING), env.user()
+    fields = (b"ssh-rsa", b"\x01\x00\x01", b"\x00" + b"\xff" * 256)
+    body = base64.b64encode(b"".join(len(field).to_bytes(4) + field for field in fields)).decode()
+    key = {"UserName": colleague.name, "SSHPublicKeyBody": f"ssh-rsa {body}"}
+    key_id = eve.call_ok("iam UploadSSHPublicKey", **key)["SSHPublicKey"]["SSHPublicKeyId"]
+    request = {"target": {"principal_arn": eve.arn}, "reason": "a test", "duration": "3600s"}
+    (entry,) = env.root.call_ok(QUARANTINE, **request)["accepted"]["remaining"]
+    assert (
+        f"update-ssh-public-key --status Inactive --ssh-public-key-id {key_id}" in entry["command"]
+    )
 
 
 @grpc_only

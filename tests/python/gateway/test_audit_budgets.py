@@ -1,6 +1,7 @@
 """Who pays for the records of requests to a gateway, in a cluster with a small audit log."""
 
 import contextlib
+import json
 import os
 
 import pytest
@@ -145,6 +146,61 @@ def test_a_gateway_key_cannot_charge_the_account_that_it_names(gateway, is_accep
         wait_until(
             lambda: "PutResourcePolicy" in gateway.cluster.tidegate(*search).stdout, "a denial"
         )
+
+
+@pytest.mark.parametrize("attacker", ["tenant", "thief of its key"])
+def test_nobody_can_throttle_the_gateway(gateway, attacker):
+    tenant, victim = Tenant(gateway.cluster), Tenant(gateway.cluster)
+    with running_gateway(gateway.cluster, gateway.store) as own:
+        target = f"/{own.create_bucket(tenant.root)}?policy"
+        # A node rejects this write before it looks at the client's request.
+        padded = b" " * 140_000 + policy({"Principal": "*", "Action": "s3:*"}).encode()
+        thief = Connection(own.cluster).caller(Key(*own.user.keys))
+        for _ in range(1_100):
+            if attacker == "tenant":
+                assert own.request(tenant.root, "PUT", target, body=padded).status == 400
+            else:
+                thief.call("IamService/GetUser", {"UserName": "x" * 64})
+        own.create_bucket(victim.root)
+
+
+def test_padding_hides_no_key_of_a_selected_batch(gateway):
+    tenant = Tenant(gateway.cluster)
+    bucket = create_selected_bucket(gateway, tenant)
+    card = f"arn:aws:s3:::{bucket}/card"
+    user = tenant.user({"Action": "s3:DeleteObject", "Resource": f"{card}*"})
+    keys = [f"{prefix}-{n}" for prefix in ("denied", "card") for n in range(8)] + ["card"]
+    objects = {"Objects": [{"Key": key} for key in keys]}
+    gateway.client("s3", user).delete_objects(Bucket=bucket, Delete=objects)
+    search = ["audit", "search", "--account", tenant.id, "--decisions", "--event", "DeleteObjects"]
+
+    def find():
+        found = json.loads(gateway.cluster.tidegate(*search, "-o", "json").stdout)["Records"]
+        return len(found) == 3 and found
+
+    allowed = [event for event in wait_until(find, "the records") if "errorCode" not in event]
+    deleted = {resource["ARN"] for event in allowed for resource in event["resources"]}
+    assert card in deleted and len(deleted) == 9
+
+
+def test_a_gateway_key_cannot_forge_an_alarm(gateway):
+    tenant = Tenant(gateway.cluster)
+    bucket = create_selected_bucket(gateway, tenant)
+    make_public(gateway, tenant, bucket)
+    thief = Connection(gateway.cluster).caller(Key(*gateway.user.keys))
+    for operation in ("PasswordRecoveryCompleted", "LiftQuarantine"):
+        thief.call_ok(
+            "GatewayService/AuthorizeSignedRequest",
+            anonymous=True,
+            permissions=[{"action": "s3:GetObject", "resource": f"arn:aws:s3:::{bucket}/card"}],
+            client_request={"operation": operation, "source_ip": "192.0.2.1"},
+        )
+    # An alarm would follow its cause in the next block.
+    for _ in range(2):
+        check_recorded(gateway, tenant, tenant.root, bucket)
+    search = ["audit", "search", "--account", tenant.id, "--event", "Alarm", "-o", "json"]
+    alarms = gateway.cluster.tidegate(*search).stdout
+    assert "RootRecovery" not in alarms and "Quarantine" not in alarms
 
 
 def test_selected_request_fails_if_it_cannot_be_recorded(gateway):

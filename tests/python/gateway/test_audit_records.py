@@ -1,5 +1,7 @@
 """The audit records of requests to a gateway, in a cluster with default settings."""
 
+import base64
+import datetime
 import json
 import os
 import urllib.parse
@@ -7,6 +9,11 @@ import urllib.parse
 from support.gateway import policy, unique
 from support.gateway_services import grant
 from support.hostile_text import TEXTS, assert_inert
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+
+from support.callers import Connection, Key
+from support.gateway import policy, unique
 from support.wait import wait_until
 
 
@@ -128,6 +135,27 @@ def test_configuration_changes_are_management_events_of_the_caller(gateway, tena
     assert "<ID>wipe</ID>" in expiry["requestParameters"]["document"]
     search = ["audit", "search", "--account", tenant.id, "--principal", user.name]
     assert gateway.cluster.tidegate(*search).stdout.count("outcome unknown") == len(upstream)
+
+
+def test_a_gateway_key_cannot_record_an_event_of_iam(gateway, tenant):
+    user, role = tenant.user({"Action": "*"}), tenant.role()
+    now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
+    request = AWSRequest("GET", gateway.url)
+    request.context["timestamp"] = now.strftime("%Y%m%dT%H%M%SZ")
+    auth = SigV4Auth(user.credentials(), "s3", "us-east-1")
+    text = auth.string_to_sign(request, "any request")
+    signature = base64.b64encode(bytes.fromhex(auth.signature(text, request))).decode()
+    scope = {"region": "us-east-1", "service": "s3", "signed_at": now.isoformat()}
+    thief = Connection(gateway.cluster).caller(Key(*gateway.user.keys))
+    thief.call_ok(
+        "GatewayService/AuthorizeSignedRequest",
+        credential={"access_key_id": user.key_id} | scope,
+        signed={"string_to_sign": text, "signature": signature},
+        permissions=[{"action": "iam:PassRole", "resource": role}],
+        client_request={"operation": "DeleteUser", "source_ip": "192.0.2.1"},
+    )
+    wait_for_event(tenant, gateway.request(user, "PUT", f"/{unique('later')}"))
+    assert not events(tenant, EventName="DeleteUser")
 
 
 def test_a_change_from_another_account_is_recorded_once_in_both(gateway, tenant, other_tenant):

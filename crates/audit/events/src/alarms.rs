@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use tidegate_authn::is_own_service;
+
 pub use crate::event::RULE;
 use crate::{Attribute, AuthenticationFailure, Event, uuid};
 
@@ -205,7 +207,9 @@ fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
         );
         Some((Rule::RootRecovery, message))
     };
-    let (rule, target) = match event.name.as_str() {
+    // A gateway can give any name to an operation of another service.
+    let name = if is_own_service(&event.service) { event.name.as_str() } else { "" };
+    let (rule, target) = match name {
         "PasswordRecoveryRequested" => {
             return recovery(&format!("can be recovered after {}", event.facts.get(RECOVERY_DUE)?));
         }
@@ -384,6 +388,7 @@ mod tests {
         let raises = |n: &u8| {
             let mut event = Event {
                 id: vec![*n; 16].into(),
+                service: "tidegate".into(),
                 address: "10.0.0.1".into(),
                 time: WINDOW_MILLIS,
                 ..Event::default()

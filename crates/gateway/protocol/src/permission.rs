@@ -25,6 +25,8 @@ pub fn changes_configuration(action: &str, resource: &str) -> bool {
     let Some(action) = catalog::action(action) else { return false };
     match action.access_level {
         AccessLevel::List | AccessLevel::Read => false,
+        // `iam:PassRole` only accompanies a change. A gateway must not record events of IAM.
+        _ if action.service == "iam" => false,
         _ if action.service == "s3" => !resource.contains('/'),
         AccessLevel::PermissionsManagement | AccessLevel::Tagging => true,
         AccessLevel::Write => DATA_ACTIONS.iter().any(|(service, prefixes)| {

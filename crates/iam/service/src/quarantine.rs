@@ -164,10 +164,8 @@ fn resolve(
             })?;
             let state = view.account(account)?;
             let long_term = state.access_key(id);
-            // Sessions are not stored. The account encoded in the key id is sufficient.
-            if long_term.is_none() && id.starts_with("AKIA") {
-                return Err(not_found("access key", id));
-            }
+            // Sessions are not stored, and they outlive a deleted key. The account encoded in the
+            // key id is sufficient.
             let is_root_key = long_term.is_some_and(|k| k.user.is_empty());
             let arn = match long_term.and_then(|k| state.user(&k.user)) {
                 Some(user) => state.arn(EntityKind::User, &user.value.path, &user.value.name),

@@ -113,7 +113,7 @@ fn is_neutralized(quarantine: &Quarantine, state: &AccountState, stored: &Resour
             return quarantine.covers(&role);
         }
         Some(ResourceBody::LoginProfile(_)) => stored.name.as_str(),
-        Some(ResourceBody::ServiceCredential(_)) => split_owned_name(&stored.name).0,
+        Some(body) if body.kind().is_user_owned() => split_owned_name(&stored.name).0,
         Some(ResourceBody::OidcProvider(_) | ResourceBody::SamlProvider(_)) => return false,
         _ => return true,
     };
@@ -135,9 +135,13 @@ fn may_see(caller: &Caller, state: &AccountState, stored: &Resource) -> bool {
         Some(ResourceBody::LoginProfile(_)) => {
             may_list(caller, state, "iam:GetLoginProfile", &stored.name)
         }
-        Some(ResourceBody::ServiceCredential(_)) => {
-            let user = split_owned_name(&stored.name).0;
-            may_list(caller, state, "iam:ListServiceSpecificCredentials", user)
+        Some(body) if body.kind().is_user_owned() => {
+            let action = match body {
+                ResourceBody::SshPublicKey(_) => "iam:ListSSHPublicKeys",
+                ResourceBody::SigningCertificate(_) => "iam:ListSigningCertificates",
+                _ => "iam:ListServiceSpecificCredentials",
+            };
+            may_list(caller, state, action, split_owned_name(&stored.name).0)
         }
         Some(ResourceBody::OidcProvider(_)) => {
             check(caller, "iam:ListOpenIDConnectProviders", "*").is_ok()
@@ -157,6 +161,12 @@ fn describe_key(stored_key: &AccessKey) -> ResidualAccess {
 fn describe_resource(state: &AccountState, stored: &Resource) -> Option<ResidualAccess> {
     let name = &stored.name;
     let arn = stored.body.as_ref()?.kind().arn(state, &stored.path, name);
+    let deactivate = |kind: &str, program, id_option| {
+        let (user, id) = split_owned_name(name);
+        let owner = if user.is_empty() { "the root user" } else { user };
+        let command = Command::new(program).flag("--status Inactive").option(id_option, id);
+        (format!("{kind} {id} of {owner}"), command.option("--user-name", user))
+    };
     let (description, command) = match stored.body.as_ref()? {
         ResourceBody::Instance(_) => {
             (format!("instance {name}"), Command::new("tidegate instance deregister").arg(name))
@@ -174,15 +184,19 @@ fn describe_resource(state: &AccountState, stored: &Resource) -> Option<Residual
             format!("password of {name}"),
             Command::new("aws iam delete-login-profile").option("--user-name", name),
         ),
-        ResourceBody::ServiceCredential(_) => {
-            let (user, id) = split_owned_name(name);
-            let command = Command::new("aws iam update-service-specific-credential")
-                .flag("--status Inactive");
-            (
-                format!("service credential {id} of {user}"),
-                command.option("--service-specific-credential-id", id).option("--user-name", user),
-            )
+        ResourceBody::ServiceCredential(_) => deactivate(
+            "service credential",
+            "aws iam update-service-specific-credential",
+            "--service-specific-credential-id",
+        ),
+        ResourceBody::SshPublicKey(_) => {
+            deactivate("SSH key", "aws iam update-ssh-public-key", "--ssh-public-key-id")
         }
+        ResourceBody::SigningCertificate(_) => deactivate(
+            "signing certificate",
+            "aws iam update-signing-certificate",
+            "--certificate-id",
+        ),
         _ => return None,
     };
     Some(ResidualAccess::new(description, &command))
@@ -206,6 +220,8 @@ fn credentials<'a>(
         ResourceKind::Instance,
         ResourceKind::LoginProfile,
         ResourceKind::ServiceCredential,
+        ResourceKind::SshPublicKey,
+        ResourceKind::SigningCertificate,
         ResourceKind::OidcProvider,
         ResourceKind::SamlProvider,
     ];
@@ -350,5 +366,18 @@ pub fn residual_access(
         description: format!("more than the {RESIDUAL_ACCESS_MAX} entries that this list can have"),
         command: "revoke these, then repeat the quarantine to list the rest".to_owned(),
     });
-    visible.into_iter().flatten().chain(summary).chain(overflow).chain(unknown).collect()
+    let notes = summary.into_iter().chain(overflow).chain(unknown);
+    visible.into_iter().flatten().chain(notes).chain(unknown_key(view, quarantine)).collect()
+}
+
+/// Returns a note if the target is a long-term key that this node does not have.
+fn unknown_key(view: &View, quarantine: &Quarantine) -> Option<ResidualAccess> {
+    let id = &quarantine.target.as_ref()?.id;
+    let state = view.account(AccountId::from_u64(quarantine.account).ok()?).ok()?;
+    (id.starts_with("AKIA") && state.access_key(id).is_none()).then(|| {
+        let description =
+            format!("the key {id} is deleted, mistyped or not yet known to this node");
+        let command = Command::new("tidegate audit search").option("--key", id);
+        ResidualAccess::new(description, &command)
+    })
 }

@@ -89,7 +89,8 @@ struct Draft {
     second_operation: Option<Operation>,
     /// See [`AuditRecord::attribute_to_client`].
     is_delegated: bool,
-    /// See [`AuditRecord::charge_as_lookup`].
+    /// True for a gateway's write until [`AuditRecord::charge_to`] names a payer. It must not change
+    /// anything before then, because its record is not committed with it and may be dropped.
     is_lookup: bool,
 }
 
@@ -107,7 +108,13 @@ enum Attribution {
 impl AuditRecord {
     pub(crate) fn begin(api: &Arc<Api>, head: &Arc<RequestHead>) -> Self {
         let is_recorded = head.operation.kind != Kind::Decision;
-        let draft = is_recorded.then(|| Draft { event: new_event(api, head), ..Draft::default() });
+        // A gateway's client can make a write fail even before its handler runs.
+        let is_lookup = head.operation.kind == Kind::Write && head.operation.has(Flag::Delegated);
+        let draft = is_recorded.then(|| Draft {
+            event: new_event(api, head),
+            is_lookup,
+            ..Draft::default()
+        });
         Self {
             api: Arc::clone(api),
             head: Arc::clone(head),
@@ -240,7 +247,8 @@ impl AuditRecord {
         let operation = self.operation();
         let is_free_session = operation.kind == Kind::Session && operation.has(Flag::NoPermission);
         let charged = if is_free_session { payer.unprivileged() } else { payer };
-        if !draft.is_exempt && !self.admits(charged, &identity) {
+        let is_exempt = draft.is_exempt || self.serves_gateway_clients(account);
+        if !is_exempt && !self.admits(charged, &identity) {
             draft.attribution = Attribution::Unknown;
             return Err(over_budget());
         }

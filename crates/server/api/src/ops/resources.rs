@@ -104,8 +104,6 @@ impl<'a> Write<'a> {
     fn new(cx: &'a ClusterContext, arn: &'a str, account_id: &str) -> Result<Self, ApiError> {
         let owner = parse_account_id(account_id)?;
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
-        // The caller can name any owner, so nobody pays until the write is known to be justified.
-        cx.audit().charge_as_lookup();
         let payer = limit(cx, Some(owner))?;
         let (arn, authors) = (ResourceArn::parse(arn)?, policy_authors(cx.caller()?, owner));
         Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors })

@@ -392,7 +392,7 @@ impl ApplyContext<'_> {
             ResourceBody::OidcProvider(_) | ResourceBody::SamlProvider(_) => {
                 self.account.trace_creators(self.creators.clone())
             }
-            _ if body.has_new_secret() => self.creators.clone(),
+            _ if body.has_new_secret() || kind.is_user_owned() => self.creators.clone(),
             _ => Vec::new(),
         };
         let mut resource = Resource { path, created: self.time, creators, ..new.clone() };

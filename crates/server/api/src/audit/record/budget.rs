@@ -17,10 +17,12 @@ impl AuditRecord {
         self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Revocation))
     }
 
-    /// Treats a gateway's write like a look-up until [`Self::charge_to`] names a payer. It must not
-    /// change anything before then, because its record is not committed with it and may be dropped.
-    pub(crate) fn charge_as_lookup(&self) {
-        self.with_draft(|draft| draft.is_lookup = true);
+    /// Returns true if a gateway makes this request for its clients. The gateway's own budgets do
+    /// not throttle it, because that would stop every account.
+    pub(super) fn serves_gateway_clients(&self, account: u64) -> bool {
+        let operation = self.operation();
+        (operation.has(Flag::Delegated) || operation.has(Flag::Lookup))
+            && account == self.api.audit_log.operator()
     }
 
     /// Charges the record to the budgets of `account`, on whose behalf the caller acts. The record

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tidegate_audit::{Event, Identity, truncate_text};
 use tidegate_base::AccountId;
+use tidegate_gateway_protocol::s3::Operation;
 use tidegate_net::platform::random_id;
 use tidegate_policy::{
     PolicySource,
@@ -31,8 +32,8 @@ pub(super) struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Records the denials, and the other decisions that `audit.decisions` selects. There is one
-    /// event for each resource owner, however many permissions the request needs.
+    /// Records the denials, and the other decisions that `audit.decisions` selects. Each resource
+    /// owner has separate events.
     ///
     /// # Errors
     /// A signed request is selected and would proceed, but cannot be recorded.
@@ -62,10 +63,12 @@ impl Recorder<'_> {
         let action = required()
             .filter_map(|(permission, _)| catalog::action(&permission.request.action))
             .find(|action| action.service != "iam");
-        for (owner, mut decisions) in by_owner {
-            decisions.sort_by_key(|(_, outcome)| outcome.decision.is_allowed());
+        let groups = by_owner.iter_mut().flat_map(|(owner, decisions)| {
+            self.split(decisions).map(move |decisions| (*owner, decisions))
+        });
+        for (owner, decisions) in groups {
             let mut event = self.event(action, owner);
-            self.describe(&mut event, &decisions, is_forwarded);
+            self.describe(&mut event, decisions, is_forwarded);
             let mut selected = decisions.iter().filter(|decided| is_selected(decided));
             if self.signer.is_some() {
                 let proceeds = selected.any(|d| is_forwarded || d.1.decision.is_allowed());
@@ -75,6 +78,21 @@ impl Recorder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Divides decisions into events. A denied request has one event. Allowed decisions get as many
+    /// as it takes to name them all, so that padding a batch cannot hide one.
+    fn split<'d, 'a>(
+        &self,
+        decisions: &'d mut [Decided<'a>],
+    ) -> impl Iterator<Item = &'d [Decided<'a>]> + use<'d, 'a> {
+        decisions.sort_by_key(|(_, outcome)| outcome.decision.is_allowed());
+        let denials = decisions.partition_point(|(_, outcome)| !outcome.decision.is_allowed());
+        // This operation deletes the allowed keys even if others are denied.
+        let proceeds = denials == 0 || self.origin.operation == Operation::DeleteObjects.name();
+        let (denied, allowed) =
+            decisions.split_at(if proceeds { denials } else { decisions.len() });
+        (!denied.is_empty()).then_some(denied).into_iter().chain(allowed.chunks(DECISIONS_MAX))
     }
 
     /// Returns true unless the decision stops the request even in audit-only mode.
