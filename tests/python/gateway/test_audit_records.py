@@ -13,7 +13,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 
 from support.callers import Connection, Key
-from support.gateway import policy, unique
+from support.cluster import dev_cluster
+from support.gateway import Tenant, policy, running_gateway, unique
 from support.wait import wait_until
 
 
@@ -156,6 +157,21 @@ def test_a_gateway_key_cannot_record_an_event_of_iam(gateway, tenant):
     )
     wait_for_event(tenant, gateway.request(user, "PUT", f"/{unique('later')}"))
     assert not events(tenant, EventName="DeleteUser")
+
+
+def test_a_change_with_a_dormant_key_raises_an_alarm(tidegate, stores):
+    with (
+        dev_cluster(tidegate, args=["--in-memory"]) as cluster,
+        running_gateway(cluster, stores("moto")) as gateway,
+    ):
+        tenant = Tenant(cluster)
+        user = tenant.user({"Action": "s3:*"})
+        cluster.tidegate("cluster", "set-clock", "--advance", "2200h")
+        gateway.create_bucket(user)
+        search = ["audit", "search", "--account", tenant.id, "--event", "DormantKeyUsed"]
+        wait_until(
+            lambda: user.key_id in cluster.tidegate(*search, "-o", "json").stdout, "the alarm"
+        )
 
 
 def test_a_change_from_another_account_is_recorded_once_in_both(gateway, tenant, other_tenant):

@@ -56,7 +56,7 @@ pub(crate) fn is_administrator(identity: &Identity, account: &AccountState) -> b
 }
 
 /// Returns how many days the caller's access key went unused, if that is long enough for an alarm.
-pub(super) fn unused_days(cluster: &ClusterHandle, caller: &Caller) -> Option<u64> {
+pub(crate) fn unused_days(cluster: &ClusterHandle, caller: &Caller) -> Option<u64> {
     let (key, now) =
         (caller.state.access_key(&caller.reference.access_key)?, cluster.platform.wall().0);
     let days = |since: u64| {

@@ -89,8 +89,8 @@ struct Draft {
     second_operation: Option<Operation>,
     /// See [`AuditRecord::attribute_to_client`].
     is_delegated: bool,
-    /// True for a gateway's write until [`AuditRecord::charge_to`] names a payer. It must not change
-    /// anything before then, because its record is not committed with it and may be dropped.
+    /// True for a gateway's write until [`AuditRecord::charge_to`] names a payer. It must not
+    /// change anything before then, because its record is not committed with it and may be dropped.
     is_lookup: bool,
 }
 

@@ -94,7 +94,8 @@ pub fn check_can_lift(
 ///
 /// The issuer and account quotas count active quarantines, and the node quota counts all stored
 /// ones. Part of the account quota is reserved for the root user, and part of the node quota for
-/// operators. `issuer` is the ARN of the issuing user or role.
+/// operators. No account can store more than remains free for the others. `issuer` is the ARN of
+/// the issuing user or role.
 pub fn check_quota(
     local: &NodeLocalState,
     issuer: &str,
@@ -124,6 +125,12 @@ pub fn check_quota(
     let operator_reserve = if by_operator { 0 } else { RESERVED_FOR_OPERATORS };
     if node_count >= NODE_MAX - operator_reserve {
         return Err(Rejection::limit("QuarantinesPerNode", NODE_MAX));
+    }
+    // Expired and lifted quarantines stay stored, so the quotas above do not limit their number.
+    let stored = local.quarantines_of(account).filter(|q| q.node == node).count();
+    let free = NODE_MAX - operator_reserve - node_count;
+    if !by_operator && stored + 2 * root_reserve >= free {
+        return Err(Rejection::limit("StoredQuarantinesPerAccount", stored));
     }
     Ok(())
 }

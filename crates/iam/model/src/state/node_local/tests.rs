@@ -435,6 +435,20 @@ fn enforces_issuer_and_node_quotas() {
 }
 
 #[test]
+fn lifted_quarantines_leave_room_for_the_root_user_and_other_accounts() {
+    let mut local = NodeLocalState::default();
+    for n in 0..4_400 {
+        let mut q = quarantine(&n.to_string(), target(target_kind::PRINCIPAL, "AIDA"), NOW);
+        q.node = 1;
+        let key = NodeLocalKey::Quarantine(ACCOUNT, q.id.clone());
+        local.apply_record(&write(&key, &q, origin(1, 1), 1)).unwrap();
+    }
+    let has_room = |scope| check_quota(&local, "ada", scope, 1, NOW, |_| true).is_ok();
+    assert!(!has_room((ACCOUNT, false, false)));
+    assert!(has_room((ACCOUNT, true, false)) && has_room((ACCOUNT + 1, false, false)));
+}
+
+#[test]
 fn removes_only_obsolete_records() {
     let q = quarantine("q", target(target_kind::PRINCIPAL, "AIDA"), NOW);
     let revocation = SessionRevocation { before: NOW, role: "AROA".into(), issuer: String::new() };

@@ -32,6 +32,9 @@ impl AuditRecord {
                 (event.service, event.name) = (own.service, own.name);
             }
             event.facts.remove(alarms::DORMANT);
+            if let Some(days) = client.facts.get(alarms::DORMANT) {
+                event.set_fact(alarms::DORMANT, days);
+            }
             event.set_fact("gatewayKeyId", own.identity.access_key);
             let payer = Payer::new(event.account, &event.identity, event.time);
             draft.attribution = Attribution::Caller(payer);
