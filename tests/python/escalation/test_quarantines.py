@@ -6,7 +6,8 @@ import pathlib
 import ssl
 import time
 
-from support.callers import policy_document, trust_policy
+from support.callers import Connection, Key, policy_document, trust_policy
+from support.cluster import dev_cluster
 from support.escalation import (
     ADMIN,
     BASE32,
@@ -19,6 +20,7 @@ from support.escalation import (
     boto3_only,
     grpc_only,
 )
+from support.gateway import Tenant
 from support.user_status import start_session
 from support.wait import wait_until
 
@@ -241,6 +243,22 @@ def test_quarantine_lists_an_uploaded_ssh_key(env):
     assert (
         f"update-ssh-public-key --status Inactive --ssh-public-key-id {key_id}" in entry["command"]
     )
+
+
+def test_an_account_cannot_exhaust_the_room_for_session_revocations(tidegate):
+    values = {"local_log_bytes_max": 65_536}
+    with dev_cluster(tidegate, args=["--in-memory"], values=values) as cluster:
+        connection = Connection(cluster)
+
+        def revoke(tenant: Tenant) -> bool:
+            root = connection.caller(Key(*tenant.root.keys))
+            return root.call(
+                "QuarantineService/RevokeSessionsBefore", {"role_arn": tenant.role()}
+            ).ok
+
+        attacker = Tenant(cluster)
+        assert not all(revoke(attacker) for _ in range(200))
+        assert revoke(Tenant(cluster))
 
 
 @grpc_only

@@ -28,6 +28,18 @@ pub(crate) struct Ledger {
     /// The quota per node and category.
     max_bytes: usize,
     used: BTreeMap<(Origin, Category), usize>,
+    /// The bytes of session revocations, by writer and account.
+    revocations: BTreeMap<(NodeId, u64), usize>,
+}
+
+/// Returns the writer and the account of a session revocation.
+fn revocation_owner(record: &Record) -> Option<(NodeId, u64)> {
+    match NodeLocalKey::decode(&record.key)? {
+        (NodeLocalKey::SessionRevocation(account, _), _) => {
+            Some((record.dot.origin.node()?, account))
+        }
+        _ => None,
+    }
 }
 
 fn size(record: &Record) -> usize {
@@ -36,7 +48,7 @@ fn size(record: &Record) -> usize {
 
 impl Ledger {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, used: BTreeMap::new() }
+        Self { max_bytes, used: BTreeMap::new(), revocations: BTreeMap::new() }
     }
 
     fn cost(&self, record: &Record) -> (Category, usize) {
@@ -64,14 +76,21 @@ impl Ledger {
     /// Counts a record that is already stored.
     pub(super) fn count(&mut self, record: &Record) {
         let (category, bytes) = self.cost(record);
+        self.add(record, category, bytes);
+    }
+
+    fn add(&mut self, record: &Record, category: Category, bytes: usize) {
         *self.used.entry((record.dot.origin, category)).or_default() += bytes;
+        if let Some(owner) = revocation_owner(record) {
+            *self.revocations.entry(owner).or_default() += bytes;
+        }
     }
 
     /// Reserves space for a record that replaces `old`. Returns false if its writer's quota is
     /// exhausted.
     ///
     /// The local node has a lower limit than its peers enforce, so they accept everything it
-    /// writes.
+    /// writes. It also gives no account more room for session revocations than remains free.
     pub(super) fn try_reserve(
         &mut self,
         me: NodeId,
@@ -82,10 +101,12 @@ impl Ledger {
         let (category, bytes) = self.cost(record);
         let growth = bytes.saturating_sub(old.map_or(0, |old| self.cost(old).1));
         let limit = if writer == me { self.max_bytes - self.max_bytes / 8 } else { self.max_bytes };
+        let owner = revocation_owner(record).filter(|_| writer == me);
+        let kept_free = owner.and_then(|owner| self.revocations.get(&owner)).copied().unwrap_or(0);
         let fits = size(record) <= RECORD_BYTES_MAX
-            && (growth == 0 || self.used_by(writer, category) + growth <= limit);
+            && (growth == 0 || self.used_by(writer, category) + growth + kept_free <= limit);
         if fits {
-            *self.used.entry((record.dot.origin, category)).or_default() += growth;
+            self.add(record, category, growth);
         }
         fits
     }
@@ -97,6 +118,7 @@ impl Ledger {
 
     pub(super) fn clear(&mut self) {
         self.used.clear();
+        self.revocations.clear();
     }
 }
 
