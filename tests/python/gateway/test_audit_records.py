@@ -6,15 +6,14 @@ import json
 import os
 import urllib.parse
 
-from support.gateway import policy, unique
-from support.gateway_services import grant
-from support.hostile_text import TEXTS, assert_inert
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 
 from support.callers import Connection, Key
 from support.cluster import dev_cluster
 from support.gateway import Tenant, policy, running_gateway, unique
+from support.gateway_services import grant
+from support.hostile_text import TEXTS, assert_inert
 from support.wait import wait_until
 
 
