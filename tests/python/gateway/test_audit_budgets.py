@@ -1,8 +1,10 @@
 """Who pays for the records of requests to a gateway, in a cluster with a small audit log."""
 
 import contextlib
+import io
 import json
 import os
+import zipfile
 
 import pytest
 
@@ -181,6 +183,23 @@ def test_padding_hides_no_key_of_a_selected_batch(gateway):
     allowed = [event for event in wait_until(find, "the records") if "errorCode" not in event]
     deleted = {resource["ARN"] for event in allowed for resource in event["resources"]}
     assert card in deleted and len(deleted) == 9
+
+
+def test_a_change_does_not_hide_a_selected_read(gateway):
+    owner, reader = Tenant(gateway.cluster), Tenant(gateway.cluster)
+    bucket, archive = create_selected_bucket(gateway, owner), io.BytesIO()
+    zipfile.ZipFile(archive, "w").close()
+    gateway.request(owner.root, "PUT", f"/{bucket}/code", body=archive.getvalue())
+    make_public(gateway, owner, bucket)
+    gateway.client("lambda", reader.root).create_function(
+        FunctionName="copy",
+        Runtime="python3.12",
+        Role=reader.role(),
+        Handler="main.run",
+        Code={"S3Bucket": bucket, "S3Key": "code"},
+    )
+    search = ["audit", "search", "--account", owner.id, "--decisions", "--event", "CreateFunction"]
+    wait_until(lambda: bucket in gateway.cluster.tidegate(*search).stdout, "the owner's record")
 
 
 def test_a_gateway_key_cannot_forge_an_alarm(gateway):

@@ -205,9 +205,10 @@ impl Client {
             }
         }
         let recorder = Recorder { api, gateway, signer, origin, metadata: &metadata };
-        let recorded = match recorder.change_event(&requests, &results) {
-            Some(event) => Box::pin(recorder.record_change(event)).await,
-            None => recorder.record(&requests, &results),
+        let change = recorder.change_event(&requests, &results);
+        let recorded = match (recorder.record(&requests, &results, change.is_some()), change) {
+            (Ok(()), Some(event)) => Box::pin(recorder.record_change(event)).await,
+            (recorded, _) => recorded,
         };
         recorded.map_err(|error| match error.reason {
             Reason::DiskFull => Failure::Node(error),

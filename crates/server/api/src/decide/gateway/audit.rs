@@ -33,7 +33,8 @@ pub(super) struct Recorder<'a> {
 
 impl Recorder<'_> {
     /// Records the denials, and the other decisions that `audit.decisions` selects. Each resource
-    /// owner has separate events.
+    /// owner has separate events. If the request `is_change`, it has a management event, and this
+    /// adds only the selected uses of other resources, such as the object with a function's code.
     ///
     /// # Errors
     /// A signed request is selected and would proceed, but cannot be recorded.
@@ -41,6 +42,7 @@ impl Recorder<'_> {
         &self,
         permissions: &[Permission],
         results: &[Result<GatewayDecision, ServiceError>],
+        is_change: bool,
     ) -> Result<(), ServiceError> {
         let required = || {
             let all = permissions.iter().zip(results).filter(|(found, _)| !found.is_optional);
@@ -49,8 +51,16 @@ impl Recorder<'_> {
         let is_selected = |(permission, outcome): &Decided<'_>| {
             record::is_selected(&self.api.cluster, &outcome.decision, &permission.request.resource)
         };
+        let changed = permissions.first().map(|first| &first.request.resource);
+        let is_recorded = |decided: &Decided<'_>| {
+            if is_change {
+                is_selected(decided) && changed != Some(&decided.0.request.resource)
+            } else {
+                is_selected(decided) || !decided.1.decision.is_allowed()
+            }
+        };
         let mut by_owner: BTreeMap<Option<AccountId>, Vec<Decided<'_>>> = BTreeMap::new();
-        for decided in required().filter(|d| !d.1.decision.is_allowed() || is_selected(d)) {
+        for decided in required().filter(is_recorded) {
             by_owner.entry(decided.1.owner).or_default().push(decided);
         }
         if by_owner.is_empty() {
