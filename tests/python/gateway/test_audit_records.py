@@ -137,6 +137,14 @@ def test_configuration_changes_are_management_events_of_the_caller(gateway, tena
     assert gateway.cluster.tidegate(*search).stdout.count("outcome unknown") == len(upstream)
 
 
+def test_a_backslash_does_not_disguise_an_endpoint(gateways, tenant):
+    sns = gateways("moto", "--allow-http-subscriptions").client("sns", tenant.root)
+    topic = sns.create_topic(Name="orders")["TopicArn"]
+    sns.subscribe(TopicArn=topic, Protocol="http", Endpoint="http://127.0.0.1:9\\@localhost/")
+    [event] = wait_until(lambda: events(tenant, EventName="Subscribe"), "the record")
+    assert event["requestParameters"]["parameters"]["Endpoint"].startswith("http://127.0.0.1:9/")
+
+
 def test_a_gateway_key_cannot_record_an_event_of_iam(gateway, tenant):
     user, role = tenant.user({"Action": "*"}), tenant.role()
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)

@@ -85,6 +85,7 @@ fn redact_all(name: &str, items: &[Value]) -> Vec<Value> {
 /// Reduces a URL to its scheme and host. Its other parts can contain a password or a token.
 fn endpoint(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    // HTTP clients also end the authority at a backslash, so one must not disguise the host.
+    let authority = rest.split(['/', '\\', '?', '#']).next().unwrap_or_default();
     format!("{scheme}://{}/{HIDDEN}", authority.rsplit('@').next().unwrap_or_default())
 }
