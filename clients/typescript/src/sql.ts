@@ -167,6 +167,8 @@ function compare(
   const order = ORDERS.get(operator);
   const kind = order?.[0] ?? "string";
   if (!KINDS[type].includes(kind)) {
+    // Set operators test for an empty value, which no number or date is.
+    if (operator === "equals" && value === "") return "1 = 0";
     const message =
       `a policy compares the tag "${tag}" as a ${kind}, but its column has the type ${type}; ` +
       `use a column of ${kind}s, or change the policy's operator`;

@@ -114,6 +114,9 @@ def _compare(source: Source, node: Comparison) -> list[Condition]:
         return [_join(sa.or_, [sa.false(), *tests])]
     if node.operator in _TEXT_OPERATORS:
         if source.text is None:
+            # Set operators test for an empty value, which no number or date is.
+            if not node.value:
+                return [sa.false()]
             raise _mismatch(source, node, "string")
         return _compare_text(source.text, node)
     if node.operator in _DATE_OPERATORS:
