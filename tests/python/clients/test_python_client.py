@@ -112,7 +112,7 @@ def test_only_an_allow_is_true(client):
 
 
 @pytest.mark.parametrize(
-    "node", [{}, {"all_of": {}}, {"negation": {"comparison": {"operator": 9}}}]
+    "node", [{}, {"all_of": {}}, {"negation": {"comparison": {"operator": 99}}}]
 )
 def test_unknown_filter_is_an_error(node):
     assert reason_of(to_plan, _proto.PLAN.response(filter=node)) == "UNSUPPORTED_POLICY"
