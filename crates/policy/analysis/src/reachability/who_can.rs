@@ -176,13 +176,14 @@ pub fn who_can_while(
         && all.iter().all(|row| row.outcome == Outcome::Proved)
         && let owner @ Some(_) = caller::unmentioned_account([], &[account.id])
     {
-        return who_can_while(account, &Target { owner, ..*target }, should_continue);
+        all = who_can_while(account, &Target { owner, ..*target }, should_continue);
+        all.retain(|row| row.caller.principal.account == Some(account.id));
     }
     all
 }
 
 /// Returns the most that the target's policy can grant, if it is unknown and must allow. For
-/// another account's resource, only the analyzed account's principals are of interest.
+/// another account's resource, third parties are of no interest.
 fn assumed_policy(
     account: &Account,
     target: &Target<'_>,

@@ -94,8 +94,13 @@ impl Effort<'_> {
 
     /// Compares which of a caller's own policies two isolated resource policies waive.
     pub(super) fn compare_waivers(self, sets: [&PolicySet; 2], scope: &CompareScope) -> Comparison {
-        let identity = self.compare_edited(sets, scope, |set| set.identity.clear());
-        let limits = self.compare_edited(sets, scope, |set| set.session = Some(Vec::new()));
+        let mut scope = scope.clone();
+        if scope.coverage.is_open() {
+            // The root user has no policies to waive, so it is a poor example.
+            scope.callers.retain(|caller| caller.principal.kind != PrincipalKind::Root);
+        }
+        let identity = self.compare_edited(sets, &scope, |set| set.identity.clear());
+        let limits = self.compare_edited(sets, &scope, |set| set.session = Some(Vec::new()));
         let mut total = identity.assuming(NO_IDENTITY_ALLOW);
         total.merge_overlapping(limits.assuming(LIMITED));
         total

@@ -134,13 +134,14 @@ impl Comparison {
     /// Like [`Self::merge`], for requests that overlap with those compared so far. Omits the
     /// differences that are already listed.
     pub fn merge_overlapping(&mut self, mut other: Self) {
-        for mut new in core::mem::take(&mut other.differences) {
+        for new in core::mem::take(&mut other.differences) {
+            let mut unlisted: Vec<&Arc<str>> = new.callers.iter().collect();
             for listed in &self.differences {
-                if new.callers.iter().any(|c| listed.callers.contains(c)) && listed.includes(&new) {
-                    new.callers.retain(|caller| !listed.callers.contains(caller));
+                if unlisted.iter().any(|c| listed.callers.contains(c)) && listed.includes(&new) {
+                    unlisted.retain(|caller| !listed.callers.contains(caller));
                 }
             }
-            if !new.callers.is_empty() {
+            if !unlisted.is_empty() {
                 self.add(new);
             }
         }
