@@ -151,7 +151,9 @@ def test_nul_does_not_evade_negated_pattern(db):
 @pytest.mark.parametrize(
     ("tags", "message"),
     [
-        ({}, "the tag `team`"),
+        ({}, "the tag `team`.*add it to `tags`"),
+        ({"team": "blue"}, "not a column"),
+        ({"team": sa.func.lower(Row.team)}, "type_=String"),
         ({"team": Row.team, "Team": Row.name}, "more than case"),
         ({"team": sa.column("team", sa.CHAR(2))}, "column of its own"),
         ({"team": sa.column("team", sa.PickleType)}, "column of its own"),

@@ -119,6 +119,8 @@ def test_an_agent_reports_its_uses_and_a_killed_one_leaves_them_unknown(cluster,
     assert ">unknown<" in mia.send("/roles").text
     assert "Last use unknown" in mia.send("/user?name=idle").text
     assert "last-used data is incomplete" in mia.send("/role?name=spare").text
+    page = mia.send(f"/compliance/reviews/campaign?id={account.review}")
+    assert "a follower or an agent is overdue" in page.text
     page = mia.send(f"/compliance/reviews/confirm?id={account.review}&do=revoke&all=on&unused=on")
     assert page.heading == "Nothing is selected" and "activity is unknown" in page.text, page
 

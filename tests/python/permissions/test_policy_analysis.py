@@ -193,6 +193,7 @@ def test_missing_resource_policy_is_unknown(run, action, resource, listed):
     rows = result.stdout.splitlines()[1:]
     assert result.returncode == 1 and all(ASSUMED in row for row in rows), result
     assert {row.split()[0] for row in rows} == listed
+    assert "the result is unknown" in result.stderr and "pass --resource-policy" in result.stderr
 
 
 def test_nobody_is_proved_if_no_identity_policy_allows_any_role(run):
@@ -203,3 +204,20 @@ def test_nobody_is_proved_if_no_identity_policy_allows_any_role(run):
 def test_who_can_lists_a_session_that_its_id_names(run):
     export = account(trust(f"{CI_ID}:s1"))
     assert SESSION in run("who-can", "sts:AssumeRole", ADMIN, "--account", export).stdout
+
+
+def test_who_can_cites_only_real_policies(run):
+    export = account(trust(OWN) | {"Principal": {"Service": "lambda.amazonaws.com"}})
+    output = run("who-can", "sts:AssumeRole", ADMIN, "--account", export).stdout
+    assert "lambda.amazonaws.com" in output and "session/" not in output
+
+
+def test_compare_does_not_understate_a_wildcard(run):
+    assert " and at least " in run("compare", *WIDENED["identity deny"]).stdout
+
+
+def test_compare_asks_for_the_owner_only_if_it_may_matter(run):
+    assert "--resource-account" in run("compare", *WIDENED["trust file"]).stderr
+    assert not run("compare", *WIDENED["trust file"], *OWNED).stderr
+    narrowed = run("compare", policy(trust(OWN)), policy(trust(OWN, SourceVpc="vpc-1")))
+    assert not narrowed.stderr and "0 widened (proved), 1 narrowed" in narrowed.stdout

@@ -27,7 +27,9 @@ def fetch_credentials() -> dict:
 
 credentials = DeferredRefreshableCredentials(fetch_credentials, "test")
 # There are more connections than gevent's pool has threads.
-clients = [Client(URLS[n % len(URLS)], credentials=credentials) for n in range(12)]
+clients = [Client(URLS[n % len(URLS)], credentials=credentials) for n in range(11)]
+# This one uses the AWS credential chain.
+clients.append(Client(URLS[0]))
 waiting = []
 if os.environ.get("CHECK_ON_IMPORT"):
     clients[0].require(*ACTION, timeout=60)

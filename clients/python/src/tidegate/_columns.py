@@ -47,6 +47,8 @@ class Source:
 
 def to_source(column: sa.SQLColumnExpression[Any]) -> Source:
     """Fails unless the column's type determines what a check sends for each stored value."""
+    if not hasattr(column, "label"):
+        raise invalid(f"{column!r} is not a column: for a constant, pass `literal(value)`")
     value: Expression = column.label(None).element
     _check_conversions(value)
     kind = _stored_type(value.type)
@@ -82,6 +84,9 @@ def to_source(column: sa.SQLColumnExpression[Any]) -> Source:
     if isinstance(getattr(kind, "impl_instance", kind), sa.DateTime):
         advice = "if the stored times are in UTC, pass `in_utc(column)`"
         raise _refusal(value, "has no known time zone", advice)
+    if isinstance(kind, sa.types.NullType):
+        advice = "declare it, as in `column(name, String)` or `func.lower(column, type_=String)`"
+        raise _refusal(value, "has no known type", advice)
     problem = f"has the type {kind!r}, whose stored value can differ from what a check sends"
     raise _refusal(value, problem, _OWN_COLUMN)
 

@@ -7,6 +7,7 @@ mode, it waits in gevent's pool of real threads instead.
 import contextlib
 import functools
 import os
+import ssl
 import sys
 import threading
 from typing import Any
@@ -27,6 +28,17 @@ def _patched_lock() -> contextlib.AbstractContextManager[object]:
 def credentials_lock() -> contextlib.AbstractContextManager[object]:
     """Returns a lock that keeps greenlets from waiting for botocore's, which may be a real one."""
     return _patched_lock() if is_patched() else contextlib.nullcontext()
+
+
+def repair_botocore() -> None:
+    """Gives botocore the patched `SSLContext`, if it was imported before gevent's patches.
+
+    The original class then fails with `RecursionError`. botocore creates a context before it looks
+    for any credentials, even those in the environment.
+    """
+    http: Any = sys.modules["botocore.httpsession"]
+    if is_patched() and issubclass(ssl.SSLContext, getattr(http, "SSLContext", ())):
+        http.SSLContext = ssl.SSLContext
 
 
 @functools.cache

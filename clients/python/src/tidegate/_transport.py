@@ -82,6 +82,7 @@ class Signer:
 
     def sign(self, host: str, path: str, payload: bytes | None) -> list[tuple[str, str]]:
         try:
+            _gevent.repair_botocore()
             with self.lock:
                 credentials = self._credentials()
             if hasattr(credentials, "get_frozen_credentials"):

@@ -64,7 +64,10 @@ def to_filter(
             case Not(operand):
                 return sa.not_(convert(operand))
         if node.tag not in sources:
-            raise unsupported(f"a policy tests {_what(node)}, but `to_filter` has no column for it")
+            advice = "pass `name`" if node.tag is None else "add it to `tags`, as `None` if unused"
+            raise unsupported(
+                f"a policy tests {_what(node)}, but `to_filter` has no column for it: {advice}"
+            )
         if (source := sources[node.tag]) is None:
             return sa.false()
         if (key := (node.tag, node.operator is Operator.LIKE)) not in guards:

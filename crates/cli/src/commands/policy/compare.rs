@@ -25,7 +25,7 @@ use tidegate_policy_analysis::{
 use super::{
     super::{
         BoxError,
-        output::{OutputFormat, print, print_structured},
+        output::{OutputFormat, notice, print, print_structured},
         report::UsageError,
     },
     PolicyKindArg,
@@ -131,7 +131,14 @@ fn compare_files(
         }
     };
     let scope = CompareScope { services: services.clone(), ..scope };
-    Ok(compare_policies([&old, &new], kind, &scope, &|| true))
+    let comparison = compare_policies([&old, &new], kind, &scope, &|| true);
+    let mut widened = comparison.differences.iter().filter(|d| d.change == AccessChange::Widened);
+    if new.resource.is_some() && owner.is_none() && widened.any(|d| d.assumption.is_some()) {
+        notice!(
+            "note: any account may own the resource; to name its owner, pass --resource-account"
+        );
+    }
+    Ok(comparison)
 }
 
 /// Loads a policy, and returns its type too.
@@ -229,7 +236,14 @@ fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
             AccessChange::Widened => "newly allowed",
             AccessChange::Narrowed => "newly denied",
         };
-        writeln!(out, "{heading}: {}", truncated_list(&difference.actions))?;
+        // For a wildcard, the comparison lists only the actions that apply to its example.
+        let actions = match difference.actions.split_at_checked(MAX_LISTED) {
+            Some((first, rest @ [_, ..])) => {
+                format!("{} and at least {} more", truncated_list(first), rest.len())
+            }
+            _ => truncated_list(&difference.actions),
+        };
+        writeln!(out, "{heading}: {actions}")?;
         writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
         writeln!(out, "  by       {}", truncated_list(&callers))?;

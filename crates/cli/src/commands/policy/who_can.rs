@@ -129,16 +129,24 @@ pub(super) async fn run(
 fn note_missing_policy(target: &Target<'_>, account: AccountId, rows: &[PrincipalAccess]) {
     let action = target.action.to_ascii_lowercase();
     let has_no_policy = ["iam:", "sts:", "tidegate:"].iter().any(|s| action.starts_with(s));
+    let is_assumed = rows.iter().any(|row| row.requires_resource_policy_allow);
     if let Some(owner) = target.known_owner().filter(|owner| *owner != account) {
         notice!(
             "note: account {owner} owns the resource; the access that its own policies grant is \
              not listed"
         );
-    } else if target.is_policy_unknown
-        && !has_no_policy
-        && !rows.iter().any(|row| row.requires_resource_policy_allow)
-    {
-        notice!("note: without --resource-policy, the access that one grants is not listed");
+    } else if target.is_policy_unknown && !has_no_policy && !is_assumed {
+        notice!(
+            "note: a resource policy can grant more access; to include it, pass --resource-policy"
+        );
+    }
+    if is_assumed {
+        let missing = if target.is_only_roles() {
+            "the input has no trust policy for the role; check its ARN, or"
+        } else {
+            "the resource's policy was not given;"
+        };
+        notice!("note: the result is unknown because {missing} pass --resource-policy");
     }
 }
 

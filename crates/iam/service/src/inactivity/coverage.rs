@@ -106,6 +106,14 @@ impl Coverage {
             .then(|| format!("Last-used data from before {} is lost.", UnixMillis(self.lost_until)))
     }
 
+    /// Returns a sentence about why [`Self::is_complete_since`] is `false` for `time`.
+    pub fn describe_incomplete(&self, time: u64) -> String {
+        self.describe_gap(time).unwrap_or_else(|| {
+            let until = UnixMillis(self.uncertain_until);
+            format!("Uses before {until} may be missing, because a node crashed or they expired.")
+        })
+    }
+
     /// Returns a node's latest checkpoint, and records the gaps where it lost its store.
     fn latest_checkpoint(
         &mut self,

@@ -405,6 +405,8 @@ impl AccessEvaluator<'_> {
             // The assumed allow does not come from a real policy.
             grants.retain(|part| part.policy_type != PolicyType::Identity);
         }
+        // Neither does a session policy, which is only assumed for callers in other accounts.
+        grants.retain(|part| part.policy_type != PolicyType::Session);
         let outcome = if verdict == Verdict::Never { Outcome::Proved } else { Outcome::Unknown };
         PrincipalAccess {
             caller,

@@ -1574,6 +1574,10 @@ pub struct ListAccessReviewItemsResponse {
     pub consistency_metadata: ::core::option::Option<
         super::super::common::v1::ConsistencyMetadata,
     >,
+    /// A sentence that says why the usage of an item on this page is incomplete. Empty if none is, or
+    /// if the review is closed.
+    #[prost(string, tag = "6")]
+    pub usage_gap: ::prost::alloc::string::String,
 }
 /// Request message for `AssignAccessReviewItems`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

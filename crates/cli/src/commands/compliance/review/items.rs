@@ -146,6 +146,7 @@ async fn fetch(
         request.page_token = all.next_page_token;
         let page = client.send(&request).await?;
         all.items.extend(page.items);
+        all.usage_gap = all.usage_gap.max(page.usage_gap);
         all.next_page_token = page.next_page_token;
     }
     if let Some(missing) = names.iter().find(|n| !all.items.iter().any(|item| is_named(item, n))) {
@@ -169,6 +170,9 @@ pub(super) async fn list(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let found = fetch(&connect(globals).await?, review, names, filters.to_proto(), globals).await?;
+    if !found.usage_gap.is_empty() {
+        notice!("note: {}", found.usage_gap);
+    }
     let text = if names.is_empty() {
         render::items(&found)
     } else {
@@ -194,9 +198,13 @@ fn skip_items(items: &mut Vec<pb::ReviewItem>, filters: &Filters, action: &Actio
         skip("changed during the review; name them or use --changed", &|item| {
             !filters.changed && item.change() != pb::ReviewChange::Unspecified
         });
-        skip("recent activity is unknown", &|item| {
-            filters.unused_days.is_some() && !item.usage.as_ref().is_some_and(|u| u.known_unused)
-        });
+        skip(
+            "recent activity is unknown; `review items` shows why, and you can still name them",
+            &|item| {
+                filters.unused_days.is_some()
+                    && !item.usage.as_ref().is_some_and(|u| u.known_unused)
+            },
+        );
     }
     before - items.len()
 }

@@ -87,7 +87,13 @@ impl Effort<'_> {
             PolicyKind::Trust | PolicyKind::ResourceControl => Comparison::default(),
         });
         if matches!(kind, PolicyKind::Resource | PolicyKind::Trust) {
-            total.merge_overlapping(self.compare_waivers(sets, scope));
+            let mut waived = self.compare_waivers(sets, scope);
+            // A root user has no policies to waive, so its differences only repeat those above.
+            waived.differences.retain(|difference| {
+                let is_root = difference.witness.principal.kind == PrincipalKind::Root;
+                !(is_root && difference.callers.len() == 1 && total.has_change(difference.change))
+            });
+            total.merge_overlapping(waived);
         }
         total
     }

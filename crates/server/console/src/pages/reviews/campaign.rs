@@ -59,6 +59,8 @@ struct Select<'a> {
 #[derive(Default)]
 struct Results<'a> {
     heading: String,
+    /// Why last-used data is incomplete, if it is.
+    usage_gap: String,
     /// Empty if nothing matches.
     table: Html,
     actions: RowActions,
@@ -178,6 +180,7 @@ async fn results<'a>(
     Ok(Results {
         heading: count(matching.total, "identity"),
         table: if has_rows { table::render(ctx, &listed.items, actions) } else { Html::default() },
+        usage_gap: listed.usage_gap,
         actions,
         bulk: bulk.collect(),
         fields: filter::fields(ctx),

@@ -183,7 +183,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     }
     if selection.unknown > 0 {
         let unknown = count(selection.unknown, "identity");
-        page.notes.push(format!("Leaves out {unknown} whose recent activity is unknown."));
+        page.notes.push(format!(
+            "Leaves out {unknown} whose recent activity is unknown. You can still select them in \
+             the list."
+        ));
     }
     let subject = match selection.items.as_slice() {
         [] => return Ok(Page::new(&page.heading, &page)),

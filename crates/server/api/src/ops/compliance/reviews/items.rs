@@ -165,7 +165,10 @@ pub(crate) async fn list(
     // A space sorts before every character of an ARN.
     let keyed = entries.into_iter().map(|e| (format!("{} {}", e.item.arn, e.item.id), e));
     let (page, next_page_token) = cx.page(request.page_size, &request.page_token, keyed)?;
+    let has_gap = listing.is_open() && page.iter().any(|entry| !listing.usage(entry).is_complete);
+    let usage_gap = has_gap.then(|| listing.activity.coverage().describe_incomplete(0));
     Ok(pb::ListAccessReviewItemsResponse {
+        usage_gap: usage_gap.unwrap_or_default(),
         items: page.into_iter().map(|entry| listing.to_item(&filter, entry)).collect(),
         next_page_token,
         matching: Some(matching),

@@ -84,8 +84,7 @@ fn check_coverage(cx: &Context, coverage: &Coverage, since: u64) -> Option<&'sta
     if coverage.is_complete_since(since) {
         return None;
     }
-    let gap = coverage.describe_gap(since);
-    cx.set_header(CAVEATS_HEADER, gap.as_deref().unwrap_or("A node lost uses when it crashed."));
+    cx.set_header(CAVEATS_HEADER, &coverage.describe_incomplete(since));
     Some(LastUse::UNKNOWN)
 }
 
