@@ -54,6 +54,13 @@ def account(trusted: dict | None = None, ada=(), ci=(), boundary=()) -> dict:
     }
 
 
+def limit_ada(export: dict) -> dict:
+    """Gives ada the boundary of ci."""
+    boundary = export["RoleDetailList"][0]["PermissionsBoundary"]
+    export["UserDetailList"][0]["PermissionsBoundary"] = boundary
+    return export
+
+
 @pytest.fixture
 def run(tidegate, tmp_path):
     """Runs `tidegate policy`, with each dictionary among the arguments as a file."""
@@ -94,6 +101,8 @@ WIDENED = {
     ),
     "member's deny of buckets": (account(ada=[deny("s3:*")]), account()),
     "role's boundary": (account(boundary=[READ]), account(boundary=[allow("s3:*")])),
+    "boundary that allows all": (account(boundary=[allow("*")]), account()),
+    "user's boundary": (limit_ada(account(boundary=[READ])), account(boundary=[READ])),
     "identity deny": (policy(READ, deny("iam:*")), policy(READ)),
     "boundary deny": (policy(READ, deny("sqs:*")), policy(READ), "--kind", "boundary"),
     "session deny": (policy(READ, deny("iam:*")), policy(READ), "--kind", "session"),
@@ -126,6 +135,7 @@ NOT_WIDENED = {
         account(trust(CI), boundary=[READ]),
     ),
     "member's deny of IAM, which nothing allows": (account(ada=[deny("iam:*")]), account()),
+    "added boundary": (account(), account(boundary=[allow("*")])),
     "user to account": (policy(trust([ADA, OWN])), policy(trust(OWN))),
     "added deny": (policy(READ), policy(READ, deny("iam:*"))),
     "partner to its user": (

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{CompareScope, Comparison, Effort, SearchLimit, isolate_policy};
+use super::{AccessChange, CompareScope, Comparison, Effort, SearchLimit, isolate_policy};
 use crate::reachability::{
     account::{Account, Member},
     documents::policies,
@@ -165,6 +165,14 @@ impl<'a> Versions<'a> {
             let found =
                 effort.compare_with_resource_policy(sets.each_ref(), &scope, may_be_trusted);
             total.merge_overlapping(found);
+            let change = match sets.each_ref().map(|set| set.boundary.is_some()) {
+                [true, false] => AccessChange::Widened,
+                [false, true] => AccessChange::Narrowed,
+                _ => return total,
+            };
+            if !total.has_change(change) {
+                total.merge_overlapping(effort.compare_with_exemption(sets.each_ref(), member));
+            }
         }
         total
     }

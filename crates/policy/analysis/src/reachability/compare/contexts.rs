@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use tidegate_base::AccountId;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
 };
 
 use super::{CompareScope, Comparison, Effort};
-use crate::reachability::who_can::allow_all_policy;
+use crate::reachability::{account::Member, who_can::allow_all_policy};
 
 const OTHER_ALLOW: &str = "with another policy that allows it";
 const IDENTITY_ALLOW: &str =
@@ -23,6 +24,7 @@ const NO_IDENTITY_ALLOW: &str =
 const LIMITED: &str =
     "within the resource's account, with a boundary or session policy that omits it";
 const RESOURCE_ALLOW: &str = "with a resource policy that allows it";
+const EXEMPTION: &str = "with a resource policy that exempts it from a deny through NotPrincipal";
 
 /// Compares two versions of a policy of type `kind`, next to any other policies. `sets` are the
 /// results of [`super::isolate_policy`]. Stops as [`super::compare_while`] does.
@@ -138,6 +140,31 @@ impl Effort<'_> {
             total.merge_overlapping(found.assuming(RESOURCE_ALLOW));
         }
         total
+    }
+
+    /// Compares a member's policies next to a `Deny` whose `NotPrincipal` lists the member. Having
+    /// a boundary cancels that exemption, whatever the boundary allows.
+    pub(super) fn compare_with_exemption(
+        self,
+        sets: [&PolicySet; 2],
+        member: &Member,
+    ) -> Comparison {
+        let session = member.is_any_session().then(|| member.with_session_name("exempt"));
+        let member = session.as_ref().unwrap_or(member);
+        let principal = &member.principal;
+        let account = principal.account.as_ref().map(AccountId::as_str);
+        let names = json!({"AWS": [account, &*principal.entity_arn, &*principal.arn]});
+        let actions = json!(["iam:*", "sts:*", "tidegate:*"]);
+        let policy = resource_policy(&json!([
+            {"Effect": "Allow", "Principal": "*", "NotAction": actions, "Resource": "*"},
+            {"Effect": "Deny", "NotPrincipal": names, "NotAction": actions, "Resource": "*"},
+        ]));
+        if policy.is_none() {
+            return Comparison::unknown(super::SearchLimit::Callers);
+        }
+        let scope = CompareScope::for_member(member);
+        self.compare_edited(sets, &scope, |set| set.resource.clone_from(&policy))
+            .assuming(EXEMPTION)
     }
 }
 
