@@ -401,12 +401,10 @@ impl AccessEvaluator<'_> {
         );
         let verdict = evaluation.verdict();
         let mut grants = if verdict == Verdict::Never { Vec::new() } else { evaluation.grants };
-        if requires_caller_account_allow {
+        if requires_caller_account_allow || caller.principal.account.is_none() {
             // The assumed allow does not come from a real policy.
             grants.retain(|part| part.policy_type != PolicyType::Identity);
         }
-        // Neither does a session policy, which is only assumed for callers in other accounts.
-        grants.retain(|part| part.policy_type != PolicyType::Session);
         let outcome = if verdict == Verdict::Never { Outcome::Proved } else { Outcome::Unknown };
         PrincipalAccess {
             caller,
