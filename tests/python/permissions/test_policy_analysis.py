@@ -195,6 +195,7 @@ def test_directory_does_not_determine_ids_or_tags(run, tmp_path, key):
         ("sqs:SendMessage", f"arn:aws:sqs:eu-west-1:{OTHER}:q", {f"{IAM}:root", ADA, OTHER}),
         ("sts:AssumeRole", f"{IAM}:role/unlisted", {ADA, ADMIN, "*"}),
         ("kms:Decrypt", KEY, {f"{IAM}:root", ADA, ADMIN, "*"}),
+        ("kms:Decrypt", "*", {f"{IAM}:root", ADA, ADMIN, "*"}),
     ],
 )
 def test_missing_resource_policy_is_unknown(run, action, resource, listed):

@@ -62,6 +62,13 @@ pub(crate) fn policy_must_allow(resource: &str) -> bool {
     resource.starts_with("arn:") && resource.contains(":kms:") && resource.contains(":key/")
 }
 
+/// Returns `true` if `action` applies only to KMS keys, so that even `*` names nothing else.
+fn is_key_action(action: &str) -> bool {
+    Catalog::built_in().action(action).is_some_and(|action| {
+        action.service == "kms" && matches!(&*action.resource_types, [only] if only.name == "key")
+    })
+}
+
 /// Runs the analysis. Exits with 2 if it is proved that no principal has access, and with 1 if that
 /// is unknown.
 pub(super) async fn run(
@@ -84,7 +91,7 @@ pub(super) async fn run(
     let target = Target {
         policy: resource_policy.as_ref(),
         owner: args.resource_account,
-        policy_must_allow: policy_must_allow(&args.resource),
+        policy_must_allow: policy_must_allow(&args.resource) || is_key_action(&args.action),
         is_policy_unknown: resource_policy.is_none(),
         ..Target::new(&args.action, &args.resource)
     };

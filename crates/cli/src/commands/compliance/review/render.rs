@@ -65,7 +65,8 @@ fn date(time: Option<Timestamp>) -> String {
 
 fn progress(counts: pb::ReviewCounts) -> String {
     let pb::ReviewCounts { total, pending, keep, revoke, changed } = counts;
-    format!("{total} items: {pending} pending, {keep} keep, {revoke} revoke; {changed} changed")
+    let noun = if total == 1 { "item" } else { "items" };
+    format!("{total} {noun}: {pending} pending, {keep} keep, {revoke} revoke; {changed} changed")
 }
 
 fn last_used(usage: &pb::ReviewUsage) -> String {

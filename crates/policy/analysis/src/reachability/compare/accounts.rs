@@ -216,12 +216,15 @@ impl<'a> Versions<'a> {
             .collect()
     }
 
-    /// Returns `true` if one of the member's policies or a trust policy, in either version, refers
-    /// to one of `resource_keys` or to a tag or an ID of the member that changed. A comparison
-    /// evaluates both versions with the same attributes, so it cannot see such a change.
+    /// Returns `true` if the member's tags changed, or if one of its policies or a trust policy, in
+    /// either version, refers to one of `resource_keys` or to an ID of the member that changed. A
+    /// comparison evaluates both versions with the same attributes, so it cannot see such a change.
     fn depends_on_changed_attributes(&self, resource_keys: &[String]) -> bool {
-        let mut keys = self.changed_tags("aws:PrincipalTag");
-        keys.extend_from_slice(resource_keys);
+        // A bucket or key policy can test any tag, and the account does not include those policies.
+        if !self.changed_tags("aws:PrincipalTag").is_empty() {
+            return true;
+        }
+        let mut keys = resource_keys.to_vec();
         if let [Some(old), Some(new)] = &self.members {
             let (old, new) = (&old.principal, &new.principal);
             if old.entity_id != new.entity_id {

@@ -82,7 +82,7 @@ pub enum SearchLimit {
     Budget,
     /// A proof could not rule out a request, and none was found.
     Unconfirmed,
-    /// A principal's tags or ID changed, and a policy depends on them.
+    /// A principal's tags or ID changed, and a policy may depend on them.
     Attributes,
     /// The result depends on an ID, but only the principal's ARN was given.
     UniqueId,
@@ -101,7 +101,7 @@ impl SearchLimit {
             Self::Callers => "only representative callers were checked",
             Self::Budget => "the policies are too complex for the analysis budget",
             Self::Unconfirmed => "a request could be neither ruled out nor constructed",
-            Self::Attributes => "a principal's tags or ID changed, and a policy refers to them",
+            Self::Attributes => "a principal's tags or ID changed, and a policy may refer to them",
             Self::UniqueId => "a policy names an ID, which the principal's ARN does not determine",
         }
     }

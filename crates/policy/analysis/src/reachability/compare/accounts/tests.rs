@@ -90,7 +90,7 @@ fn widened(old: &Account, new: &Account, only: Option<&str>) -> Outcome {
 }
 
 #[test]
-fn changed_tag_is_unknown_if_any_policy_tests_it() {
+fn changed_tag_is_unknown_if_any_policy_can_test_it() {
     let if_red = |statement: &Value, key: &str| {
         let mut statement = statement.clone();
         statement["Condition"] = json!({"StringEquals": {format!("aws:{key}/team"): "red"}});
@@ -103,7 +103,8 @@ fn changed_tag_is_unknown_if_any_policy_tests_it() {
         (&by_caller, &all, &trust, ["red", "blue"], Outcome::Unknown),
         (&all, &all, &trusts_red, ["red", "blue"], Outcome::Unknown),
         (&by_resource, &by_resource, &trust, ["blue", "red"], Outcome::Unknown),
-        (&all, &all, &trust, ["red", "red"], Outcome::Proved),
+        (&all, &all, &trust, ["red", "blue"], Outcome::Unknown),
+        (&all, &all, &trust, ["blue", "red"], Outcome::Proved),
     ] {
         let (old, new) =
             (tagged_account(old, trust, ["blue"; 2]), tagged_account(new, trust, tags));
