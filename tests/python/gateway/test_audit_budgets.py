@@ -230,8 +230,12 @@ def test_selected_request_fails_if_it_cannot_be_recorded(gateway):
     users = [busy.user({"Action": "iam:*"}) for _ in range(2)]
     fill_share(*(gateway.cluster.client("iam", keys=user.keys) for user in users))
 
-    response = gateway.request(busy.root, "GET", f"/{own}/card")
-    assert response.status == 503 and b"share of the audit log" in response.body, response
+    # A share's limit varies with the size of the log. Allowed reads use up any room that it gains.
+    def is_read_rejected() -> bool:
+        response = gateway.request(busy.root, "GET", f"/{own}/card")
+        return response.status == 503 and b"share of the audit log" in response.body
+
+    wait_until(is_read_rejected, "the share has no room for a read")
     assert gateway.request(busy.root, "GET", f"/{other}/card").status == 403
     assert gateway.request(busy.root, "GET", f"/{unselected}").status == 200
     check_recorded(gateway, owner, owner.root, other)
@@ -240,8 +244,12 @@ def test_selected_request_fails_if_it_cannot_be_recorded(gateway):
     profile.touch(0o600)
     text = gateway.profile.read_text().replace(gateway.user.key_id, busy.root.key_id)
     profile.write_text(text.replace(gateway.user.secret, busy.root.secret))
-    result = gateway.cluster.tidegate("--profile", profile, *args, code=None)
-    assert result.returncode and "share of the audit log" in result.stdout + result.stderr
+
+    def is_decision_rejected() -> bool:
+        result = gateway.cluster.tidegate("--profile", profile, *args, code=None)
+        return result.returncode and "share of the audit log" in result.stdout + result.stderr
+
+    wait_until(is_decision_rejected, "the share has no room for a decision")
 
 
 def test_alarm_mode_serves_the_request_and_reports_the_loss(tidegate, stores):

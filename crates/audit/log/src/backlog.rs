@@ -233,6 +233,8 @@ pub(crate) struct Backlog {
     pub(crate) is_disk_low: bool,
     /// Events dropped since the last alarm, by account.
     pub(crate) dropped: BTreeMap<u64, u64>,
+    /// The accounts whose alarm about dropped events is queued, but not written yet.
+    pub(crate) reporting: Vec<u64>,
     /// Events dropped since the last block. They leave a gap in the sequence numbers.
     gap: u64,
 }
@@ -245,6 +247,7 @@ impl Backlog {
             bytes: 0,
             is_disk_low: false,
             dropped: BTreeMap::new(),
+            reporting: Vec::new(),
             throttled: BTreeMap::new(),
             gap: 0,
             accepted: SharedBudget::new(daily_bytes_max),
@@ -469,6 +472,7 @@ impl Backlog {
     /// are reported once a minute, and only while there is room for the alarms.
     pub(crate) fn has_unreported_loss(&self, account: u64) -> bool {
         self.dropped.contains_key(&account)
+            || self.reporting.contains(&account)
             || self.shares.room(Pool::Reports, account) == Room::Exhausted
     }
 

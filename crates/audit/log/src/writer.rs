@@ -75,7 +75,9 @@ impl State {
         if bytes > 0 {
             log.measure()?;
         }
-        log.backlog.lock().shares.clear_pending();
+        let mut backlog = log.backlog.lock();
+        backlog.shares.clear_pending();
+        backlog.reporting.clear();
         Ok(())
     }
 
@@ -90,6 +92,8 @@ impl State {
         let (dropped, throttled, is_disk_low) = {
             let mut backlog = log.backlog.lock();
             backlog.sweep(log.now());
+            let accounts: Vec<u64> = backlog.dropped.keys().copied().collect();
+            backlog.reporting.extend(accounts);
             (
                 core::mem::take(&mut backlog.dropped),
                 core::mem::take(&mut backlog.throttled),

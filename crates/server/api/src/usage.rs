@@ -6,7 +6,7 @@ mod accesses;
 mod followers;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tidegate_authn::Session;
@@ -77,6 +77,8 @@ impl Buffer {
 #[derive(Debug, Default)]
 pub struct Usage {
     buffer: Mutex<Buffer>,
+    /// The uses of the last flush, which a reader's view may not have yet.
+    flushed: Mutex<Arc<BTreeMap<u64, ById<CredentialUse>>>>,
     /// The reports that have not been written yet, by account and follower.
     followers: Mutex<BTreeMap<(u64, String), FollowerReport>>,
     /// Held while uses that were taken from the buffer are being written.
@@ -136,9 +138,23 @@ impl Usage {
         }
     }
 
-    /// Returns the time of a use that has not been written yet.
+    /// Empties the buffer. Its uses stay visible to [`Self::buffered`] until the next call.
+    fn take(&self) -> Arc<BTreeMap<u64, ById<CredentialUse>>> {
+        let mut buffer = self.buffer.lock();
+        let taken = Arc::new(core::mem::take(&mut *buffer).uses);
+        let previous = core::mem::replace(&mut *self.flushed.lock(), Arc::clone(&taken));
+        // Decisions wait for the buffer, so the previous uses are freed without it.
+        drop(buffer);
+        drop(previous);
+        taken
+    }
+
+    /// Returns the time of a use that may not have been written yet.
     pub(crate) fn buffered(&self, account: u64, id: &str) -> Option<u64> {
-        Some(self.buffer.lock().uses.get(&account)?.get(id)?.minute.saturating_mul(60_000))
+        let find =
+            |uses: &BTreeMap<u64, ById<CredentialUse>>| Some(uses.get(&account)?.get(id)?.minute);
+        let buffered = find(&self.buffer.lock().uses);
+        Some(buffered.max(find(&self.flushed.lock()))?.saturating_mul(60_000))
     }
 
     /// Records that the user or role behind a bearer token is active.
@@ -199,6 +215,15 @@ fn set_region(stored: &mut Option<String>, region: Option<&str>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_use_stays_visible_while_it_is_written() {
+        let usage = Usage::default();
+        usage.buffer.lock().record(1, "AROA1", 5, "iam", None);
+        assert_eq!(usage.take().len(), 1);
+        assert_eq!(usage.buffered(1, "AROA1"), Some(300_000));
+        assert!(usage.take().is_empty());
+    }
 
     #[test]
     fn a_full_buffer_records_the_account() {

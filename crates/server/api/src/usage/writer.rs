@@ -207,7 +207,7 @@ impl Writer {
     async fn flush(&self, now: u64, is_confirmed: bool) -> bool {
         // A report covers the uses that were buffered before it, so it is read first.
         let reports = self.usage.followers.lock().clone();
-        let taken = core::mem::take(&mut *self.usage.buffer.lock()).uses;
+        let taken = self.usage.take();
         let mut uses: Vec<_> = taken
             .iter()
             .flat_map(|(account, uses)| uses.iter().map(|(id, used)| (*account, id, used)))

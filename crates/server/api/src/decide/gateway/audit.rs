@@ -13,7 +13,7 @@ use tidegate_policy::{
 };
 use tidegate_service::{Caller, GatewayDecision, PermissionCheck, ServiceError};
 
-use super::{ClientRequest, Permission};
+use super::{ClientRequest, Permission, changes::changes_only_registry};
 use crate::{audit::facts, consistency::ConsistencyMetadata, decide::record, state::Api};
 
 /// The most decisions in one event.
@@ -52,11 +52,15 @@ impl Recorder<'_> {
             record::is_selected(&self.api.cluster, &outcome.decision, &permission.request.resource)
         };
         let changed = permissions.first().map(|first| &first.request.resource);
+        // The registry records such a change in a later call, when the key is no longer dormant.
+        let is_dormant = |signer| facts::unused_days(&self.api.cluster, signer).is_some();
+        let is_dormant_change =
+            self.signer.is_some_and(is_dormant) && changes_only_registry(self.origin);
         let is_recorded = |decided: &Decided<'_>| {
             if is_change {
                 is_selected(decided) && changed != Some(&decided.0.request.resource)
             } else {
-                is_selected(decided) || !decided.1.decision.is_allowed()
+                is_dormant_change || is_selected(decided) || !decided.1.decision.is_allowed()
             }
         };
         let mut by_owner: BTreeMap<Option<AccountId>, Vec<Decided<'_>>> = BTreeMap::new();

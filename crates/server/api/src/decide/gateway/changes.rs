@@ -20,7 +20,7 @@ use crate::context::ClusterContext;
 type Results = [Result<GatewayDecision, ServiceError>];
 
 /// Returns true if the request's only effect is a write to the registry, which is then its record.
-fn changes_only_registry(origin: &ClientRequest) -> bool {
+pub(super) fn changes_only_registry(origin: &ClientRequest) -> bool {
     let is_named = |operation: &Operation| operation.name() == origin.operation;
     Operation::ALL.iter().any(|found| found.changes_only_registry() && is_named(found))
 }
