@@ -185,7 +185,14 @@ def test_a_stream_outlasts_a_migration_but_not_its_account(cluster):
         wait_until(lambda: root.call("iam CreateUser", {"UserName": "after"}).ok, "writes resume")
         follower.wait_for(root.call("iam DeleteUser", {"UserName": "before"}).token)
         assert (follower.snapshots, follower.names(USER)) == (2, {"after"})
-        env.root.call_ok("AccountService/DeleteAccount", account_id=account)
+
+        # Writes resume before the source group has released the account.
+        def is_deleted() -> bool:
+            response = env.root.call("AccountService/DeleteAccount", {"account_id": account})
+            assert response.ok or "migration has finished" in str(response), response
+            return response.ok
+
+        wait_until(is_deleted, "the migration has finished")
         with pytest.raises(grpc.RpcError):
             while True:
                 follower.update()
