@@ -8,7 +8,8 @@ from support.wait import wait_until
 def test_last_used_data_and_attempts_during_a_quarantine(gateway, tenant):
     statement, region = {"Action": "sqs:ListQueues"}, "ap-south-1"
     user, quarantined, role = tenant.user(statement), tenant.user(statement), tenant.role(statement)
-    for caller in (user, tenant.assume(role)):
+    session = tenant.assume(role)
+    for caller in (user, session):
         gateway.client("sqs", caller, region).list_queues()
     gateway.cluster.tidegate("quarantine", "add", quarantined.arn, "--reason", "test")
     assert gateway.request(quarantined, "GET", f"/{unique('bucket')}").status == 403
@@ -30,9 +31,16 @@ def test_last_used_data_and_attempts_during_a_quarantine(gateway, tenant):
     [service] = wait_until(last_accessed, "the role's last access", timeout=150)
     assert (service["ServiceNamespace"], service["LastAuthenticatedRegion"]) == ("sqs", region)
     assert service["TrackedActionsLastAccessed"][0]["ActionName"] == "ListQueues"
-    used = tenant.iam.get_role(RoleName=role.rpartition("/")[2])["Role"]["RoleLastUsed"]
-    # The region can be that of `AssumeRole`, which was in the same minute.
-    assert used["LastUsedDate"]
+
+    # Uses are recorded by the minute, and `AssumeRole` is one. Only a later use replaces it.
+    sqs = gateway.client("sqs", session, region)
+
+    def has_the_gateways_region() -> bool:
+        sqs.list_queues()
+        used = tenant.iam.get_role(RoleName=role.rpartition("/")[2])["Role"]["RoleLastUsed"]
+        return used["Region"] == region
+
+    wait_until(has_the_gateways_region, "the role's last use", timeout=150)
 
     def attempts():
         args = ["audit", "search", "--account", tenant.id, "--key", quarantined.key_id]
