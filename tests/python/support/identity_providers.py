@@ -6,6 +6,7 @@ import http.server
 import json
 import threading
 import time
+import typing
 
 import jwt
 from cryptography import x509
@@ -17,7 +18,13 @@ from signxml import SignatureConstructionMethod, XMLSigner
 
 
 class OidcIssuer:
-    """An OpenID Connect issuer with replaceable keys. `requests` lists the paths it served."""
+    """An OpenID Connect issuer with replaceable keys. `requests` lists the paths it served.
+
+    Each has a URL that no earlier one had. The kernel reuses ports, and a shared cluster may still
+    have a provider for an earlier issuer, or its keys in a cache.
+    """
+
+    used_ports: typing.ClassVar[set[int]] = set()
 
     def __init__(self):
         outer, self.keys, self.requests = self, {}, []
@@ -35,7 +42,12 @@ class OidcIssuer:
             def log_message(self, *_):
                 pass
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        while True:
+            self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+            if self.server.server_port not in self.used_ports:
+                break
+            self.server.server_close()
+        self.used_ports.add(self.server.server_port)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
         self.name = self.url.removeprefix("http://")
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
