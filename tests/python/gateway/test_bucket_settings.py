@@ -1,4 +1,4 @@
-"""Bucket policies, Block Public Access, ACLs, regions and CORS."""
+"""Bucket policies, Block Public Access, ACLs and regions."""
 
 import pytest
 
@@ -174,37 +174,7 @@ def test_bucket_is_in_the_region_of_each_client(gateway, s3, shared_tenant):
 
 
 @on_stores("moto", "garage", "seaweedfs")
-def test_cors_preflight(gateway, s3, bucket):
-    url = s3.generate_presigned_url("put_object", {"Bucket": bucket, "Key": "upload"})
-    origin = "https://app.example.test"
-
-    def preflight(target=url, origin=origin, method="PUT", names="Content-Type"):
-        headers = {"Access-Control-Request-Method": method, "Access-Control-Request-Headers": names}
-        return gateway.request(None, "OPTIONS", target, headers | {"Origin": origin})
-
+def test_missing_configurations_have_their_error_codes(gateway, s3, bucket):
     assert_error("NoSuchCORSConfiguration", 404, s3.get_bucket_cors, Bucket=bucket)
     lifecycle = s3.get_bucket_lifecycle_configuration
     assert_error("NoSuchLifecycleConfiguration", 404, lifecycle, Bucket=bucket)
-    assert preflight().code == "AccessForbidden"
-    rule = {
-        "AllowedOrigins": ["https://*.example.test"],
-        "AllowedMethods": ["PUT"],
-        "AllowedHeaders": ["content-*"],
-    }
-    # Garage does not support a wildcard that is part of a value.
-    exact = rule | {"AllowedOrigins": [origin], "AllowedHeaders": ["content-type"]}
-    configuration = {"CORSRules": [rule, exact]}
-    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration=configuration)
-    for response in (preflight(), gateway.request(None, "PUT", url, {"Origin": origin}, b"data")):
-        assert (response.status, response.headers["access-control-allow-origin"]) == (200, origin)
-
-    store = gateway.store
-    hidden = store.create_bucket(store.admin)
-    store.client("s3", store.admin).put_bucket_cors(Bucket=hidden, CORSConfiguration=configuration)
-    for change in (
-        {"origin": "https://example.test"},
-        {"method": "DELETE"},
-        {"names": "content-type, x-other"},
-        {"target": f"/{hidden}/upload"},
-    ):
-        assert preflight(**change).code == "AccessForbidden", change

@@ -340,11 +340,10 @@ def test_only_a_cors_rule_lets_another_origin_read(gateway, s3, bucket, shared_t
         return response.headers["access-control-allow-origin"]
 
     assert allowed("https://app.test") is None
-    if gateway.store.kind != "minio":
-        rule = {"AllowedOrigins": ["https://app.test"], "AllowedMethods": ["GET"]}
-        s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
-        assert allowed("https://app.test") == "https://app.test"
-        assert allowed("https://other.test") is None
+    rule = {"AllowedOrigins": ["https://app.test"], "AllowedMethods": ["GET"]}
+    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
+    assert allowed("https://app.test") == "https://app.test"
+    assert allowed("https://other.test") is None
 
 
 @on_stores("garage")

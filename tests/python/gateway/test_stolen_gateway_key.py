@@ -81,6 +81,7 @@ def test_the_key_alone_changes_nothing(gateway, thief, tenant, other_tenant):
         ("PutResourcePolicy", {"policy": grant(bucket, other_tenant.id)}),
         ("DeleteResourcePolicy", {}),
         ("PutPublicAccessBlock", {}),
+        ("PutCorsConfiguration", {}),
         ("ConfirmResourceClaim", {"renew": True}),
         ("ReleaseResource", {"keep_reserved": True}),
         ("ReleaseResource", {}),
@@ -211,6 +212,13 @@ def test_the_settings_are_those_that_were_signed(gateway, thief, tenant, other_t
     block += "</PublicAccessBlockConfiguration>"
     signed = thief.capture(tenant.root, "PUT", f"/{bucket}?publicAccessBlock", block)
     assert thief.write("PutPublicAccessBlock", arn(bucket), signed) == "ACCESS_DENIED"
+
+    cors = "<CORSConfiguration><CORSRule><AllowedOrigin>a</AllowedOrigin>"
+    cors += "<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>"
+    signed = thief.capture(tenant.root, "PUT", f"/{bucket}?cors", cors)
+    for forged in ("", cors.replace(">a<", ">*<")):
+        code = thief.write("PutCorsConfiguration", arn(bucket), signed, cors_configuration=forged)
+        assert code == "ACCESS_DENIED"
 
     # A policy can rule out requests whose body is not signed, whatever the gateway reports.
     hashed = {"StringNotLike": {"s3:x-amz-content-sha256": "*UNSIGNED*"}}

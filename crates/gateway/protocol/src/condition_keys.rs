@@ -49,8 +49,17 @@ const ALWAYS_KNOWN: [&str; 21] = [
 const OBJECT_KMS_KEY: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
 
 /// The keys of `CreateMultipartUpload` that also apply to the rest of the upload.
-const UPLOAD_KEYS: [&str; 4] =
-    ["s3:x-amz-acl", "s3:x-amz-server-side-encryption", OBJECT_KMS_KEY, "s3:x-amz-storage-class"];
+const UPLOAD_KEYS: [&str; 9] = [
+    "s3:x-amz-acl",
+    "s3:x-amz-grant-full-control",
+    "s3:x-amz-grant-read",
+    "s3:x-amz-grant-read-acp",
+    "s3:x-amz-grant-write",
+    "s3:x-amz-grant-write-acp",
+    "s3:x-amz-server-side-encryption",
+    OBJECT_KMS_KEY,
+    "s3:x-amz-storage-class",
+];
 
 /// The KMS actions whose encryption algorithm defaults to `SYMMETRIC_DEFAULT`.
 const SYMMETRIC_ACTIONS: [&str; 4] =

@@ -40,6 +40,8 @@ pub enum Change<'a> {
     Policy(Option<&'a str>),
     /// Replaces or removes the Block Public Access settings.
     PublicAccessBlock(Option<PublicAccessBlock>),
+    /// Replaces or removes the CORS configuration.
+    Cors(Option<&'a str>),
 }
 
 /// A write to the registry, with the current state of its resource.
@@ -220,10 +222,12 @@ fn justify_for_bucket(
                 policy: None,
                 is_public: false,
                 public_access_block: None,
+                cors: None,
             };
             match local::execute(&head, &body, &bucket, Some(account)) {
                 Ok(Action::SetPolicy(policy)) => change == Change::Policy(policy.as_deref()),
                 Ok(Action::SetPublicAccessBlock(new)) => change == Change::PublicAccessBlock(new),
+                Ok(Action::SetCors(new)) => change == Change::Cors(new.as_deref()),
                 _ => false,
             }
         }

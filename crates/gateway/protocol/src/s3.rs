@@ -12,6 +12,7 @@
 //! # Responsibilities of the caller
 //!
 //! - Follow the [order of calls](crate#order-of-calls).
+//! - Unless ACLs are ignored, call [`acl::check_headers`] and [`acl::check_body`].
 //! - Decide each permission with the owner and policy of the bucket in its ARN. A copy involves two
 //!   buckets; see [`Head::buckets`].
 //! - If [`Forward::copies_tags`], look up the source's tags and call [`Forward::pin_tags`].
@@ -29,9 +30,10 @@
 //! - Browser uploads and operations that [`Operation`] does not list are rejected with
 //!   `NotImplemented`.
 
+pub mod acl;
 pub mod bucket;
 mod copy;
-mod cors;
+pub mod cors;
 mod document;
 mod encryption;
 mod error;
@@ -39,6 +41,7 @@ mod fields;
 mod forward;
 mod garage;
 mod head;
+mod ignored;
 pub mod local;
 mod minio;
 pub mod notifications;
@@ -56,7 +59,6 @@ pub mod versions;
 mod xml;
 
 pub use copy::StreamedCopy;
-pub use cors::Preflight;
 pub use error::{ErrorResponse, encode_error};
 pub use forward::{Forward, UploadCheck};
 pub use head::{BucketRef, Head};

@@ -26,9 +26,10 @@ use crate::{
 
 /// The actions that give lasting access to a bucket or topic. Audit-only mode does not grant them
 /// on another account's resource, because their effect would outlast the mode.
-const OWNER_ACTIONS: [&str; 7] = [
+const OWNER_ACTIONS: [&str; 8] = [
     "s3:DeleteBucket",
     "s3:DeleteBucketPolicy",
+    "s3:PutBucketCORS",
     "s3:PutBucketNotification",
     "s3:PutBucketOwnershipControls",
     "s3:PutBucketPolicy",

@@ -12,7 +12,7 @@ use http::{StatusCode, request::Parts};
 use tidegate_gateway_protocol::{
     Error, Permission,
     access_log::Outcome,
-    s3::{Forward, Head, Operation, Preflight, Request, bucket},
+    s3::{Forward, Head, Operation, Request, bucket},
     signature::Signature,
 };
 use tidegate_proto::resource::v1::Resource;
@@ -64,11 +64,11 @@ pub(crate) async fn local(
     signature: Option<&Signature>,
     decisions: &Decisions,
 ) -> Result<Response, Error> {
-    let resource = if head.operation().is_read() {
+    let resource = if head.operation().changes_registry() {
+        resource_to_change(cx, &head, signature, decisions).await?
+    } else {
         let resource = cx.gateway.nodes.resource(&bucket_arn(&head), false).await?;
         resource.filter(is_active).ok_or_else(no_such_bucket)?
-    } else {
-        resource_to_change(cx, &head, signature, decisions).await?
     };
     let claim = Claim::new(cx, &resource, decisions.signer.as_ref());
     let region = region(&cx.gateway, signature);
@@ -125,19 +125,6 @@ pub(crate) fn control(cx: &mut RequestContext) -> Response {
     cx.record.error = Some("S3 Control is not supported".into());
     cx.record.outcome = Outcome::Rejected;
     body::buffered(bucket::control_unsupported(&cx.record.request_id))
-}
-
-/// Answers a CORS preflight request, which is never authenticated.
-pub(crate) async fn preflight(cx: &mut RequestContext, head: &Parts) -> Result<Response, Error> {
-    "PreflightRequest".clone_into(&mut cx.record.operation);
-    let Gateway { config, nodes, upstream, .. } = &*cx.gateway;
-    let preflight = Preflight::parse(head, &config.domains, upstream.profile)?;
-    let resource = nodes.resource(&s3_arn(preflight.bucket()), false).await?;
-    resource.filter(is_active).ok_or_else(Preflight::forbidden)?;
-    let configuration = upstream.fetch(preflight.upstream_request()?, upstream.s3()).await?;
-    let response = preflight.respond(&configuration)?;
-    cx.record.outcome = Outcome::Forwarded;
-    Ok(body::buffered(response))
 }
 
 /// Returns the bucket's owner if the response to this request names one, or else an empty string.

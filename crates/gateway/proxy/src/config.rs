@@ -20,7 +20,7 @@ use tidegate_net::proxy_protocol::TrustedProxies;
 
 /// The actions that every gateway's own user needs. `tidegate:AdoptResource` and
 /// `tidegate:BypassClientSignature` must not be among them.
-const REQUIRED_ACTIONS: [&str; 13] = [
+const REQUIRED_ACTIONS: [&str; 14] = [
     "tidegate:ActivateResource",
     "tidegate:AuthorizeSignedRequest",
     "tidegate:ClaimResource",
@@ -28,6 +28,7 @@ const REQUIRED_ACTIONS: [&str; 13] = [
     "tidegate:DeleteResourcePolicy",
     "tidegate:GetResource",
     "tidegate:ListResources",
+    "tidegate:PutCorsConfiguration",
     "tidegate:PutPublicAccessBlock",
     "tidegate:PutResourcePolicy",
     "tidegate:RelayRequest",
@@ -79,6 +80,8 @@ pub struct Config {
     pub domains: Vec<String>,
     /// The only region that S3 requests may be signed for. Defaults to any region.
     pub s3_region: Option<String>,
+    /// Accept and ignore the S3 ACLs that would grant access, instead of rejecting them.
+    pub ignore_acls: bool,
     /// The services other than S3 that are forwarded.
     pub services: Services,
     /// Forward requests that only a policy denies.
@@ -108,6 +111,7 @@ impl Config {
             write_address: None,
             domains: Vec::new(),
             s3_region: None,
+            ignore_acls: false,
             services: Services::default(),
             audit_only: false,
             max_staleness: None,

@@ -24,6 +24,8 @@ mod body;
 mod buckets;
 mod clock;
 mod config;
+mod cors;
+mod cors_lookups;
 mod listener;
 mod locks;
 mod moto;

@@ -8,12 +8,13 @@ use std::{
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-/// Serializes this gateway's changes to each resource. There is at most one entry per request.
+/// Serializes this gateway's work on each resource. There is at most one entry per request. Its
+/// value is dropped when no request holds or waits for the lock.
 #[derive(Default)]
-pub(crate) struct Locks(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>);
+pub(crate) struct Locks<T = ()>(parking_lot::Mutex<BTreeMap<String, Weak<Mutex<T>>>>);
 
-impl Locks {
-    pub(crate) async fn lock(&self, arn: &str) -> OwnedMutexGuard<()> {
+impl<T: Default> Locks<T> {
+    pub(crate) async fn lock(&self, arn: &str) -> OwnedMutexGuard<T> {
         let lock = {
             let mut locks = self.0.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
@@ -42,7 +43,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_holds_only_its_own_lock() {
-        let locks = Locks::default();
+        let locks: Locks = Locks::default();
         let run = |name| locks.run(name, Duration::ZERO, async {});
         let nested = locks.run("a", Duration::ZERO, async { (run("a").await, run("b").await) });
         assert_eq!(nested.await, Some((None, Some(()))));

@@ -1,17 +1,17 @@
-//! The steps that all requests share: routing, error encoding, the request ID and the access log.
+//! The steps that all requests share: routing, errors, CORS, the request ID and the access log.
 
 use std::{sync::Arc, time::Instant};
 
 use http::{
     HeaderName, HeaderValue, Method, Request,
-    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, REFERER, USER_AGENT},
+    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, REFERER, USER_AGENT, VARY},
     request::Parts,
 };
 use hyper::body::Incoming;
 use tidegate_gateway_protocol::{
     Error, ErrorKind,
     access_log::{Outcome, Record},
-    s3::encode_error,
+    s3::{self as protocol, encode_error},
     services::ErrorFormat,
     signature::{self, Authentication, Parsed},
 };
@@ -20,7 +20,7 @@ use tracing::{Instrument, field::Empty};
 
 use crate::{
     body::{self, ClientBody, Response},
-    buckets, relay, s3, services,
+    cors, relay, s3, services,
     state::{Gateway, RequestContext, now},
 };
 
@@ -52,10 +52,15 @@ pub(crate) async fn handle(
         outcome = Empty,
         status = Empty,
     );
-    let result = match slot.grow_to(1) {
-        Ok(()) => route(&mut cx, &head, service, &mut body).instrument(span.clone()).await,
-        Err(error) => Err(error),
+    let mut cors_headers = None;
+    let serve = async {
+        slot.grow_to(1)?;
+        if cx.record.service == S3 && !relay::handles(&head, service) {
+            cors_headers = cors::response_headers(&cx.gateway, &head).await?;
+        }
+        route(&mut cx, &head, service, &mut body).await
     };
+    let result = serve.instrument(span.clone()).await;
     let RequestContext { gateway, peer, mut record, .. } = cx;
     let result = match result {
         Ok(response) if record.service == S3 => {
@@ -69,6 +74,10 @@ pub(crate) async fn handle(
     let headers = response.headers_mut();
     if let Ok(id) = HeaderValue::from_str(&record.request_id) {
         headers.entry(id_header).or_insert(id);
+    }
+    if record.service == S3 {
+        headers.extend(cors_headers.unwrap_or_default());
+        headers.insert(VARY, HeaderValue::from_static(protocol::cors::VARY));
     }
     headers.remove(CONNECTION);
     if !body.is_finished() {
@@ -129,7 +138,7 @@ async fn route(
         return Box::pin(relay::handle(cx, raw, body)).await;
     }
     if raw.method == Method::OPTIONS && service.is_none_or(|service| service == S3) {
-        return Box::pin(buckets::preflight(cx, raw)).await;
+        return Box::pin(cors::preflight(cx, raw)).await;
     }
     let Parsed { authentication, head } = signature::parse(raw, now())?;
     match authentication {

@@ -4,12 +4,12 @@ mod payload;
 mod versions;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, StatusCode, header::CONTENT_TYPE, request::Parts};
+use http::{HeaderValue, StatusCode, header::CONTENT_TYPE, request::Parts};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission,
     access_log::{Effect, Outcome as Logged},
     registry,
-    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Preflight, Request, StreamedCopy},
+    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Request, StreamedCopy, acl},
     signature::Signature,
 };
 use tidegate_net::connection::PeerIdentity;
@@ -98,11 +98,7 @@ pub(crate) async fn handle(
         execute(&gateway, &cx.peer, &forward, &decisions, payload, region(&gateway, signature))
             .await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
-    let mut result = filter(&gateway, &forward, response).await;
-    if let Ok(response) = &mut result {
-        let cors = cors_headers(&gateway.upstream, forward.head()).await;
-        response.headers_mut().extend(cors.unwrap_or_default());
-    }
+    let result = filter(&gateway, &forward, response).await;
     match existence {
         Some(permission) => report_missing_key(cx, &decisions, &permission, result),
         None => result,
@@ -116,6 +112,9 @@ async fn read_request(
     head: Head,
     payload: &mut Payload<'_>,
 ) -> Result<Request, Error> {
+    if !cx.gateway.config.ignore_acls {
+        acl::check_headers(&head)?;
+    }
     let (document, received) = match head.body_kind() {
         BodyKind::Stream => (Bytes::new(), Bytes::new()),
         BodyKind::Empty => payload.collect(0).await?,
@@ -134,13 +133,6 @@ fn expected_owners(head: &Head) -> Vec<(String, String)> {
     head.buckets()
         .filter_map(|bucket| Some((bucket.name.to_owned(), bucket.expected_owner?.to_owned())))
         .collect()
-}
-
-/// Returns the CORS headers for a request's origin, if the bucket's configuration allows it.
-async fn cors_headers(upstream: &Upstream, head: &Head) -> Option<HeaderMap> {
-    let preflight = Preflight::of_request(head)?;
-    let configuration = upstream.fetch(preflight.upstream_request().ok()?, upstream.s3()).await;
-    Some(preflight.respond(&configuration.ok()?).ok()?.into_parts().0.headers)
 }
 
 /// Authorizes the tags that a copy takes from its source, as AWS does. `permissions` are those of

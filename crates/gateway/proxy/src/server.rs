@@ -18,6 +18,7 @@ use tokio::{sync::watch, task::JoinSet};
 use crate::{
     Config, StartError,
     body::BUFFERED_BYTES_MAX,
+    cors_lookups::CorsLookups,
     listener::{self, CLIENT_CONNECTIONS_MAX, tls},
     locks::Locks,
     namespace::Namespace,
@@ -100,6 +101,7 @@ impl Server {
                 access_log: AccessLog::open(config.access_log.clone(), Arc::clone(&metrics))?,
                 namespace: Namespace::detect(&upstream, &config.upstream).await,
                 locks: Locks::default(),
+                cors: CorsLookups::default(),
                 condition_keys: ConditionKeys::new(&config.services, upstream.profile),
                 upstream,
                 metrics,

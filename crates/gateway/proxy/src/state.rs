@@ -14,6 +14,7 @@ use tidegate_proto::{
 pub(crate) use crate::clock::now;
 use crate::{
     Config,
+    cors_lookups::CorsLookups,
     locks::Locks,
     namespace::Namespace,
     nodes::Nodes,
@@ -36,6 +37,7 @@ pub(crate) struct Gateway {
     pub(crate) upstream: Upstream,
     pub(crate) namespace: Namespace,
     pub(crate) locks: Locks,
+    pub(crate) cors: CorsLookups,
     pub(crate) condition_keys: ConditionKeys,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access_log: AccessLog,

@@ -42,6 +42,7 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:ClaimResource","tidegate:ConfirmResourceClaim","tidegate:ActivateResource","#,
     r#""tidegate:ReleaseResource","tidegate:AdoptResource","tidegate:PutResourcePolicy","#,
     r#""tidegate:DeleteResourcePolicy","tidegate:PutPublicAccessBlock","#,
+    r#""tidegate:PutCorsConfiguration","#,
     r#""tidegate:TransferLeader","tidegate:RevokeSessionsBefore""#,
     r#"]},"#,
 );

@@ -250,6 +250,7 @@ operations! {
         change PutResourcePolicy PutResourcePolicyRequest PutResourcePolicyResponse;
         change DeleteResourcePolicy DeleteResourcePolicyRequest DeleteResourcePolicyResponse;
         change PutPublicAccessBlock PutPublicAccessBlockRequest PutPublicAccessBlockResponse;
+        change PutCorsConfiguration PutCorsConfigurationRequest PutCorsConfigurationResponse;
         read GetResource GetResourceRequest GetResourceResponse;
         read ListResources ListResourcesRequest ListResourcesResponse;
     }

@@ -74,6 +74,9 @@ pub(crate) struct GatewayArgs {
     /// The only region that S3 requests may be signed for [default: any]
     #[arg(long, value_name = "REGION", env = "TIDEGATE_GATEWAY_S3_REGION")]
     s3_region: Option<String>,
+    /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
+    #[arg(long, env = "TIDEGATE_GATEWAY_IGNORE_ACLS")]
+    ignore_acls: bool,
     /// Forward a service whose permissions have not been reviewed (repeatable)
     #[arg(
         long,
@@ -255,6 +258,7 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
         url: args.url.clone(),
         domains: args.domain.clone(),
         s3_region: args.s3_region.clone(),
+        ignore_acls: args.ignore_acls,
         audit_only: args.audit_only,
         max_staleness: args.max_staleness.map(Into::into),
         admin_listen: args.admin_listen,

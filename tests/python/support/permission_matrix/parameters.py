@@ -557,6 +557,7 @@ def only_grpc(e: Entities) -> dict:
         "ResourceService/ReleaseResource": e.claim,
         "ResourceService/PutResourcePolicy": e.bucket_policy,
         "ResourceService/DeleteResourcePolicy": e.claim,
+        "ResourceService/PutCorsConfiguration": e.claim,
         "ResourceService/PutPublicAccessBlock": lambda: (
             e.claim() | {"public_access_block": {"block_public_policy": True}}
         ),

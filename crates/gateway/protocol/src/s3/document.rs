@@ -5,7 +5,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use super::{
-    encryption,
+    acl, cors, encryption,
     error::{acls_disabled, bad_request, malformed_xml, not_implemented},
     fields::{check_tags, is_timestamp},
     head::Head,
@@ -47,6 +47,9 @@ impl Document {
         };
         if head.operation == Operation::CreateBucket && body.is_empty() {
             return Ok(Self::None);
+        }
+        if head.operation.sets_acl() && body.is_empty() {
+            return acl::require_header(head).map(|()| Self::None);
         }
         // Some SDKs name the root element after the shape in the service model.
         let alias = match head.operation {
@@ -95,6 +98,7 @@ fn require(is_valid: bool) -> Result<(), Error> {
 fn validate(head: &Head, root: &Element) -> Result<(), Error> {
     match head.operation {
         Operation::DeleteObjects => validate_delete(head, root),
+        Operation::PutBucketCors => cors::Rules::parse(&root.to_document()).map(drop),
         Operation::PutBucketEncryption => encryption::check_configuration(head.profile, root),
         Operation::PutBucketLifecycleConfiguration => require(has_valid_days(root)),
         Operation::PutObjectTagging | Operation::PutBucketTagging => tags(root).map(drop),

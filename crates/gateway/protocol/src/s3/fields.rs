@@ -13,6 +13,26 @@ use crate::Error;
 /// Maximum number of tags. This is the limit for buckets; the upstream enforces that for objects.
 const TAGS_MAX: usize = 50;
 
+/// The headers that specify an ACL. Each sets the condition key with its name.
+pub(super) const ACL_HEADERS: [&str; 6] = [
+    "x-amz-acl",
+    "x-amz-grant-full-control",
+    "x-amz-grant-read",
+    "x-amz-grant-read-acp",
+    "x-amz-grant-write",
+    "x-amz-grant-write-acp",
+];
+const CANNED_ACLS: [&str; 8] = [
+    "authenticated-read",
+    "aws-exec-read",
+    "bucket-owner-full-control",
+    "bucket-owner-read",
+    "log-delivery-write",
+    "private",
+    "public-read",
+    "public-read-write",
+];
+
 /// The treatment of a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Treatment {
@@ -47,6 +67,7 @@ pub(super) fn accepts_parameter(op: Operation, name: &str) -> bool {
                 | Op::HeadObject
                 | Op::DeleteObject
                 | Op::GetObjectAcl
+                | Op::PutObjectAcl
                 | Op::GetObjectAttributes
                 | Op::GetObjectTagging
                 | Op::PutObjectTagging
@@ -117,6 +138,9 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
     let creates = matches!(op, Op::PutObject | Op::CopyObject | Op::CreateMultipartUpload);
     let commits = matches!(op, Op::PutObject | Op::CopyObject | Op::CompleteMultipartUpload);
     let is_document = matches!(op.body_kind(), BodyKind::Document { .. });
+    if ACL_HEADERS.contains(&name) && (creates || op == Op::CreateBucket || op.sets_acl()) {
+        return Treatment::Retain;
+    }
     let Some(name) = name.strip_prefix("x-amz-") else {
         let is_forwarded = match name {
             "content-md5" if is_document => return Treatment::Retain,
@@ -130,7 +154,6 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
             "if-match" => reads || commits || op == Op::DeleteObject,
             "if-none-match" => reads || commits,
             "if-modified-since" | "if-unmodified-since" | "if-range" | "range" => reads,
-            "origin" => return Treatment::Retain,
             _ => false,
         };
         return if is_forwarded { Treatment::Forward } else { Treatment::Ignore };
@@ -144,7 +167,6 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
         _ if is_checksum && uploads => Treatment::Forward,
         // The checksum does not apply to the rebuilt document.
         _ if is_checksum && is_document => Treatment::Ignore,
-        "acl" if creates || op == Op::CreateBucket => Treatment::Retain,
         "object-ownership" if op == Op::CreateBucket => Treatment::Retain,
         "expected-bucket-owner" | "source-expected-bucket-owner" => Treatment::Retain,
         "request-payer" | "confirm-remove-self-bucket-access" => Treatment::Ignore,
@@ -232,13 +254,7 @@ pub(super) fn header_value(
         return Ok(None);
     }
     match short_name {
-        "acl" if matches!(value, "private" | "bucket-owner-full-control") => {}
-        "acl" if op == Op::CreateBucket => {
-            let message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced \
-                setting";
-            return Err(bad_request("InvalidBucketAclWithObjectOwnership", message));
-        }
-        "acl" => return Err(acls_disabled()),
+        "acl" if !value.is_empty() => one_of(name, value, &CANNED_ACLS)?,
         "object-ownership" if value != "BucketOwnerEnforced" => return Err(acls_disabled()),
         "bucket-object-lock-enabled" | "bypass-governance-retention" => {
             let value = Some(boolean(name, value)?).filter(|value| value == "true");

@@ -184,7 +184,6 @@ impl Forward {
     /// Returns the error code for a missing configuration, which Garage omits and Terraform needs.
     fn missing_configuration(&self) -> Option<&'static str> {
         match self.head.operation {
-            Operation::GetBucketCors => Some("NoSuchCORSConfiguration"),
             Operation::GetBucketLifecycleConfiguration => Some("NoSuchLifecycleConfiguration"),
             _ => None,
         }

@@ -6,6 +6,7 @@ use super::{
     encryption,
     error::{bad_request, invalid_argument, not_implemented},
     fields::{self, Treatment},
+    ignored,
     operation::{BodyKind, Operation, Target, browser_upload},
     profile::Profile,
     uri::{self, CopySource, Fields},
@@ -194,6 +195,9 @@ impl Head {
         let (operation, selector) = (self.operation, self.operation.definition().selector);
         for (name, value) in query {
             if !fields::accepts_parameter(operation, &name) {
+                if ignored::is_ignored(operation, &name) {
+                    continue;
+                }
                 let is_known = Operation::ALL.iter().any(|o| fields::accepts_parameter(*o, &name));
                 return Err(if is_known {
                     invalid_argument(format!("{} has no parameter {name:?}", operation.name()))
@@ -310,7 +314,8 @@ fn read_fields(parts: &Parts) -> Result<(Fields, Vec<(String, String)>), Error> 
             headers.push((name.as_str().to_owned(), value.trim_ascii().to_owned()));
         }
     }
-    let mut parameters = uri::parse_query(query)?;
+    let known = parts.method.is_safe().then(|| ignored::remove_unknown(query));
+    let mut parameters = uri::parse_query(known.as_deref().unwrap_or(query))?;
     // Some SDKs add the operation's name.
     parameters.remove("x-id");
     Ok((parameters, headers))

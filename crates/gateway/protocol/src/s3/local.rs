@@ -34,6 +34,8 @@ pub struct Bucket<'a> {
     pub is_public: bool,
     /// The Block Public Access settings.
     pub public_access_block: Option<PublicAccessBlock>,
+    /// The CORS configuration.
+    pub cors: Option<&'a str>,
 }
 
 /// The effect of an operation.
@@ -47,6 +49,8 @@ pub enum Action {
     SetPolicy(Option<String>),
     /// Replace or remove the Block Public Access settings.
     SetPublicAccessBlock(Option<PublicAccessBlock>),
+    /// Replace or remove the CORS configuration.
+    SetCors(Option<String>),
 }
 
 /// Returns the effect of an [authorized request](super::Outcome::Local). `account` is the caller's,
@@ -91,12 +95,20 @@ pub fn execute(
             Action::SetPublicAccessBlock(Some(parse_block(body).ok_or_else(malformed_xml)?))
         }
         Op::DeletePublicAccessBlock => Action::SetPublicAccessBlock(None),
+        Op::GetBucketCors => {
+            let missing =
+                || not_found("NoSuchCORSConfiguration", "The CORS configuration does not exist");
+            let document = bucket.cors.ok_or_else(missing)?;
+            Action::Respond(super::xml::response(document.to_owned().into()))
+        }
+        Op::PutBucketCors => Action::SetCors(Some(String::from_utf8_lossy(body).into_owned())),
+        Op::DeleteBucketCors => Action::SetCors(None),
         Op::GetBucketOwnershipControls => {
             let rule = Element::with_fields("Rule", [("ObjectOwnership", "BucketOwnerEnforced")]);
             xml(Element { children: vec![rule], ..Element::new("OwnershipControls", "") })
         }
-        // The parser accepts only the setting that every bucket has.
-        Op::PutBucketOwnershipControls => Action::Respond(Response::default()),
+        // Every bucket has the same ownership controls and ACL.
+        Op::PutBucketOwnershipControls | Op::PutBucketAcl => Action::Respond(Response::default()),
         // Success would mean that ACLs are now enabled, and Terraform would wait for that.
         Op::DeleteBucketOwnershipControls => {
             let message = "There are no ownership controls to delete: ACLs are always disabled";
@@ -107,7 +119,7 @@ pub fn execute(
             xml(Element::new("LocationConstraint", constraint))
         }
         Op::GetBucketAcl => Action::Respond(acl(bucket.owner)),
-        Op::GetObjectAcl => {
+        Op::GetObjectAcl | Op::PutObjectAcl => {
             let version = head.value("versionId").map(|version| ("versionId", version));
             let request =
                 bucket::request(Method::HEAD, head.bucket(), head.key(), version.as_slice());
@@ -117,11 +129,12 @@ pub fn execute(
     })
 }
 
-/// Returns the response to `GetObjectAcl`, given the status of the upstream's `HeadObject`.
-pub fn object_acl(status: StatusCode, owner: &str) -> Result<Response<Bytes>, Error> {
+/// Returns the response to `GetObjectAcl` or `PutObjectAcl`, given the status of the upstream's
+/// `HeadObject`.
+pub fn object_acl(head: &Head, status: StatusCode, owner: &str) -> Result<Response<Bytes>, Error> {
     match status.as_u16() {
         // An object with a customer-provided key cannot be read without that key.
-        200 | 400 => Ok(acl(owner)),
+        200 | 400 => Ok(if head.operation.is_read() { acl(owner) } else { Response::default() }),
         // A delete marker has status 405.
         404 | 405 => Err(not_found("NoSuchKey", "The specified key does not exist.")),
         _ => Err(unexpected_response()),

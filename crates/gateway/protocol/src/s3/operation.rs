@@ -2,10 +2,7 @@
 
 use http::Method;
 
-use super::{
-    error::{acls_disabled, not_implemented},
-    uri::Fields,
-};
+use super::{error::not_implemented, uri::Fields};
 use crate::Error;
 
 /// Maximum size of a list of 1,000 keys or 10,000 parts.
@@ -31,7 +28,6 @@ pub(super) enum Feature {
     /// Implemented by every upstream.
     Core,
     Attributes,
-    Cors,
     Encryption,
     /// Changing lifecycle rules.
     Expiry,
@@ -148,9 +144,9 @@ operations! {
     PutObjectLegalHold: PUT Object "legal-hold" => PutObjectLegalHold, Lock;
     GetObjectRetention: GET Object "retention" => GetObjectRetention, ReadRetention;
     PutObjectRetention: PUT Object "retention" => PutObjectRetention, Lock;
-    GetBucketCors: GET Bucket "cors" => GetBucketCORS, Cors;
-    PutBucketCors: PUT Bucket "cors" => PutBucketCORS, Cors;
-    DeleteBucketCors: DELETE Bucket "cors" => PutBucketCORS, Cors;
+    GetBucketCors: GET Bucket "cors" => GetBucketCORS, Local;
+    PutBucketCors: PUT Bucket "cors" => PutBucketCORS, Local;
+    DeleteBucketCors: DELETE Bucket "cors" => PutBucketCORS, Local;
     GetBucketLifecycleConfiguration: GET Bucket "lifecycle" => GetLifecycleConfiguration, Lifecycle;
     PutBucketLifecycleConfiguration: PUT Bucket "lifecycle" => PutLifecycleConfiguration, Expiry;
     DeleteBucketLifecycle: DELETE Bucket "lifecycle" => PutLifecycleConfiguration, Expiry;
@@ -174,6 +170,8 @@ operations! {
         => PutBucketOwnershipControls, Local;
     GetBucketAcl: GET Bucket "acl" => GetBucketAcl, Local;
     GetObjectAcl: GET Object "acl" => GetObjectAcl, Local;
+    PutBucketAcl: PUT Bucket "acl" => PutBucketAcl, Local;
+    PutObjectAcl: PUT Object "acl" => PutObjectAcl, Local;
 }
 
 impl Operation {
@@ -185,9 +183,6 @@ impl Operation {
                 known.target == target && known.method == method && has_selector(known.selector)
             })
         };
-        if method == Method::PUT && query.contains_key("acl") {
-            return Err(acls_disabled());
-        }
         if method == Method::POST && target == Target::Bucket && query.is_empty() {
             return Err(browser_upload());
         }
@@ -221,6 +216,8 @@ impl Operation {
                 | Self::DeleteBucketPolicy
                 | Self::PutPublicAccessBlock
                 | Self::DeletePublicAccessBlock
+                | Self::PutBucketCors
+                | Self::DeleteBucketCors
         )
     }
 
@@ -252,6 +249,7 @@ impl Operation {
             Self::CompleteMultipartUpload => "CompleteMultipartUpload",
             Self::CreateBucket => "CreateBucketConfiguration",
             Self::DeleteObjects => "Delete",
+            Self::PutBucketAcl | Self::PutObjectAcl => "AccessControlPolicy",
             Self::PutBucketCors => "CORSConfiguration",
             Self::PutBucketEncryption => "ServerSideEncryptionConfiguration",
             Self::PutBucketLifecycleConfiguration => "LifecycleConfiguration",
@@ -265,6 +263,11 @@ impl Operation {
             Self::PutPublicAccessBlock => "PublicAccessBlockConfiguration",
             _ => return None,
         })
+    }
+
+    /// Returns whether the operation's only purpose is to replace an ACL.
+    pub(super) fn sets_acl(self) -> bool {
+        matches!(self, Self::PutBucketAcl | Self::PutObjectAcl)
     }
 
     /// Returns whether the operation lists objects, with the `s3:prefix` condition key.

@@ -6,6 +6,7 @@ use tidegate_base::{UnixMillis, parse_date};
 
 use super::{
     document::{self, Document},
+    fields::ACL_HEADERS,
     head::Head,
     operation::Operation as Op,
     profile::Profile,
@@ -19,9 +20,8 @@ type Context = BTreeMap<String, Vec<String>>;
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
 const RETAIN_UNTIL: &str = "s3:object-lock-retain-until-date";
 
-/// Headers whose condition key is `s3:` followed by the header's name.
-const CONDITION_HEADERS: [&str; 8] = [
-    "x-amz-acl",
+/// Headers whose condition key is `s3:` followed by the header's name, other than those of ACLs.
+const CONDITION_HEADERS: [&str; 7] = [
     "x-amz-metadata-directive",
     "x-amz-object-ownership",
     "x-amz-server-side-encryption",
@@ -50,13 +50,13 @@ const OTHER_KEYS: [&str; 15] = [
     "x-amz-copy-source",
 ];
 
-/// Keys that are always absent, because grants and access points are rejected.
-const ABSENT_KEYS: [&str; 4] =
-    ["AccessGrant*", "AccessPoint*", "DataAccessPoint*", "x-amz-grant-*"];
+/// Keys that are always absent, because access grants and access points are rejected.
+const ABSENT_KEYS: [&str; 3] = ["AccessGrant*", "AccessPoint*", "DataAccessPoint*"];
 
 /// Returns the condition keys that are determined for S3 requests.
 pub(crate) fn determined_keys(profile: Profile) -> Vec<String> {
-    let names = CONDITION_HEADERS.into_iter().chain(OTHER_KEYS).chain(ABSENT_KEYS);
+    let names =
+        CONDITION_HEADERS.into_iter().chain(ACL_HEADERS).chain(OTHER_KEYS).chain(ABSENT_KEYS);
     let mut keys: Vec<String> = names.map(|name| format!("s3:{name}")).collect();
     // No tags are forwarded with `CreateBucket`.
     keys.extend(["aws:RequestTag/*", "aws:TagKeys"].map(String::from));
@@ -87,16 +87,13 @@ impl Mapper<'_> {
         let locks_bucket = has("x-amz-bucket-object-lock-enabled");
         let has_retention =
             has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date");
-        let acl = head.value("x-amz-acl");
         let actions = [
             (op.definition().action, true),
             ("GetObject", op == Op::GetObjectAttributes),
-            ("PutObjectAcl", op != Op::CreateBucket && acl.is_some()),
             ("PutObjectTagging", has("x-amz-tagging")),
             ("PutObjectRetention", has_retention),
             ("PutObjectLegalHold", has("x-amz-object-lock-legal-hold")),
             ("BypassGovernanceRetention", has("x-amz-bypass-governance-retention")),
-            ("PutBucketAcl", op == Op::CreateBucket && acl.is_some_and(|acl| acl != "private")),
             ("PutBucketOwnershipControls", has("x-amz-object-ownership")),
             ("PutBucketObjectLockConfiguration", locks_bucket),
             ("PutBucketVersioning", locks_bucket),
@@ -189,7 +186,9 @@ impl Mapper<'_> {
             (is_marker && name == "x-amz-storage-class" && value != "STANDARD")
                 || stores.iter().any(|store| store.ignores(op, name, value))
         };
-        for name in CONDITION_HEADERS.into_iter().chain(listing).chain(preconditions) {
+        for name in
+            CONDITION_HEADERS.into_iter().chain(ACL_HEADERS).chain(listing).chain(preconditions)
+        {
             set(name, head.value(name).filter(|value| !is_ignored(name, value)));
         }
         for (key, element, owner) in [

@@ -69,7 +69,6 @@ impl Profile {
             // SeaweedFS keeps the rules of all buckets in one file, which it rewrites without a
             // lock, so a change to one bucket can restore a deleted rule of another.
             Feature::Expiry => matches!(self, Moto | Garage | Minio),
-            Feature::Cors => matches!(self, Moto | Garage | SeaweedFs),
             Feature::Encryption => matches!(self, Moto | SeaweedFs),
             Feature::Notifications => self == Moto,
             // moto returns the object's content instead.

@@ -34,6 +34,7 @@ fn parts(text: &str) -> Parts {
 fn from_parts(profile: Profile, parts: &Parts, body: &Bytes) -> Result<Request, Error> {
     let domains = ["s3.test".into(), "eu.s3.test".into()];
     let head = Head::parse(&normalized(parts)?, &domains, profile)?;
+    acl::check_headers(&head)?;
     let request = head.into_request(body, "aws", NOW)?;
     let keys = determined_keys(profile);
     for key in request.permissions().flat_map(|permission| permission.context.keys()) {

@@ -97,15 +97,24 @@ pub(super) fn parse_target(
     parts: &Parts,
     domains: &[String],
 ) -> Result<(Option<String>, Option<String>), Error> {
+    let (bucket, key) = split_target(parts, domains)?;
+    Ok((bucket, Some(decode(key)?).filter(|key| !key.is_empty())))
+}
+
+/// Returns the bucket that a request addresses, and the key before it is decoded.
+pub(super) fn split_target<'a>(
+    parts: &'a Parts,
+    domains: &[String],
+) -> Result<(Option<String>, &'a str), Error> {
     let path = parts.uri.path().strip_prefix('/');
     let path = path.ok_or_else(|| bad_request("InvalidURI", "The path must start with a slash"))?;
     let host = host(parts)?;
     let (bucket, key) = match virtual_bucket(&host, domains) {
         Some(bucket) => (bucket, path),
-        None if path.is_empty() => return Ok((None, None)),
+        None if path.is_empty() => return Ok((None, "")),
         None => path.split_once('/').unwrap_or((path, "")),
     };
-    Ok((Some(bucket.into()), Some(decode(key)?).filter(|key| !key.is_empty())))
+    Ok((Some(bucket.into()), key))
 }
 
 /// Returns the lowercase host name, without a port or a final dot.

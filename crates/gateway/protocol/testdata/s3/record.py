@@ -51,6 +51,7 @@ table = open(os.path.join(os.path.dirname(__file__), "../../src/s3/operation.rs"
 for name in [row.split(":")[0].strip() for row in table.split(";")[:-1]]:
     shape = s3.meta.service_model.operation_model(name).input_shape
     arguments = {m: REQUIRED[m] for m in shape.required_members} | {m: v for m, v in OPTIONAL.items() if m in shape.members}
+    if name in ("PutBucketAcl", "PutObjectAcl"): arguments["ACL"] = "private"
     record("boto3", name, "Key" in arguments, lambda: getattr(s3, botocore.xform_name(name))(**arguments))
 record("boto3", "GetObject", True, lambda: urllib.request.urlopen(s3.generate_presigned_url("get_object", dict(Bucket="bucket", Key=KEY))))
 

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use http::Response;
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::{
-    Error,
+    Error, ErrorKind,
     s3::{
-        Head, Operation,
+        Head, Operation, acl,
         local::{self, Action, Bucket, PublicAccessBlock},
     },
 };
@@ -31,14 +31,18 @@ pub(super) async fn execute(
         policy: Some(resource.policy.as_str()).filter(|policy| !policy.is_empty()),
         is_public: resource.is_public,
         public_access_block: resource.public_access_block.map(from_wire),
+        cors: Some(resource.cors_configuration.as_str()).filter(|cors| !cors.is_empty()),
     };
+    if !claim.gateway.config.ignore_acls {
+        acl::check_body(head, body, bucket.owner)?;
+    }
     let account = claim.signer.map(|signer| signer.account_id.as_str());
     let written = match local::execute(head, body, &bucket, account)? {
         Action::Respond(response) => return Ok(response),
         Action::FindObject(request) => {
             let upstream = &claim.gateway.upstream;
             let response = upstream.fetch(request, upstream.s3()).await?;
-            return local::object_acl(response.status(), bucket.owner);
+            return local::object_acl(head, response.status(), bucket.owner);
         }
         Action::SetPolicy(Some(policy)) => nodes
             .write(claim_request!(claim, PutResourcePolicyRequest { policy, validate_only: false }))
@@ -53,9 +57,20 @@ pub(super) async fn execute(
                 claim_request!(claim, PutPublicAccessBlockRequest { public_access_block });
             nodes.write(request).await.map(drop)
         }
+        Action::SetCors(cors) => {
+            let cors_configuration = cors.unwrap_or_default();
+            let request = claim_request!(claim, PutCorsConfigurationRequest { cors_configuration });
+            match nodes.write(request).await {
+                Err(error) if error.kind() == ErrorReason::LimitExceeded => {
+                    return Err(Error::new(ErrorKind::InvalidRequest, registry::message(&error)));
+                }
+                result => result.map(drop),
+            }
+        }
     };
     written.map_err(|error| to_s3_error(claim, &error))?;
-    let is_ok = head.operation() == Operation::PutPublicAccessBlock;
+    let is_ok =
+        matches!(head.operation(), Operation::PutPublicAccessBlock | Operation::PutBucketCors);
     Ok(if is_ok { Response::default() } else { no_content() })
 }
 

@@ -42,6 +42,9 @@ pub(super) fn sentences(gateway: &Gateway) -> Vec<String> {
             "A change of a policy or key applies once it has reached the gateway's node.".into()
         }
     });
+    if config.ignore_acls {
+        sentences.push("ACLs are accepted and ignored: `public-read` makes nothing public.".into());
+    }
     if config.s3_region.is_none() {
         sentences.push(
             "S3 accepts signatures for any region, so clients choose aws:RequestedRegion.".into(),

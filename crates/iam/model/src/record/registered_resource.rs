@@ -8,6 +8,8 @@ use super::TrustedPrincipal;
 pub const RESOURCES_MAX: usize = 1_000;
 /// Maximum total size of an account's resource policies, as stored, in bytes.
 pub const POLICY_BYTES_MAX: usize = 2 << 20;
+/// Maximum total size of the CORS configurations of an account's buckets, in bytes.
+pub const CORS_BYTES_MAX: usize = 2 << 20;
 
 /// The state of a registration. It only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
@@ -50,6 +52,8 @@ messages! {
         public_access_block: Option<PublicAccessBlock> = (message, optional, tag = "7");
         /// `true` for a pending claim that only reserves the name of a deleted resource.
         is_deleted: bool = (bool, tag = "8");
+        /// A bucket's `CORSConfiguration` document, as XML. Empty for none.
+        cors_configuration: String = (string, tag = "9");
     }
 }
 

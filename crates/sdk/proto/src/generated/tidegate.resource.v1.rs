@@ -28,6 +28,10 @@ pub struct Resource {
     /// Block Public Access settings. Set only for buckets, unless they have been removed.
     #[prost(message, optional, tag = "8")]
     pub public_access_block: ::core::option::Option<PublicAccessBlock>,
+    /// A bucket's CORS configuration in S3's XML format, or empty if there is none. Only `GetResource`
+    /// returns it.
+    #[prost(string, tag = "9")]
+    pub cors_configuration: ::prost::alloc::string::String,
 }
 /// A bucket's Block Public Access settings. All are set for a new bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -286,6 +290,40 @@ pub struct PutPublicAccessBlockRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutPublicAccessBlockResponse {
     /// The resource after the change, without its policy.
+    #[prost(message, optional, tag = "1")]
+    pub resource: ::core::option::Option<Resource>,
+    /// Consistency token and revision.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `PutCorsConfiguration`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutCorsConfigurationRequest {
+    /// ARN of the bucket, such as `arn:aws:s3:::photos`.
+    #[prost(string, tag = "1")]
+    pub arn: ::prost::alloc::string::String,
+    /// The 12-digit ID of the owner, whose audit log also gets the event.
+    #[prost(string, tag = "2")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The `claim_id` of the resource. If the resource has another claim or owner, or none, the call
+    /// fails with `NO_SUCH_ENTITY`.
+    #[prost(string, tag = "3")]
+    pub claim_id: ::prost::alloc::string::String,
+    /// The client's request that asks for this change.
+    #[prost(message, optional, tag = "4")]
+    pub signed_request: ::core::option::Option<super::super::gateway::v1::SignedRequest>,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+    /// A `CORSConfiguration` document in S3's XML format, of up to 64 KiB. If empty, the configuration
+    /// is removed.
+    #[prost(string, tag = "6")]
+    pub cors_configuration: ::prost::alloc::string::String,
+}
+/// Response message for `PutCorsConfiguration`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutCorsConfigurationResponse {
+    /// The resource after the change, without its policy and CORS configuration.
     #[prost(message, optional, tag = "1")]
     pub resource: ::core::option::Option<Resource>,
     /// Consistency token and revision.
@@ -692,6 +730,36 @@ pub mod resource_service_client {
                     GrpcMethod::new(
                         "tidegate.resource.v1.ResourceService",
                         "PutPublicAccessBlock",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces or removes the CORS configuration of an active bucket.
+        pub async fn put_cors_configuration(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutCorsConfigurationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutCorsConfigurationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.resource.v1.ResourceService/PutCorsConfiguration",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.resource.v1.ResourceService",
+                        "PutCorsConfiguration",
                     ),
                 );
             self.inner.unary(req, path, codec).await

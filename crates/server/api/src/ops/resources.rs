@@ -4,7 +4,7 @@
 mod policy;
 
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_gateway_protocol::registry::Change;
+use tidegate_gateway_protocol::{registry::Change, s3::cors};
 use tidegate_model::{
     Command, RegisteredResource, Reply,
     registered_resource::{
@@ -317,6 +317,21 @@ pub(crate) async fn put_public_access_block(
     Ok(pb::PutPublicAccessBlockResponse { resource, metadata })
 }
 
+pub(crate) async fn put_cors_configuration(
+    cx: &ClusterContext,
+    request: pb::PutCorsConfigurationRequest,
+) -> Result<pb::PutCorsConfigurationResponse, ApiError> {
+    let document = Some(request.cors_configuration.as_str()).filter(|text| !text.is_empty());
+    let write = Write::justified(cx, target!(request), Change::Cors(document)).await?;
+    if let Some(document) = document {
+        cors::Rules::parse(document.as_bytes())
+            .map_err(|error| ApiError::invalid(error.message))?;
+    }
+    let change = RegistrationChange::Cors(request.cors_configuration);
+    let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
+    Ok(pb::PutCorsConfigurationResponse { resource, metadata })
+}
+
 pub(crate) async fn get(
     cx: &Context,
     request: pb::GetResourceRequest,
@@ -343,6 +358,7 @@ pub(crate) async fn get(
     Ok(pb::GetResourceResponse {
         resource: Some(pb::Resource {
             policy: display_resource_policy(&view, record),
+            cors_configuration: record.cors_configuration.clone(),
             ..to_resource(record)
         }),
         consistency_metadata: wire::read_metadata(cx)?,
@@ -380,7 +396,7 @@ pub(crate) async fn list(
     })
 }
 
-/// Converts a record, without its policy document.
+/// Converts a record, without its policy and CORS configuration.
 fn to_resource(record: &Registration) -> pb::Resource {
     let state = match record.state() {
         ClaimState::Pending if record.is_deleted => "DELETED",
@@ -395,6 +411,7 @@ fn to_resource(record: &Registration) -> pb::Resource {
         claim_id: record.claim_id.clone(),
         create_date: Some(wire::timestamp(UnixMillis(record.created))),
         policy: String::new(),
+        cors_configuration: String::new(),
         is_public: record.is_public(),
         public_access_block: record.public_access_block.map(|block| pb::PublicAccessBlock {
             block_public_acls: block.block_public_acls,

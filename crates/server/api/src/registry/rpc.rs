@@ -218,6 +218,8 @@ operations! {
             unary resources::delete_policy, Write, Delegated, Revocation;
         Tidegate PutPublicAccessBlock =>
             unary resources::put_public_access_block, Write, Delegated, Revocation;
+        Tidegate PutCorsConfiguration =>
+            unary resources::put_cors_configuration, Write, Delegated;
         Tidegate GetResource => unary resources::get, Read, Delegated, Lookup;
         Tidegate ListResources => unary resources::list, Read, Delegated, Lookup;
     }

@@ -54,6 +54,7 @@ fn malformed_public_access_settings_do_not_turn_anything_off() {
         policy: None,
         is_public: false,
         public_access_block: None,
+        cors: None,
     };
     for (fields, expected) in [
         ("<BlockPublicPolicy>TRUE</BlockPublicPolicy>", Some([false, false, true, false])),
@@ -84,14 +85,13 @@ fn preflight_matches_origins_with_a_wildcard() {
         let head = parts(&format!(
             "OPTIONS /bucket/a/../b?website|origin: {origin}|access-control-request-method: PUT"
         ));
-        let preflight = Preflight::parse(&head, &[], Profile::Garage).unwrap();
-        assert_eq!(preflight.upstream_request().unwrap().uri(), "/bucket?cors=");
+        let request = cors::CrossOrigin::parse(&head, &[]).unwrap();
         let configuration = format!(
             "<CORSConfiguration><CORSRule><AllowedOrigin>{pattern}</AllowedOrigin>\
             <AllowedMethod>PUT</AllowedMethod></CORSRule></CORSConfiguration>"
         );
-        let answer = preflight.respond(&response(200, &configuration)).ok();
-        let allowed = answer.as_ref().map(|a| &a.headers()["access-control-allow-origin"]);
+        let headers = cors::Rules::parse(configuration.as_bytes()).unwrap().headers(&request);
+        let allowed = headers.as_ref().map(|headers| &headers["access-control-allow-origin"]);
         assert_eq!(allowed.map(|value| value.to_str().unwrap()), expected, "{pattern}");
     }
 }

@@ -65,9 +65,9 @@ fn sub_resources_that_an_upstream_ignores_are_not_forwarded() {
             DELETE /bucket?analytics&id=1 => NotImplemented
             DELETE /bucket?versioning => InvalidArgument
             GET /bucket/k?torrent => NotImplemented
-            PUT /bucket/k?acl => AccessControlListNotSupported",
+            PUT /bucket/k?acl => MissingSecurityHeader",
         );
-        for name in ["publicAccessBlock", "ownershipControls", "policy"] {
+        for name in ["publicAccessBlock", "ownershipControls", "policy", "cors"] {
             let request = parse(profile, &format!("DELETE /bucket?{name}")).unwrap();
             assert!(matches!(request.authorize(|_| true), Outcome::Local { .. }), "{name}");
         }
@@ -75,8 +75,7 @@ fn sub_resources_that_an_upstream_ignores_are_not_forwarded() {
     for profile in [Rclone, Conservative] {
         check(
             profile,
-            "DELETE /bucket?cors => NotImplemented
-            DELETE /bucket?encryption => NotImplemented
+            "DELETE /bucket?encryption => NotImplemented
             DELETE /bucket?lifecycle => NotImplemented
             DELETE /bucket?tagging => NotImplemented
             PUT /bucket/k?tagging => NotImplemented
@@ -185,7 +184,8 @@ fn acls_and_browser_uploads_are_rejected() {
         PUT /bucket/k|x-amz-acl: public-read => AccessControlListNotSupported
         PUT /bucket/k?x-amz-acl=public-read => AccessControlListNotSupported
         PUT /bucket/k|x-amz-grant-read: id=1 => AccessControlListNotSupported
-        PUT /bucket?acl => AccessControlListNotSupported
+        PUT /bucket?acl|x-amz-acl: private => PutBucketAcl
+        PUT /bucket?acl|x-amz-acl: public-read => AccessControlListNotSupported
         PUT /bucket|x-amz-acl: public-read => InvalidBucketAclWithObjectOwnership
         PUT /bucket|x-amz-object-ownership: ObjectWriter => AccessControlListNotSupported",
     );
@@ -236,6 +236,7 @@ fn rebuilt_requests_contain_only_parsed_values() {
         ("GET /bucket/k|host: nots3.test", "GET /bucket/k"),
         ("GET /bucket/?prefix=a+b&max-keys=007", "GET /bucket?max-keys=7&prefix=a%20b"),
         ("GET /bucket/k?X-Amz-Signature=1&X-Amz-Security-Token=2&x-id=GetObject", "GET /bucket/k"),
+        ("GET /bucket/k?v=1&v=%ff&prefix=a&lambdaArn=b&versionId=1", "GET /bucket/k?versionId=1"),
         ("GET /?max-buckets=1&continuation-token=a", "GET /"),
         ("DELETE /bucket|x-minio-force-delete: true|authorization: a", "DELETE /bucket"),
         ("PUT /bucket/k|x-amz-acl: private|x-amz-expected-bucket-owner: 1", "PUT /bucket/k"),

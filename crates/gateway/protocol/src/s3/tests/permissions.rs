@@ -86,8 +86,15 @@ fn uploads_and_copies() {
             "GetObjectVersion source/a versionid=2",
         ],
     );
+    check(
+        "POST /bucket/k?uploads|x-amz-acl: private",
+        &["PutObject bucket/k ObjectCreationOperation=false x-amz-acl=private"],
+    );
+    check(
+        "PUT /bucket/k?acl&versionId=1|x-amz-acl: private",
+        &["PutObjectVersionAcl bucket/k versionid=1 x-amz-acl=private"],
+    );
     for (header, action, key) in [
-        ("x-amz-acl: private", "PutObjectAcl", "x-amz-acl=private"),
         ("x-amz-tagging: a=1", "PutObjectTagging", "RequestObjectTag/a=1 RequestObjectTagKeys=a"),
         ("x-amz-object-lock-mode: COMPLIANCE", "PutObjectRetention", "object-lock-mode=COMPLIANCE"),
         ("x-amz-object-lock-legal-hold: ON", "PutObjectLegalHold", "object-lock-legal-hold=ON"),

@@ -9,8 +9,8 @@ use crate::{
     Key, Rejection, RejectionKind, Reply,
     command::account::ApplyResult,
     record::registered_resource::{
-        ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX, Registration,
-        ResourcePolicy, arn::ResourceArn,
+        CORS_BYTES_MAX, ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX,
+        Registration, ResourcePolicy, arn::ResourceArn,
     },
     state::authors,
     validate,
@@ -68,6 +68,9 @@ impl ApplyToDirectory for ChangeRegistration {
             Some(RegistrationChange::RemovePublicAccessBlock(_)) => {
                 Registration { public_access_block: None, ..claimed(ClaimState::Active)? }
             }
+            Some(RegistrationChange::Cors(document)) => {
+                cx.with_cors(claimed(ClaimState::Active)?, &arn, document)?
+            }
             None => return Err(Rejection::invalid("The change is missing.")),
         };
         cx.changes.put(key, &record);
@@ -75,6 +78,7 @@ impl ApplyToDirectory for ChangeRegistration {
         if let Some(policy) = &mut record.policy {
             *policy = ResourcePolicy { is_public: policy.is_public, ..ResourcePolicy::default() };
         }
+        record.cors_configuration.clear();
         Ok(Reply::Registration(record))
     }
 
@@ -101,6 +105,7 @@ fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Regist
         policy: None,
         public_access_block: arn.is_bucket().then_some(PublicAccessBlock::ALL),
         is_deleted: false,
+        cors_configuration: String::new(),
     }
 }
 
@@ -145,7 +150,7 @@ pub struct ChangeRegistration {
     /// The ID of the claim to change or, for [`RegistrationChange::Claim`], of the new claim.
     #[prost(string, tag = "3")]
     pub claim_id: String,
-    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub change: Option<RegistrationChange>,
 }
 
@@ -179,6 +184,9 @@ pub enum RegistrationChange {
     /// Gives an active registration this claim ID, and changes nothing else.
     #[prost(string, tag = "12")]
     Renew(String),
+    /// Sets a bucket's CORS configuration, or removes it if the document is empty.
+    #[prost(string, tag = "13")]
+    Cors(String),
 }
 
 /// Checks that `text` is a resource policy that fits the size limit and refers only to `arn`.
@@ -251,6 +259,24 @@ impl DirectoryContext<'_> {
             return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
         }
         Ok(new_claim(self.time, arn, c))
+    }
+
+    /// Replaces the CORS configuration, which the serving node has validated.
+    fn with_cors(
+        &self,
+        record: Registration,
+        arn: &ResourceArn<'_>,
+        document: &str,
+    ) -> Result<Registration, Rejection> {
+        if !arn.is_bucket() {
+            return Err(Rejection::invalid("A CORS configuration applies only to buckets."));
+        }
+        let owned = self.directory.registry.by_owner.get(&record.owner).into_iter().flatten();
+        let used: usize = owned.map(|(_, found)| found.record().cors_configuration.len()).sum();
+        if used + document.len() > CORS_BYTES_MAX + record.cors_configuration.len() {
+            return Err(Rejection::limit("CorsBytesPerAccount", CORS_BYTES_MAX));
+        }
+        Ok(Registration { cors_configuration: document.to_owned(), ..record })
     }
 
     fn with_policy(

@@ -104,6 +104,21 @@ fn unfinished_claims_are_neither_open_nor_claimable() {
 }
 
 #[test]
+fn cors_configurations_share_a_quota_and_end_with_their_bucket() {
+    let (mut f, claim, other) = (Fixture::new(), (ADA, "1"), "arn:aws:s3:::other");
+    let cors = |bytes| RegistrationChange::Cors("x".repeat(bytes));
+    for arn in [BUCKET, other] {
+        f.change(arn, claim, Claim(true)).unwrap();
+    }
+    for bytes in [1, CORS_BYTES_MAX] {
+        f.change(BUCKET, claim, cors(bytes)).unwrap();
+    }
+    assert_eq!(f.change(other, claim, cors(1)), Err(RejectionKind::LimitExceeded));
+    f.change(BUCKET, claim, RegistrationChange::MarkDeleted("2".into())).unwrap();
+    f.change(other, claim, cors(1)).unwrap();
+}
+
+#[test]
 fn delayed_calls_do_not_affect_a_recreated_bucket() {
     let mut f = Fixture::new();
     f.change(BUCKET, (ADA, "1"), Claim(true)).unwrap();
