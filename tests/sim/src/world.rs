@@ -109,6 +109,7 @@ fn config(dir: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeC
         data: no_path(),
         listen: ListenConfig {
             proxies: Vec::new(),
+            trusted_proxies: String::new(),
             grpc,
             peer,
             aws: String::new(),

@@ -16,7 +16,7 @@ use tidegate_policy::catalog;
 use crate::{Permission, s3, services::Services, signature::Signature};
 pub use lookup::{KeyLookup, LookupTarget, Progress, Values};
 
-/// Keys that are never unknown. A final `*` stands for any suffix.
+/// Keys that no mapping has to determine. A final `*` stands for any suffix.
 const ALWAYS_KNOWN: [&str; 21] = [
     // Set by the node.
     "kms:calleraccount",
@@ -106,7 +106,9 @@ pub struct RequestFacts<'a> {
     pub operation: &'a str,
     /// `None` for an anonymous client.
     pub signature: Option<&'a Signature>,
-    /// The TLS version, such as `1.3`; `None` without TLS.
+    /// True if the client uses TLS.
+    pub is_secure: bool,
+    /// The TLS version, such as `1.3`; `None` without TLS, or if a proxy hides it.
     pub tls_version: Option<&'a str>,
     /// The current time.
     pub now: UnixMillis,
@@ -197,6 +199,9 @@ impl ConditionKeys {
             } else {
                 set("s3:authType", "REST-HEADER");
             }
+        }
+        if request.is_secure && request.tls_version.is_none() {
+            keys.unknown.push("s3:tlsversion".to_owned());
         }
         // A request can also name the key by its ID or alias, which only the upstream can resolve.
         if context.get(OBJECT_KMS_KEY).into_iter().flatten().any(|key| !key.starts_with("arn:")) {

@@ -1,5 +1,7 @@
 //! Errors that are reported to the client. Each protocol encodes them as AWS does.
 
+use tidegate_authn::SignatureDetails;
+
 /// The class of an error. It selects the status and error code in each protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -45,11 +47,13 @@ pub struct Error {
     pub kind: ErrorKind,
     /// The message for the client.
     pub message: String,
+    /// The details of a signature mismatch. They are not part of the message, which is logged.
+    pub signature: Option<Box<SignatureDetails>>,
 }
 
 impl Error {
     /// Creates an error.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into() }
+        Self { kind, message: message.into(), signature: None }
     }
 }

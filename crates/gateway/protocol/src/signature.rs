@@ -72,6 +72,22 @@ pub struct Signature {
     pub credential: RequestSignature,
     /// The string to sign and the signature.
     pub signed: SignedString,
+    /// The canonical request, if the string to sign is derived from one.
+    pub canonical: Option<CanonicalRequest>,
+}
+
+impl Signature {
+    /// Adds what this signature should have covered to an error that reports a mismatch.
+    pub fn explain(&self, mut error: Error) -> Error {
+        if error.kind == ErrorKind::SignatureDoesNotMatch {
+            let details = match self.canonical.clone() {
+                Some(request) => self.credential.details(request),
+                None => self.credential.details_of_text(&self.signed.string_to_sign),
+            };
+            error.signature = details.map(Box::new);
+        }
+        error
+    }
 }
 
 /// A signature whose string to sign depends on a body that has not been read yet.
@@ -96,8 +112,9 @@ impl PendingSignature {
         let Self { mut credential, canonical } = self;
         credential.content_sha256 = hash;
         let (string_to_sign, signature) =
-            (credential.string_to_sign(canonical), credential.signature);
-        Signature { credential, signed: SignedString { string_to_sign, signature } }
+            (credential.string_to_sign(canonical.clone()), credential.signature);
+        let signed = SignedString { string_to_sign, signature };
+        Signature { credential, signed, canonical: Some(canonical) }
     }
 }
 

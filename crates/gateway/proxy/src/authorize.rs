@@ -116,6 +116,7 @@ pub(crate) async fn decide(
     let facts = RequestFacts {
         operation: &cx.record.operation,
         signature,
+        is_secure: cx.peer.is_secure(),
         tls_version: cx.peer.tls_version(),
         now: now(),
     };
@@ -261,7 +262,8 @@ async fn call(
         let reply = if error.reason() == ErrorReason::TooLarge {
             Error::new(ErrorKind::TooLarge, &*error.message)
         } else {
-            signature.map_or_else(slow_down, |found| rejection(error, &found.credential))
+            signature
+                .map_or_else(slow_down, |found| found.explain(rejection(error, &found.credential)))
         };
         if reply.kind == ErrorKind::AccessDenied {
             // The client is not told the reason, but the operator needs it.
@@ -293,7 +295,7 @@ fn client_request(cx: &RequestContext) -> pb::ClientRequest {
     pb::ClientRequest {
         operation: cx.record.operation.clone(),
         source_ip: cx.record.source_ip.clone(),
-        secure_transport: cx.peer.tls_version().is_some(),
+        secure_transport: cx.peer.is_secure(),
         user_agent: cx.user_agent.clone(),
         referer: cx.referer.clone(),
         request_id: cx.record.request_id.clone(),

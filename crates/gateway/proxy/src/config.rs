@@ -16,7 +16,7 @@ use tidegate_gateway_protocol::registry::domain_arn;
 use tidegate_gateway_protocol::{
     access_log::Record, s3::Profile, services::Services, signature::UpstreamKey,
 };
-use tidegate_net::proxy_protocol::TrustedProxies;
+use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
 /// The actions that every gateway's own user needs. `tidegate:AdoptResource` and
 /// `tidegate:BypassClientSignature` must not be among them.
@@ -72,6 +72,8 @@ pub struct Config {
     pub listeners: Vec<ListenerConfig>,
     /// The load balancers that send a PROXY protocol header.
     pub trusted_proxies: TrustedProxies,
+    /// The HTTP proxies that report a client's address and scheme in headers.
+    pub http_proxies: HttpProxies,
     /// The address that clients use. Defaults to that of the first listener.
     pub url: Option<Uri>,
     /// The address that clients without TLS use, if it differs from `url`.
@@ -106,6 +108,7 @@ impl Config {
             upstream,
             listeners,
             trusted_proxies: TrustedProxies::default(),
+            http_proxies: HttpProxies::default(),
             url: None,
             http_url: None,
             write_address: None,

@@ -114,7 +114,7 @@ fn to_request(cx: &RequestContext, head: &Parts, body: Bytes) -> Result<Request<
     let key = &cx.gateway.config.cluster.credentials;
     let secret = Secret::new(key.secret_access_key.clone());
     let key = (key.access_key_id.as_str(), &secret, key.session_token.as_deref());
-    let client = (cx.peer.address, if cx.peer.tls_version().is_some() { "TLS" } else { "" });
+    let client = (cx.peer.address, if cx.peer.is_secure() { "TLS" } else { "" });
     let header = RelayHeader::sign(client, &signed, key, now()).encode();
     headers.insert(RELAY_HEADER, HeaderValue::try_from(header).map_err(malformed)?);
 

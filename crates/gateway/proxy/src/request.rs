@@ -39,6 +39,10 @@ pub(crate) async fn handle(
     request: Request<Incoming>,
 ) -> Response {
     let start = Instant::now();
+    let (peer, identified) = match peer.client(&gateway.config.http_proxies, request.headers()) {
+        Ok(client) => (client, Ok(())),
+        Err(error) => (peer, Err(Error::new(ErrorKind::InvalidRequest, error.to_string()))),
+    };
     let mut slot = gateway.requests.reservation(peer.address);
     let (head, incoming) = request.into_parts();
     let mut body = ClientBody::new(incoming, gateway.body_budget.reservation(peer.address));
@@ -54,6 +58,7 @@ pub(crate) async fn handle(
     );
     let mut cors_headers = None;
     let serve = async {
+        identified?;
         slot.grow_to(1)?;
         if cx.record.service == S3 && !relay::handles(&head, service) {
             cors_headers = cors::response_headers(&cx.gateway, &head).await?;

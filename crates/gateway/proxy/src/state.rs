@@ -61,12 +61,7 @@ impl Gateway {
 
     /// Returns the scheme, host and port of the URLs in responses to `peer`.
     pub(crate) fn origin(&self, peer: &PeerIdentity) -> String {
-        let url = self
-            .config
-            .http_url
-            .as_ref()
-            .filter(|_| peer.tls_version().is_none())
-            .unwrap_or(&self.url);
+        let url = self.config.http_url.as_ref().filter(|_| !peer.is_secure()).unwrap_or(&self.url);
         let authority = url.authority().map_or("", Authority::as_str);
         format!("{}://{authority}", url.scheme_str().unwrap_or_default())
     }

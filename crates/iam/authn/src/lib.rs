@@ -70,8 +70,8 @@ pub use session::{
 };
 pub use sigv4::{
     AuthnError, CachedKey, HttpRequest, RELAY_HEADER, RELAY_PATH, RelayHeader, RelayedCredential,
-    RequestSignature, RequestSigner, SigningKey, SigningKeyCache, UNSIGNED_PAYLOAD, amz_date,
-    is_own_service, payload_hash,
+    RequestSignature, RequestSigner, SignatureDetails, SigningKey, SigningKeyCache,
+    UNSIGNED_PAYLOAD, amz_date, is_own_service, payload_hash,
 };
 pub use ssh_key::{SshKey, SshKeyError};
 pub use totp::{SEED_BYTES, Seed, SeedError};

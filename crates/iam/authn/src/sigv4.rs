@@ -14,6 +14,7 @@
 //! A gateway has no secrets, so it sends the string to sign to a node (`relayed.rs`).
 
 mod canonical;
+mod details;
 mod grpc;
 mod http;
 mod params;
@@ -29,6 +30,7 @@ use tidegate_base::UnixMillis;
 use crate::{IssuerSignature, Secret, VerifiedSignatures};
 
 pub use canonical::{CanonicalRequest, Query, remove_dots};
+pub use details::SignatureDetails;
 pub use http::HttpRequest;
 pub use params::{Malformed, parse_hex};
 pub use relay_header::{RELAY_HEADER, RELAY_PATH, RelayHeader};

@@ -18,6 +18,7 @@ pub use self::telemetry::TelemetryConfig;
 pub use tidegate_net::tls::TlsFiles as Tls;
 use tidegate_net::{
     fault_injection::{self, Delay},
+    forwarded::HttpProxies,
     proxy_protocol::TrustedProxies,
 };
 
@@ -121,6 +122,10 @@ pub struct ListenConfig {
     /// client's address. The header is rejected from any other source.
     #[serde(default)]
     pub proxies: Vec<String>,
+    /// Trusted HTTP proxies in front of the client listeners, and the headers in which they report
+    /// a client's address and scheme, such as `x-forwarded=10.0.0.0/8`. See [`HttpProxies`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub trusted_proxies: String,
     /// Prometheus metrics and liveness over plain HTTP. Disabled if empty.
     #[serde(default)]
     pub metrics: String,
@@ -524,9 +529,11 @@ impl NodeConfig {
             link.to_rule()?;
         }
         self.limits.check()?;
-        if let Err(value) = TrustedProxies::parse(&self.listen.proxies) {
-            let reason = format!("{value:?} is not an IP address or CIDR block");
+        if let Err(reason) = TrustedProxies::parse(&self.listen.proxies) {
             return invalid("listen.proxies", &reason);
+        }
+        if let Err(reason) = self.listen.trusted_proxies.parse::<HttpProxies>() {
+            return invalid("listen.trusted_proxies", &reason);
         }
         self.federation.check()?;
         self.audit.check(self.node)?;

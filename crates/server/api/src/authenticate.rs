@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::request::Parts;
 use tidegate_authn::{
-    AuthnError, HttpRequest, RequestSignature, Secret, SigningKey, UNSIGNED_PAYLOAD, payload_hash,
+    AuthnError, HttpRequest, RequestSignature, Secret, SignatureDetails, SigningKey,
+    UNSIGNED_PAYLOAD, payload_hash,
 };
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_cluster::ClusterHandle;
@@ -74,8 +75,25 @@ pub(crate) async fn verify_head(
         let caller = verify_bearer(api, token, tidegate_authzen::AUDIENCE, context)?;
         return Ok(Some(Authenticated { caller, signature: None }));
     }
-    let (caller, signature) = verify_signature(api, head, body, timeout).await?;
+    let (caller, signature) =
+        verify_signature(api, head, body, timeout).await.map_err(|error| {
+            let is_mismatch = error.service().reason == Reason::SignatureDoesNotMatch;
+            error.with_signature_details(is_mismatch.then(|| details(api, head, body)).flatten())
+        })?;
     Ok(Some(Authenticated { caller, signature: Some(signature) }))
+}
+
+/// Returns what the signature of an AWS request should have covered. gRPC clients get no details,
+/// because gateways and followers log the errors that they receive.
+fn details(api: &Api, head: &RequestHead, body: &[u8]) -> Option<SignatureDetails> {
+    if head.protocol != Protocol::Aws {
+        return None;
+    }
+    let signature = read_aws_signature(&head.parts, body).ok()?;
+    // A wrong scope has the same error code.
+    check_scope(&api.cluster, head, &signature).ok()?;
+    let header = |name: &str| joined_header(&head.parts, name);
+    signature.details(signature.canonicalize(&as_signed(&head.parts, body, &header)).ok()?)
 }
 
 /// Verifies a request's signature, and returns it with the caller.
@@ -164,7 +182,7 @@ fn endpoint_region<'a>(cluster: &'a ClusterHandle, head: &'a RequestHead) -> &'a
 fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_policy::Context {
     let is_global = head.operation.namespace == Service::Iam.name();
     let region = if is_global { GLOBAL_REGION } else { region };
-    api.global_keys.for_request(&api.cluster, &head.parts, head.source.address, region)
+    api.global_keys.for_request(&api.cluster, &head.parts, &head.source, region)
 }
 
 /// Checks the service and region that an AWS request is signed for.
@@ -229,7 +247,7 @@ pub(crate) async fn read_grpc_body(
 fn check_unsigned_payload(head: &RequestHead) -> Result<(), ServiceError> {
     let message = if head.is_forwarded() {
         format!("a forwarded request may not use {UNSIGNED_PAYLOAD}")
-    } else if head.operation.has(Flag::UnsignedPayload) {
+    } else if head.operation.has(Flag::UnsignedPayload) && !head.source.is_plaintext {
         return Ok(());
     } else {
         format!(

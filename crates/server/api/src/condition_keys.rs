@@ -1,6 +1,6 @@
 //! The condition keys that a node derives from a request, the same for every protocol.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use http::request::Parts;
@@ -8,7 +8,7 @@ use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_policy::Context;
 use tidegate_service::default_context_keys;
 
-use crate::request::{Relayed, joined_header};
+use crate::request::{Source, joined_header};
 
 /// Condition keys and the headers that supply them.
 const HEADERS: [(&str, &str); 2] = [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
@@ -46,12 +46,12 @@ impl GlobalKeys {
         Arc::clone(&self.current(cluster).decisions)
     }
 
-    /// Returns the keys of a request from `address` to the endpoint of `region`.
+    /// Returns the keys of a request from `source` to the endpoint of `region`.
     pub fn for_request(
         &self,
         cluster: &ClusterHandle,
         parts: &Parts,
-        address: IpAddr,
+        source: &Source,
         region: &str,
     ) -> Context {
         let mut context =
@@ -60,10 +60,10 @@ impl GlobalKeys {
             context.insert("aws:RequestedRegion", region);
         }
         // A forwarding node may fail to report the client's address.
-        if !address.is_unspecified() {
-            context.insert("aws:SourceIp", address.to_string());
+        if !source.address.is_unspecified() {
+            context.insert("aws:SourceIp", source.address.to_string());
         }
-        if parts.extensions.get() == Some(&Relayed { is_secure: false }) {
+        if source.is_plaintext {
             context.insert("aws:SecureTransport", false);
         }
         for (key, name) in HEADERS {

@@ -235,7 +235,7 @@ impl Context {
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
     pub(crate) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
         let RequestHead { parts, source, .. } = &*self.head;
-        self.api.global_keys.for_request(&self.api.cluster, parts, source.address, region)
+        self.api.global_keys.for_request(&self.api.cluster, parts, source, region)
     }
 
     /// Returns the cluster's wall-clock time.

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use tidegate_authn::AuthnError;
+use tidegate_authn::{AuthnError, SignatureDetails};
 use tidegate_aws_protocol::{AwsError, Code};
 use tidegate_model::Rejection;
 use tidegate_service::{Reason, ServiceError};
@@ -16,6 +16,8 @@ pub struct ApiError(Box<Representations>);
 struct Representations {
     aws: AwsError,
     service: ServiceError,
+    /// Kept apart from the messages, which are logged and audited.
+    signature: Option<SignatureDetails>,
 }
 
 impl ApiError {
@@ -34,6 +36,7 @@ impl ApiError {
         Self(Box::new(Representations {
             aws: AwsError::new(Code::Throttling, "Rate exceeded"),
             service: ServiceError::new(Reason::Overloaded, "too many requests are in progress"),
+            signature: None,
         }))
     }
 
@@ -52,6 +55,23 @@ impl ApiError {
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.0.aws.hint = hint.into();
         self.0.service.hint.clone_from(&self.0.aws.hint);
+        self
+    }
+
+    /// Attaches the details of a signature mismatch, which only [`Self::for_client`] reveals.
+    #[must_use]
+    pub(crate) fn with_signature_details(mut self, details: Option<SignatureDetails>) -> Self {
+        self.0.signature = details;
+        self
+    }
+
+    /// Appends the details of a signature mismatch to the message. Never log the result.
+    #[must_use]
+    pub fn for_client(mut self) -> Self {
+        if let Some(suffix) = self.0.signature.take().map(|details| details.message_suffix()) {
+            self.0.aws.message.push_str(&suffix);
+            self.0.service.message.push_str(&suffix);
+        }
         self
     }
 
@@ -82,7 +102,7 @@ impl core::error::Error for ApiError {}
 
 impl From<ServiceError> for ApiError {
     fn from(service: ServiceError) -> Self {
-        Self(Box::new(Representations { aws: service.clone().into(), service }))
+        Self(Box::new(Representations { aws: service.clone().into(), service, signature: None }))
     }
 }
 
@@ -94,7 +114,11 @@ impl From<Rejection> for ApiError {
 
 impl From<AuthnError> for ApiError {
     fn from(error: AuthnError) -> Self {
-        Self(Box::new(Representations { aws: error.clone().into(), service: error.into() }))
+        Self(Box::new(Representations {
+            aws: error.clone().into(),
+            service: error.into(),
+            signature: None,
+        }))
     }
 }
 
@@ -103,7 +127,7 @@ impl From<AwsError> for ApiError {
         let mut service = ServiceError::new(reason(aws.code), aws.message.clone());
         service.hint.clone_from(&aws.hint);
         service.denial.clone_from(&aws.denial);
-        Self(Box::new(Representations { aws, service }))
+        Self(Box::new(Representations { aws, service, signature: None }))
     }
 }
 

@@ -40,7 +40,8 @@ pub async fn identify_client(
         ApiError::new(code, format!("the {RELAY_HEADER} header was rejected: {error}"))
     })?;
     parts.headers.remove(RELAY_HEADER);
-    parts.extensions.insert(Relayed { is_secure: !header.tls.is_empty() });
+    parts.extensions.insert(Relayed);
+    source.is_plaintext = header.tls.is_empty();
     (source.address, source.tls) = (header.address, header.tls.as_str().into());
     // The connection belongs to the gateway, and must not count towards the client's account.
     source.connection = None;

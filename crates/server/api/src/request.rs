@@ -40,6 +40,8 @@ pub struct Source {
     pub address: IpAddr,
     /// The TLS version and cipher suite; empty without TLS.
     pub tls: Arc<str>,
+    /// True if a proxy or gateway reports that the client did not use TLS.
+    pub is_plaintext: bool,
     /// The connection's slot in the listener's limit.
     pub connection: Option<Arc<Slot>>,
     /// The listener's permits for this request, which it keeps even if its client disconnects.
@@ -58,11 +60,12 @@ pub struct Forwarded {
 }
 
 impl Source {
-    /// Describes a client that is connected to this node.
+    /// Describes a client that called this node, directly or through a trusted proxy.
     pub fn direct(peer: Option<&PeerIdentity>) -> Self {
         Self {
             address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
             tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
+            is_plaintext: peer.is_some_and(PeerIdentity::is_plaintext_behind_proxy),
             connection: peer.and_then(|peer| peer.slot.clone()),
             permits: None,
             forwarded: None,
@@ -72,10 +75,7 @@ impl Source {
 
 /// A request extension: an authorized gateway relayed the request, or it is a Kubernetes token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Relayed {
-    /// True if the client connected to the gateway with TLS.
-    pub(crate) is_secure: bool,
-}
+pub(crate) struct Relayed;
 
 /// Everything about a request except its body.
 #[derive(Debug)]

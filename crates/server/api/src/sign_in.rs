@@ -24,7 +24,7 @@ mod session;
 mod step;
 mod switch_role;
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use http::{HeaderMap, request::Parts};
 use tidegate_authn::Secret;
@@ -39,7 +39,7 @@ pub use self::{
     step::CallSts,
 };
 use self::{reply::HandlerError, request::Request};
-use crate::state::Api;
+use crate::{request::Source, state::Api};
 
 /// A signed-in user or the role that they have switched to, with temporary credentials that the
 /// browser never receives.
@@ -65,10 +65,10 @@ pub struct ConsoleUser {
 pub async fn authenticate_user(
     api: &Arc<Api>,
     parts: &Parts,
-    address: IpAddr,
+    source: &Source,
     is_active: bool,
 ) -> Result<(ConsoleUser, HeaderMap), Reply> {
-    let req = Request::new(api, parts, &[], address, api.cluster.region.as_str());
+    let req = Request::new(api, parts, &[], source, api.cluster.region.as_str());
     let is_script = !is_active || req.header("sec-fetch-dest") == Some("empty");
     let signed_in = session::authenticate(&req).await.map_err(|failure| match failure {
         // Signing in must not lead to a page that a script requested.

@@ -30,6 +30,7 @@ use tidegate_api::{
 use tidegate_authn::{AuthnError, RELAY_HEADER};
 use tidegate_net::{
     connection::{Acceptor, PeerIdentity},
+    forwarded::HttpProxies,
     http_server::{Incoming, Server, Versions},
     platform::random_id,
     telemetry::trace,
@@ -55,15 +56,22 @@ const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-
 pub fn serve(
     api: Arc<Api>,
     acceptor: Acceptor,
+    proxies: HttpProxies,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let permits = Arc::new(Semaphore::new(api.cluster.config.limits.requests_max));
         let server = Server::new(Versions::Http1And2, move |request, peer| {
             let (api, permits) = (Arc::clone(&api), Arc::clone(&permits));
+            let client = peer.client(&proxies, request.headers());
             async move {
                 let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
-                let mut response = receive(&api, permits, request, &peer).await;
+                let mut response = match client {
+                    Ok(client) => receive(&api, permits, request, &client).await,
+                    Err(error) => {
+                        reject(&api, &request.into_parts().0, &ApiError::invalid(error.to_string()))
+                    }
+                };
                 if let Some(id) = request_id {
                     response.headers_mut().insert(authzen::REQUEST_ID_HEADER, id);
                 }
@@ -147,6 +155,7 @@ pub(crate) async fn handle(
         parts.headers.get("traceparent").and_then(|value| value.to_str().ok()),
     );
     let request_id = new_request_id(api);
+    let is_secure = api.cluster.platform.tls() && !source.is_plaintext;
     let build_head = |operation, parts| RequestHead {
         request_id: request_id.clone(),
         timeout,
@@ -159,7 +168,7 @@ pub(crate) async fn handle(
             .await;
     }
     if authzen::is_authzen(&parts) {
-        let (operation, codec) = match authzen::route(api, &parts) {
+        let (operation, codec) = match authzen::route(&parts, is_secure) {
             Routed::Operation(operation, codec) => (operation, codec),
             Routed::Response(response) => return with_node_headers(api, response, &request_id),
         };
@@ -202,6 +211,7 @@ async fn run(
     let mut response = match result.outcome {
         Outcome::Success(response) => with_node_headers(api, response, &request_id),
         Outcome::Error(error) => {
+            let error = error.for_client();
             let mut response = encode_error(&error, result.is_authenticated);
             if let Some(hint) = error.aws().hint_header() {
                 set_header(&mut response, tidegate_aws_protocol::HINT_HEADER, hint);

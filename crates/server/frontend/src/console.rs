@@ -16,6 +16,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::
 use http_body_util::Full;
 use tidegate_api::{
     Api, ApiError,
+    request::Source,
     sign_in::{ConsoleUser, authenticate_user},
 };
 use tidegate_audit::Attribute;
@@ -25,6 +26,7 @@ use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
     connection::{Acceptor, Handshake, PeerIdentity},
     fair_limiter::FairLimiter,
+    forwarded::HttpProxies,
     http_server::{Incoming, Server as HttpServer, Versions},
     tls::{NodeTls, TlsError},
 };
@@ -66,6 +68,7 @@ type HttpResponse = Response<Full<Bytes>>;
 /// The state that all console requests share.
 struct Server {
     api: Arc<Api>,
+    proxies: HttpProxies,
     history: Arc<History>,
     account_pages: Arc<FairLimiter>,
     principal_pages: Arc<FairLimiter>,
@@ -91,11 +94,13 @@ pub fn handshake(settings: &ConsoleConfig, tls: Option<NodeTls>) -> Result<Hands
 pub fn serve(
     api: Arc<Api>,
     acceptor: Acceptor,
+    proxies: HttpProxies,
     stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let server = Arc::new(Server {
             api,
+            proxies,
             history: Arc::default(),
             account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
             principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
@@ -122,6 +127,10 @@ impl Server {
     async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
         let api = &self.api;
         let (parts, body) = request.into_parts();
+        let peer = &match peer.client(&self.proxies, &parts.headers) {
+            Ok(client) => client,
+            Err(error) => return text_response(StatusCode::BAD_REQUEST, error.to_string()),
+        };
         if let Some(rejection) = check_origin(&api.cluster, &parts, peer) {
             return rejection;
         }
@@ -145,7 +154,8 @@ impl Server {
             return response;
         }
         let is_active = !browser_request.parts.headers.contains_key(PASSIVE_HEADER);
-        let user = authenticate_user(api, &browser_request.parts, peer.address, is_active);
+        let source = Source::direct(Some(peer));
+        let user = authenticate_user(api, &browser_request.parts, &source, is_active);
         match Box::pin(user).await {
             Ok((user, cookies)) => {
                 let mut response = self.page(&browser_request, &user).await;
@@ -205,7 +215,7 @@ impl Server {
     }
 }
 
-/// Redirects or rejects a request that uses another host name, or that another site sent.
+/// Redirects or rejects a request that uses another host name or scheme, or that another site sent.
 fn check_origin(
     cluster: &ClusterHandle,
     parts: &Parts,
@@ -221,13 +231,17 @@ fn check_origin(
             "Remote access requires an https console.url.",
         ));
     }
-    let scheme = if settings.is_plain_http() { "http" } else { "https" };
+    let is_downgraded = peer.is_plaintext_behind_proxy() && !settings.is_plain_http();
+    let scheme = if settings.is_plain_http() || is_downgraded { "http" } else { "https" };
     let requested_origin = format!("{scheme}://{}", host(parts));
     let is_own = settings.is_own_origin(&requested_origin);
     if matches!(parts.method, Method::GET | Method::HEAD) {
         let path = parts.uri.path_and_query().map_or("", http::uri::PathAndQuery::as_str);
         return (!is_own)
             .then(|| see_other(format!("{}/{}", settings.url, path.trim_start_matches('/'))));
+    }
+    if is_downgraded {
+        return Some(text_response(StatusCode::FORBIDDEN, "The console requires HTTPS."));
     }
     let is_same_origin =
         parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == requested_origin);
@@ -269,7 +283,7 @@ fn typed_response(
     response
 }
 
-fn text_response(status: StatusCode, text: &'static str) -> HttpResponse {
+fn text_response(status: StatusCode, text: impl Into<Bytes>) -> HttpResponse {
     typed_response(status, "text/plain; charset=utf-8", text)
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use http::HeaderMap;
 use prometheus_client::metrics::counter::Counter;
 use tidegate_replica::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -17,6 +18,7 @@ use tonic::transport::server::Connected;
 
 use crate::{
     connection_limiter::{ConnectionLimiter, Slot},
+    forwarded::{HttpProxies, UnknownClient},
     platform::{BoxedIo, Listener, Platform},
     proxy_protocol::{self, TrustedProxies},
     rejection_log::RejectionLog,
@@ -39,12 +41,53 @@ pub struct PeerIdentity {
     pub address: IpAddr,
     /// The connection's slot in the listener's limiter, or `None` for a forwarded request.
     pub slot: Option<Arc<Slot>>,
-    /// A client's TLS version and cipher suite, separated by a space.
+    /// A client's TLS version and cipher suite, separated by a space; empty without TLS. Behind an
+    /// HTTP proxy, it has no cipher suite, and is just `TLS` if the version is unknown too.
     pub tls: Arc<str>,
+    /// True if this describes the client of an HTTP proxy.
+    pub is_proxied: bool,
 }
 
 impl PeerIdentity {
-    /// Returns a client's TLS version, such as `1.3`, or `None` if it does not use TLS.
+    /// Returns the client of a request with `headers` on this connection. That is the remote end
+    /// itself, unless it is one of `proxies`.
+    ///
+    /// # Errors
+    /// A trusted proxy did not identify its client.
+    pub fn client(
+        &self,
+        proxies: &HttpProxies,
+        headers: &HeaderMap,
+    ) -> Result<Self, UnknownClient> {
+        let Some(client) = proxies.client(self.address, headers)? else { return Ok(self.clone()) };
+        if let Some(slot) = &self.slot {
+            slot.share_with(client.address);
+        }
+        let tls = match client.tls_version {
+            _ if !client.is_secure => "".into(),
+            Some(version) => format!("TLSv{version}").into(),
+            None => "TLS".into(),
+        };
+        Ok(Self {
+            node: None,
+            address: client.address,
+            slot: self.slot.clone(),
+            tls,
+            is_proxied: true,
+        })
+    }
+
+    /// Returns whether a client uses TLS.
+    pub fn is_secure(&self) -> bool {
+        !self.tls.is_empty()
+    }
+
+    /// Returns whether an HTTP proxy reports that its client does not use TLS.
+    pub fn is_plaintext_behind_proxy(&self) -> bool {
+        self.is_proxied && !self.is_secure()
+    }
+
+    /// Returns a client's TLS version, such as `1.3`, or `None` if it has none or it is unknown.
     pub fn tls_version(&self) -> Option<&'static str> {
         let details = self.tls.strip_prefix("TLSv")?;
         // rustls implements only these two versions.
@@ -252,7 +295,13 @@ impl Admission {
             Handshake::PlainPeers(platform) => (io, platform.node_at(address)),
             Handshake::PlainClients => (io, None),
         };
-        let identity = PeerIdentity { node, address, slot: Some(slot), tls: details.into() };
+        let identity = PeerIdentity {
+            node,
+            address,
+            slot: Some(slot),
+            tls: details.into(),
+            is_proxied: false,
+        };
         Ok(AcceptedConnection { io, identity })
     }
 

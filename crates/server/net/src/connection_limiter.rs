@@ -93,6 +93,8 @@ pub struct Slot {
     limiter: Arc<ConnectionLimiter>,
     holder: Mutex<Holder>,
     eviction: Arc<EvictionSignal>,
+    /// True for an HTTP proxy's connection, which carries the requests of many clients.
+    is_shared: AtomicBool,
 }
 
 impl ConnectionLimiter {
@@ -118,6 +120,7 @@ impl ConnectionLimiter {
             limiter: Arc::clone(self),
             holder: Mutex::new(Holder::Unauthenticated(source_key, id)),
             eviction,
+            is_shared: AtomicBool::new(false),
         })
     }
 
@@ -174,9 +177,19 @@ impl Slot {
         }
     }
 
-    /// Evicts the holder, even if it has authenticated. The slot is free once it is dropped.
+    /// Records that an HTTP proxy uses the connection for the client at `address`. Until a request
+    /// authenticates, the slot counts against its latest client, so that a flood evicts itself.
+    pub(crate) fn share_with(&self, address: IpAddr) {
+        self.is_shared.store(true, Ordering::Relaxed);
+        self.set_source(address);
+    }
+
+    /// Evicts the holder, even if it has authenticated. The slot is free once it is dropped. An
+    /// HTTP proxy is not evicted, or one of its clients could interrupt the others.
     pub fn evict(&self) {
-        self.eviction.raise();
+        if !self.is_shared.load(Ordering::Relaxed) {
+            self.eviction.raise();
+        }
     }
 
     /// Polls for eviction. Only the task that polled last is woken.
@@ -245,6 +258,19 @@ mod tests {
         assert!(is_evicted(&bad[1]) && !is_evicted(&good) && !is_evicted(&newcomer));
         drop((good, bad, more, newcomer));
         assert_eq!(limiter.count(), 0);
+    }
+
+    #[test]
+    fn a_client_of_a_proxy_evicts_only_its_own_slots() {
+        let limiter = ConnectionLimiter::new(3);
+        let slots = [2, 3, 3].map(|client| {
+            let slot = limiter.try_acquire(from(1)).unwrap();
+            slot.share_with(from(client));
+            slot
+        });
+        slots[0].evict();
+        let _newcomer = limiter.try_acquire(from(1)).unwrap();
+        assert_eq!(slots.each_ref().map(is_evicted), [false, true, false]);
     }
 
     #[test]

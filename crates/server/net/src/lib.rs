@@ -6,7 +6,7 @@
 //! | area | modules |
 //! |---|---|
 //! | runtime | [`platform`], [`blocking`] |
-//! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`] |
+//! | inbound | [`connection`], [`http_server`], [`tls`], [`proxy_protocol`], [`forwarded`] |
 //! | outbound | [`egress`], [`http_client`], [`fault_injection`] |
 //! | limits | [`connection_limiter`], [`fair_limiter`] |
 //! | observability | [`telemetry`], [`log_throttle`] |
@@ -24,6 +24,7 @@ pub mod connection_limiter;
 pub mod egress;
 pub mod fair_limiter;
 pub mod fault_injection;
+pub mod forwarded;
 pub mod http_client;
 pub mod http_server;
 mod linger;

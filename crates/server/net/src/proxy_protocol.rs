@@ -1,7 +1,7 @@
 //! Reads the address of a client behind a load balancer, using version 1 or 2 of the PROXY
 //! protocol (<https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt>).
 //!
-//! Only the configured proxies are trusted. `X-Forwarded-For` is never read.
+//! Only the configured proxies are trusted. For HTTP proxies, see [`crate::forwarded`].
 
 use std::{fmt::Display, io, net::IpAddr};
 
@@ -41,9 +41,10 @@ fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
 }
 
 impl TrustedProxies {
-    /// Parses addresses and CIDR blocks. The error is the first invalid entry.
+    /// Parses addresses and CIDR blocks. The error names the first invalid entry.
     pub fn parse(texts: &[String]) -> Result<Self, String> {
-        let blocks = texts.iter().map(|text| parse_cidr(text).ok_or_else(|| text.clone()));
+        let invalid = |text: &String| format!("{text:?} is not an IP address or CIDR block");
+        let blocks = texts.iter().map(|text| parse_cidr(text).ok_or_else(|| invalid(text)));
         Ok(Self(blocks.collect::<Result<_, _>>()?))
     }
 
@@ -237,7 +238,8 @@ mod tests {
         }
         assert!(!TrustedProxies::default().contains(IpAddr::from([127, 0, 0, 1])));
         for invalid in ["10.0.0.0/33", "10.0.0", "", "a/8", "::/129"] {
-            assert_eq!(TrustedProxies::parse(&[invalid.to_owned()]).unwrap_err(), invalid);
+            let error = TrustedProxies::parse(&[invalid.to_owned()]).unwrap_err();
+            assert_eq!(error, format!("{invalid:?} is not an IP address or CIDR block"));
         }
     }
 }

@@ -8,6 +8,7 @@ use tidegate_frontend::{aws, console, grpc, peer};
 use tidegate_net::{
     connection::{Acceptor, Handshake},
     connection_limiter::ConnectionLimiter,
+    forwarded::HttpProxies,
     platform::{Listener, Platform},
     proxy_protocol::TrustedProxies,
     telemetry::server::{self, Endpoints, Health},
@@ -61,19 +62,20 @@ impl Listeners {
         let proxies = TrustedProxies::parse(&addresses.proxies).unwrap_or_default();
         let accept =
             |socket, greeting| Acceptor::new(socket, limiter(), greeting, Some(proxies.clone()));
+        let http_proxies: HttpProxies = addresses.trusted_proxies.parse().unwrap_or_default();
         let stop = || listeners.stop_clients.subscribe();
         let connections =
             accept(bind(platform, &addresses.grpc).await?, grpc_greeting).into_stream();
-        let task = grpc::serve(Arc::clone(api), connections, stop());
+        let task = grpc::serve(Arc::clone(api), connections, http_proxies.clone(), stop());
         supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
         if !addresses.console.is_empty() {
             let acceptor = accept(bind(platform, &addresses.console).await?, console_greeting);
-            let task = console::serve(Arc::clone(api), acceptor, stop());
+            let task = console::serve(Arc::clone(api), acceptor, http_proxies.clone(), stop());
             supervisor.spawn("console_listener", TaskKind::ClientListener, task);
         }
         if !addresses.aws.is_empty() {
             let acceptor = accept(bind(platform, &addresses.aws).await?, aws_greeting);
-            let task = aws::serve(Arc::clone(api), acceptor, stop());
+            let task = aws::serve(Arc::clone(api), acceptor, http_proxies, stop());
             supervisor.spawn("aws_listener", TaskKind::ClientListener, task);
         }
         if !addresses.metrics.is_empty() {

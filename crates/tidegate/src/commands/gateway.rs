@@ -22,7 +22,7 @@ use tidegate_cli::{
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, Server, TlsIdentity, UpstreamConfig,
 };
-use tidegate_net::proxy_protocol::TrustedProxies;
+use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Enough for every client connection, its upstream connection, and the rest of the process.
@@ -65,6 +65,14 @@ pub(crate) struct GatewayArgs {
         value_delimiter = ','
     )]
     proxy_protocol_from: Vec<String>,
+    /// HTTP proxies and their headers: x-forwarded=CIDR,... or forwarded=CIDR,...
+    #[arg(
+        long,
+        value_name = "HEADERS=CIDR,...",
+        env = "TIDEGATE_GATEWAY_TRUSTED_PROXIES",
+        requires = "url"
+    )]
+    trusted_proxies: Option<HttpProxies>,
     /// URL that clients use [default: from --listen]
     #[arg(long, env = "TIDEGATE_GATEWAY_URL")]
     url: Option<Uri>,
@@ -245,8 +253,9 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
         UpstreamConfig { account: args.upstream_account.clone(), ..args.upstream.config()? };
     let listeners = vec![ListenerConfig { address: args.listen, tls }];
     let mut config = Config::new(cluster_config(globals)?, upstream, listeners);
-    config.trusted_proxies = TrustedProxies::parse(&args.proxy_protocol_from)
-        .map_err(|text| UsageError(format!("invalid address or CIDR block `{text}`")))?;
+    config.trusted_proxies =
+        TrustedProxies::parse(&args.proxy_protocol_from).map_err(UsageError)?;
+    config.http_proxies = args.trusted_proxies.clone().unwrap_or_default();
     config.services.allow_http_subscriptions = args.allow_http_subscriptions;
     for name in &args.enable_service {
         config.services.enable(name).map_err(|error| UsageError(error.message))?;

@@ -407,6 +407,7 @@ fn node_config(
         data: node_dir.join("store"),
         listen: ListenConfig {
             proxies: Vec::new(),
+            trusted_proxies: String::new(),
             grpc: this_node.grpc.clone(),
             peer: this_node.address.clone(),
             aws: format!("127.0.0.1:{}", ports[3]),

@@ -10,7 +10,13 @@ fn permission(action: &str, resource: &str) -> Permission {
 }
 
 fn request(operation: &str) -> RequestFacts<'_> {
-    RequestFacts { operation, signature: None, tls_version: None, now: UnixMillis(0) }
+    RequestFacts {
+        operation,
+        signature: None,
+        is_secure: false,
+        tls_version: None,
+        now: UnixMillis(0),
+    }
 }
 
 #[test]

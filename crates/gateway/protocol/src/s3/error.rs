@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_authn::SignatureDetails;
 
 use super::xml::Element;
 use crate::{Error, ErrorKind};
@@ -41,12 +42,32 @@ pub fn encode_error(error: &Error, request_id: &str) -> ErrorResponse {
         ErrorKind::Service(status, code) => (status, code),
     };
     let message: String = error.message.chars().take(MESSAGE_MAX).collect();
-    let fields = [("Code", code), ("Message", &message), ("RequestId", request_id)];
+    let details = error.signature.as_deref().map(signature_fields);
+    let details = details.iter().flatten().filter(|(_, text)| !text.is_empty());
+    let fields = [("Code", code), ("Message", &message)]
+        .into_iter()
+        .chain(details.map(|(name, text)| (*name, text.as_str())))
+        .chain([("RequestId", request_id)]);
     ErrorResponse {
         status: StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
         code,
         body: Element::with_fields("Error", fields).to_document(),
     }
+}
+
+/// Returns the elements that S3 adds to `SignatureDoesNotMatch`.
+fn signature_fields(details: &SignatureDetails) -> [(&'static str, String); 6] {
+    let SignatureDetails { access_key_id, signature, string_to_sign, canonical_request } = details;
+    let spaced_hex =
+        |bytes: &[u8]| bytes.iter().map(|byte| hex::encode([*byte])).collect::<Vec<_>>().join(" ");
+    [
+        ("AWSAccessKeyId", access_key_id.clone()),
+        ("StringToSign", string_to_sign.clone()),
+        ("SignatureProvided", signature.clone()),
+        ("StringToSignBytes", spaced_hex(string_to_sign.as_bytes())),
+        ("CanonicalRequest", String::from_utf8_lossy(canonical_request).into_owned()),
+        ("CanonicalRequestBytes", spaced_hex(canonical_request)),
+    ]
 }
 
 pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> Error {

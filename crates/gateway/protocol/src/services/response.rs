@@ -102,7 +102,7 @@ impl ErrorFormat {
             }
             Protocol::Rest => {
                 headers.push(("x-amzn-errortype", code.to_owned()));
-                let body = json!({ message_member(error): error.message });
+                let body = json!({ message_member(error): json_message(error) });
                 ("application/json".to_owned(), body.to_string())
             }
             Protocol::Query(version) => {
@@ -110,7 +110,7 @@ impl ErrorFormat {
                     "<ErrorResponse{}><Error><Type>{fault}</Type><Code>{code}</Code>\
                      <Message>{}</Message></Error><RequestId>{}</RequestId></ErrorResponse>",
                     self.namespace(version),
-                    xml_text(&error.message),
+                    xml_message(error),
                     xml_text(request_id),
                 );
                 ("text/xml".to_owned(), body)
@@ -120,7 +120,7 @@ impl ErrorFormat {
                     "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Response><Errors><Error>\
                      <Code>{code}</Code><Message>{}</Message></Error></Errors>\
                      <RequestID>{}</RequestID></Response>",
-                    xml_text(&error.message),
+                    xml_message(error),
                     xml_text(request_id),
                 );
                 ("text/xml;charset=UTF-8".to_owned(), body)
@@ -156,7 +156,8 @@ impl ErrorFormat {
             }
             _ => "com.amazon.coral.service#",
         };
-        json!({ "__type": format!("{namespace}{code}"), message_member(error): error.message })
+        let message = json_message(error);
+        json!({ "__type": format!("{namespace}{code}"), message_member(error): message })
             .to_string()
     }
 
@@ -171,6 +172,18 @@ impl ErrorFormat {
 
 fn message_member(error: &Error) -> &'static str {
     if error.kind == ErrorKind::AccessDenied { "Message" } else { "message" }
+}
+
+fn signature_details(error: &Error) -> String {
+    error.signature.as_ref().map(|details| details.message_suffix()).unwrap_or_default()
+}
+
+fn json_message(error: &Error) -> String {
+    format!("{}{}", error.message, signature_details(error))
+}
+
+fn xml_message(error: &Error) -> String {
+    format!("{}{}", xml_text(&error.message), tidegate_base::xml::escape(&signature_details(error)))
 }
 
 /// Escapes text, and replaces all control characters, including line breaks.

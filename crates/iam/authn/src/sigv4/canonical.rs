@@ -80,6 +80,7 @@ pub(super) fn path(path: &str, service: &str) -> String {
 }
 
 /// A canonical request without its last line, the payload hash, which may not be known yet.
+#[derive(Clone)]
 pub struct CanonicalRequest {
     pub(super) text: Vec<u8>,
     /// The value of `SignedHeaders`.

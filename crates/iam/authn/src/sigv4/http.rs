@@ -127,7 +127,7 @@ impl RequestSignature {
     }
 
     /// Checks that the required headers are signed, and returns the canonical request.
-    fn canonicalize(&self, request: &HttpRequest<'_>) -> Result<CanonicalRequest, AuthnError> {
+    pub fn canonicalize(&self, request: &HttpRequest<'_>) -> Result<CanonicalRequest, AuthnError> {
         let names = self.signed_header_names(SIGNED_HEADERS_MAX);
         let names =
             names.ok_or(INCOMPLETE("'SignedHeaders' must be at most 64 names in sorted order"))?;

@@ -10,6 +10,7 @@ fn example() -> NodeConfig {
         data: "data/n1".into(),
         listen: ListenConfig {
             proxies: Vec::new(),
+            trusted_proxies: String::new(),
             grpc: "127.0.0.1:7401".into(),
             peer: "127.0.0.1:7501".into(),
             aws: String::new(),

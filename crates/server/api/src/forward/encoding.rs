@@ -13,8 +13,10 @@ use tonic::{Status, body::Body};
 use super::Redirect;
 use crate::request::{Forwarded, Protocol, Relayed, RequestHead, Source};
 
-/// Between nodes, the [`Relayed`] extension: `tls` or `plain`. A client's own header is dropped.
+/// Between nodes, the [`Relayed`] extension. A client's own header is dropped.
 const RELAYED_HEADER: HeaderName = HeaderName::from_static("x-tidegate-relayed");
+/// Between nodes, [`Source::is_plaintext`]. A client's own header is dropped.
+const PLAINTEXT_HEADER: HeaderName = HeaderName::from_static("x-tidegate-plaintext");
 
 fn encode_headers(headers: &HeaderMap) -> Vec<Header> {
     let encode = |(name, value): (&HeaderName, &HeaderValue)| Header {
@@ -45,10 +47,14 @@ pub fn encode_request(
         Protocol::Browser => Endpoint::SignIn,
     };
     let mut headers = head.parts.headers.clone();
-    headers.remove(RELAYED_HEADER);
-    if let Some(Relayed { is_secure }) = head.parts.extensions.get() {
-        let transport = if *is_secure { "tls" } else { "plain" };
-        headers.insert(RELAYED_HEADER, HeaderValue::from_static(transport));
+    let is_relayed = head.parts.extensions.get::<Relayed>().is_some();
+    for (name, is_set) in
+        [(RELAYED_HEADER, is_relayed), (PLAINTEXT_HEADER, head.source.is_plaintext)]
+    {
+        headers.remove(&name);
+        if is_set {
+            headers.insert(name, HeaderValue::from_static("true"));
+        }
     }
     ForwardedCall {
         endpoint: protocol.into(),
@@ -86,12 +92,13 @@ pub fn decode_request(request: ForwardedCall, region: String) -> Option<Forwarde
     let builder = Request::builder().method(request.method.as_bytes()).uri(request.uri.as_bytes());
     let (mut parts, ()) = builder.body(()).ok()?.into_parts();
     parts.headers = decode_headers(request.headers)?;
-    if let Some(transport) = parts.headers.remove(RELAYED_HEADER) {
-        parts.extensions.insert(Relayed { is_secure: transport == "tls" });
+    if parts.headers.remove(RELAYED_HEADER).is_some() {
+        parts.extensions.insert(Relayed);
     }
     let source = Source {
         address: request.source.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         tls: "".into(),
+        is_plaintext: parts.headers.remove(PLAINTEXT_HEADER).is_some(),
         connection: None,
         permits: None,
         forwarded: Some(Forwarded { region, arrival: request.ingress }),

@@ -31,17 +31,23 @@ fn a_request_round_trips() {
 }
 
 #[test]
-fn only_the_forwarding_node_can_mark_a_request_as_relayed() {
-    for relayed in [None, Some(Relayed { is_secure: false }), Some(Relayed { is_secure: true })] {
-        let request = Request::post("/").header("x-tidegate-relayed", "tls");
+fn only_the_forwarding_node_can_mark_a_request_as_relayed_or_plaintext() {
+    for (relayed, is_plaintext) in
+        [(None, false), (None, true), (Some(Relayed), false), (Some(Relayed), true)]
+    {
+        let request = Request::post("/")
+            .header("x-tidegate-relayed", "true")
+            .header("x-tidegate-plaintext", "true");
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         if let Some(relayed) = relayed {
             parts.extensions.insert(relayed);
         }
         let operation = Operation::unsupported(Service::Iam, None);
-        let head = RequestHead::new(Protocol::Aws, operation, parts, Source::direct(None));
+        let source = Source { is_plaintext, ..Source::direct(None) };
+        let head = RequestHead::new(Protocol::Aws, operation, parts, source);
         let decoded = decode_request(encode_request(&head, Bytes::new(), None), String::new());
-        assert_eq!(decoded.unwrap().parts.extensions.get().copied(), relayed);
+        let ForwardedRequest { parts, source, .. } = decoded.unwrap();
+        assert_eq!((parts.extensions.get().copied(), source.is_plaintext), (relayed, is_plaintext));
     }
 }
 

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     consistency::{parse_tokens, wait_for_positions},
+    request::Source,
     state::Api,
 };
 
@@ -88,6 +89,7 @@ pub(super) struct Request<'a> {
     pub(super) parts: &'a Parts,
     pub(super) body: &'a [u8],
     pub(super) address: IpAddr,
+    source: &'a Source,
     /// The region that the browser called.
     pub(super) region: &'a str,
     /// The value of [`Cookie::FLOW`], or a new one.
@@ -102,7 +104,7 @@ impl<'a> Request<'a> {
         api: &'a Arc<Api>,
         parts: &'a Parts,
         body: &'a [u8],
-        address: IpAddr,
+        source: &'a Source,
         region: &'a str,
     ) -> Self {
         let fields = input::fields(parts.uri.query().unwrap_or_default(), body);
@@ -111,7 +113,8 @@ impl<'a> Request<'a> {
             cluster: &api.cluster,
             parts,
             body,
-            address,
+            address: source.address,
+            source,
             region,
             flow: String::new(),
             fields,
@@ -183,7 +186,7 @@ impl<'a> Request<'a> {
 
     /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
     pub(super) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
-        self.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
+        self.api.global_keys.for_request(self.cluster, self.parts, self.source, region)
     }
 
     /// Returns 256 random bits in hexadecimal.

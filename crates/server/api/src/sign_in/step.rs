@@ -54,7 +54,7 @@ impl<'a> StepContext<'a> {
         call_sts: CallSts,
     ) -> Self {
         let (head, region) = (cx.head(), cx.endpoint_region());
-        let request = Request::new(api, &head.parts, body, head.source.address, region);
+        let request = Request::new(api, &head.parts, body, &head.source, region);
         Self { cx, call_sts, request }
     }
 

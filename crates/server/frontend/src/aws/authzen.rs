@@ -6,7 +6,7 @@ use http::{
 };
 use serde_json::Value;
 use tidegate_api::{
-    Api, ApiError, ClusterContext, Context, Operation,
+    ApiError, ClusterContext, Context, Operation,
     decide::Decisions,
     ops,
     pipeline::Codec,
@@ -37,7 +37,7 @@ pub(super) enum Routed {
 }
 
 /// Looks up the endpoint that the method and path name.
-pub(super) fn route(api: &Api, parts: &Parts) -> Routed {
+pub(super) fn route(parts: &Parts, is_secure: bool) -> Routed {
     let route = match Route::parse(parts.uri.path()) {
         Ok(route) => route,
         Err(error) => return Routed::Response(encode_error(&error.into())),
@@ -49,19 +49,19 @@ pub(super) fn route(api: &Api, parts: &Parts) -> Routed {
         (Endpoint::Evaluations, &Method::POST) => {
             Routed::Operation(ACCESS_EVALUATIONS, AuthzenCodec { route })
         }
-        (Endpoint::Discovery, &Method::GET) => Routed::Response(discover(api, parts, &route)),
+        (Endpoint::Discovery, &Method::GET) => Routed::Response(discover(parts, &route, is_secure)),
         (Endpoint::Discovery, _) => Routed::Response(method_not_allowed("GET")),
         _ => Routed::Response(method_not_allowed("POST")),
     }
 }
 
 /// A client must reject metadata for another URL than it asked for, so the host is the request's.
-fn discover(api: &Api, parts: &Parts, route: &Route) -> HttpResponse {
+fn discover(parts: &Parts, route: &Route, is_secure: bool) -> HttpResponse {
     let host = header(parts, "host").filter(|host| !host.contains('@'));
     let Some(host) = host.and_then(|host| host.parse::<Authority>().ok()) else {
         return encode_error(&ApiError::invalid("the Host header is missing or invalid"));
     };
-    let scheme = if api.cluster.platform.tls() { "https" } else { "http" };
+    let scheme = if is_secure { "https" } else { "http" };
     let document = discovery_document(&format!("{scheme}://{host}{}", route.base));
     response(StatusCode::OK, CONTENT_TYPE, document.to_string())
 }

@@ -19,8 +19,7 @@ impl ConsoleAgent<'_> {
         let (api, cluster) = (self.api, self.cluster);
         let is_global = action.split(':').next() == Some(Service::Iam.name());
         let region = if is_global { GLOBAL_REGION } else { cluster.region.as_str() };
-        let context =
-            api.global_keys.for_request(cluster, &self.parts, self.request.peer.address, region);
+        let context = api.global_keys.for_request(cluster, &self.parts, &self.source(), region);
         Caller { context, ..self.user.caller.clone() }
     }
 

@@ -16,6 +16,7 @@ use tidegate_api::{Api, ApiError, Flag, pipeline, registry::proxies::EXT_AUTHZ, 
 use tidegate_net::{
     connection::{Connections, PeerIdentity},
     connection_limiter::{ConnectionLimiter, Slot},
+    forwarded::HttpProxies,
 };
 use tidegate_proto::FILE_DESCRIPTORS;
 use tokio::sync::watch;
@@ -42,12 +43,14 @@ const STANDARD_SERVICES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
 pub fn serve(
     api: Arc<Api>,
     incoming: Connections,
+    proxies: HttpProxies,
     mut stop: watch::Receiver<bool>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (reporter, health_service) = tonic_health::server::health_reporter();
         let router = Router(Arc::new(Shared {
             api: Arc::clone(&api),
+            proxies,
             standard_services: with_reflection(Routes::new(health_service)).prepare(),
             unsigned_requests: ConnectionLimiter::new(UNSIGNED_REQUESTS_MAX),
         }));
@@ -92,6 +95,7 @@ struct Router(Arc<Shared>);
 
 struct Shared {
     api: Arc<Api>,
+    proxies: HttpProxies,
     standard_services: Routes,
     unsigned_requests: Arc<ConnectionLimiter>,
 }
@@ -111,20 +115,25 @@ impl Service<Request<Body>> for Router {
 }
 
 async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
-    let source = Source::direct(request.extensions().get::<PeerIdentity>());
     let path = request.uri().path();
     let method = routes::find(path);
     let is_standard = STANDARD_SERVICES.iter().any(|prefix| path.starts_with(prefix));
     let is_envoy = path == envoy::PATH;
+    let peer = request.extensions().get::<PeerIdentity>();
+    let source = match peer.map(|peer| peer.client(&shared.proxies, request.headers())).transpose()
+    {
+        Ok(client) => Source::direct(client.as_ref()),
+        // A proxy makes health checks and Envoy's checks on its own behalf.
+        Err(_) if is_standard || is_envoy => Source::direct(peer),
+        Err(error) => return Ok(reject(&shared.api, &ApiError::invalid(error.to_string()))),
+    };
     let is_unsigned = is_standard
         || is_envoy
         || method.is_some_and(|method| method.operation.has(Flag::Unsigned));
     let slot =
         if is_unsigned { shared.unsigned_requests.try_acquire(source.address) } else { None };
     if is_unsigned && slot.is_none() {
-        let error = ApiError::throttled();
-        pipeline::count_error(&shared.api, &error);
-        return Ok(status::from_error(&error).into_http());
+        return Ok(reject(&shared.api, &ApiError::throttled()));
     }
     let response = if is_standard {
         shared.standard_services.clone().call(request).await?
@@ -137,6 +146,12 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<B
         Some(slot) => response.map(|body| Body::new(Evictable { body, slot })),
         None => response,
     })
+}
+
+/// Responds to a request that has not reached the pipeline.
+fn reject(api: &Api, error: &ApiError) -> Response<Body> {
+    pipeline::count_error(api, error);
+    status::from_error(error).into_http()
 }
 
 /// A response body that holds a slot, and fails once it is evicted. A health watch would otherwise

@@ -96,7 +96,13 @@ pub(crate) async fn verify(
     let account = client.signer.as_ref().map_or("", |signer| signer.account.as_str());
     let permissions = request.justify(&write, account).map_err(denied)?;
     let operation = &origin.operation;
-    let facts = RequestFacts { operation, signature: Some(&signature), tls_version: None, now };
+    let facts = RequestFacts {
+        operation,
+        signature: Some(&signature),
+        is_secure: origin.is_secure,
+        tls_version: None,
+        now,
+    };
     let complete = |found| to_request(with_keys(found, &facts, &signed.permissions));
     let requests = permissions.into_iter().map(complete).collect();
     Ok(client.authorize_write(cx, &origin, requests, owner).await?)

@@ -20,7 +20,7 @@ use crate::{
     decide::AuthorizationRequest,
     error::ApiError,
     operation::{Operation, Service},
-    request::{Protocol, Relayed, RequestHead, claimed_access_key},
+    request::{Protocol, Relayed, RequestHead, Source, claimed_access_key},
 };
 
 /// The permission that a principal needs on the cluster.
@@ -166,9 +166,10 @@ async fn authenticate(
         .map_err(|problem| ApiError::new(Code::IncompleteSignature, problem))
         .inspect_err(|error| count_failure(cx, "", error))?;
     // The client does not know which node the API server calls, so it may sign for any region.
-    parts.extensions.insert(Relayed { is_secure: true });
+    parts.extensions.insert(Relayed);
     let (api, operation) = (cx.api()?, Operation::unsupported(Service::Sts, None));
-    let head = RequestHead::new(Protocol::Aws, operation, parts, cx.head().source.clone());
+    let source = Source { is_plaintext: false, ..cx.head().source.clone() };
+    let head = RequestHead::new(Protocol::Aws, operation, parts, source);
     let (caller, signature) = verify_signature(api, &head, &Bytes::new(), cx.remaining())
         .await
         .inspect_err(|error| count_failure(cx, claimed_access_key(&head.parts), error))?;
