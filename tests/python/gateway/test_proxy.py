@@ -499,7 +499,7 @@ class ScriptedUpstream(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def respond(self):
-        reply = self.server.replies.pop(0) if self.server.replies else (200, "")
+        reply = self.server.replies.pop(0) if self.path != "/" else (200, self.server.listing)
         if reply is None:
             self.close_connection = True
             return
@@ -515,11 +515,14 @@ class ScriptedUpstream(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def test_failures_of_an_https_upstream_are_hidden(custom, gateway, shared_tenant, tmp_path):
-    root, store = shared_tenant.root, Store(tmp_path, "other")
-    target = f"/{gateway.create_bucket(root)}/key"
+def test_failures_of_an_https_upstream_are_hidden(custom, shared_tenant, tmp_path):
+    root, store, bucket = shared_tenant.root, Store(tmp_path, "other"), unique("scripted")
+    shared_tenant.cluster.tidegate(
+        "resource", "adopt", f"arn:aws:s3:::{bucket}", shared_tenant.id, "--wait=all"
+    )
+    target, buckets = f"/{bucket}/key", f"<Buckets><Bucket><Name>{bucket}</Name></Bucket></Buckets>"
     with http.server.ThreadingHTTPServer(("127.0.0.1", store.port), ScriptedUpstream) as server:
-        server.replies = []
+        server.listing = f"<ListAllMyBucketsResult>{buckets}</ListAllMyBucketsResult>"
         _, certificate, _, key = (issuer := custom())._create_certificate()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate, key)

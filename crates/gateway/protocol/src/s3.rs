@@ -51,6 +51,7 @@ mod permissions;
 mod profile;
 pub mod remnants;
 mod request;
+pub mod store;
 mod tags;
 #[cfg(test)]
 mod tests;

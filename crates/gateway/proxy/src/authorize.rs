@@ -288,7 +288,25 @@ async fn call(
             return Err(Error::new(ErrorKind::AccessDenied, message));
         }
     }
+    check_buckets(gateway, &response).await?;
     Ok(response)
+}
+
+/// Fails if the request could reach a bucket other than the one that it was decided for.
+async fn check_buckets(
+    gateway: &Gateway,
+    response: &pb::AuthorizeSignedRequestResponse,
+) -> Result<(), Error> {
+    // Missing keys make the gateway read tags from the upstream.
+    let can_reach_upstream = !response.missing_keys.is_empty()
+        || (gateway.config.audit_only && response.signer.is_some())
+        || response.decisions.iter().any(|decision| effect(decision) == Effect::Allow);
+    if can_reach_upstream {
+        for bucket in &response.buckets {
+            gateway.store.check(&gateway.upstream, bucket).await?;
+        }
+    }
+    Ok(())
 }
 
 fn client_request(cx: &RequestContext) -> pb::ClientRequest {

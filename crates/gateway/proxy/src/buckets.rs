@@ -12,7 +12,10 @@ use http::{StatusCode, request::Parts};
 use tidegate_gateway_protocol::{
     Error, Permission,
     access_log::Outcome,
-    s3::{Forward, Head, Operation, Request, bucket},
+    s3::{
+        Forward, Head, Operation, Request, bucket,
+        store::{Inventory, Status},
+    },
     signature::Signature,
 };
 use tidegate_proto::resource::v1::Resource;
@@ -28,6 +31,7 @@ use crate::{
     namespace::Namespace,
     s3_replies::{access_denied, denial, no_such_bucket, region},
     state::{Gateway, RequestContext},
+    store::status_in,
 };
 
 /// Executes an authorized `CreateBucket`, `DeleteBucket`, `ListBuckets` or
@@ -152,8 +156,14 @@ async fn list(
         let merged = bucket::merge_listings(&response, &created)?;
         *response.body_mut() = merged;
     }
+    let mut inventory = Inventory::new(upstream.profile);
+    if response.status().is_success() {
+        inventory.add(&response)?;
+    }
     let (head, listing) = response.into_parts();
-    let owns = |name: &str| owned.contains(name);
+    let owns = |name: &str| {
+        owned.get(name).is_some_and(|found| status_in(&inventory, found) == Status::Bound)
+    };
     let listing = forward.filter_response(head.status, listing, &signer.account_id, owns)?;
     Ok(http::Response::from_parts(head, listing))
 }
@@ -170,6 +180,7 @@ async fn resource_to_change(
 ) -> Result<Resource, Error> {
     let resource = cx.gateway.nodes.resource(&bucket_arn(head), true).await?;
     let resource = resource.filter(is_active).ok_or_else(no_such_bucket)?;
+    cx.gateway.check_store(&resource).await?;
     if decisions.signer.as_ref().is_none_or(|signer| signer.account_id != resource.account_id) {
         require(cx, signature, &decisions.permissions()).await?;
     }

@@ -8,7 +8,7 @@
 //! | lifecycle | `config`, `server`, `state` |
 //! | clients | `listener`, `request`, `body` |
 //! | protocols | `s3`, `buckets`, `s3_replies`, `services`, `relay` |
-//! | backends | `authorize`, `tags`, `nodes`, `relay_client`, `locks`, `upstream`, `namespace`, `moto` |
+//! | backends | `authorize`, `tags`, `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
 //! | observability | `telemetry` |
 //!
 //! # Invariants
@@ -40,6 +40,7 @@ mod s3_replies;
 mod server;
 mod services;
 mod state;
+mod store;
 mod tags;
 mod telemetry;
 mod upstream;

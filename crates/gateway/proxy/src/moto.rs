@@ -5,25 +5,19 @@
 //! requests for a bucket must therefore run in the account that it was created in.
 
 use bytes::Bytes;
-use http::{HeaderValue, Request};
+use http::Request;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Scope,
     s3::{Forward, bucket, notifications},
 };
 
+pub(crate) use crate::namespace::in_account;
 use crate::{
     config::{PARTITION, s3_arn},
-    namespace::{ACCOUNT_HEADER, Namespace},
+    namespace::Namespace,
     state::Gateway,
     upstream::Upstream,
 };
-
-/// Makes moto run a request in `account`.
-pub(crate) fn in_account<B>(mut request: Request<B>, account: &str) -> Result<Request<B>, Error> {
-    let invalid = |_| Error::new(ErrorKind::InvalidRequest, "The account ID is not valid");
-    request.headers_mut().insert(ACCOUNT_HEADER, HeaderValue::from_str(account).map_err(invalid)?);
-    Ok(request)
-}
 
 /// Returns whether the bucket was created in `account`. An adopted one usually was not.
 async fn is_in_account(upstream: &Upstream, name: &str, account: &str) -> Result<bool, Error> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderValue;
+use http::{HeaderValue, Request};
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile, signature::Destination};
 
 use crate::{UpstreamConfig, body::Response, upstream::Upstream};
@@ -51,7 +51,7 @@ impl Namespace {
         service: &str,
         region: &str,
         account: &str,
-        mut request: http::Request<Bytes>,
+        mut request: Request<Bytes>,
     ) -> Result<Response, Error> {
         if *self == Self::Separate {
             let account = HeaderValue::from_str(account).map_err(|e| upstream.failed(&e))?;
@@ -78,9 +78,16 @@ impl Namespace {
     }
 }
 
+/// Makes moto run a request in `account`.
+pub(crate) fn in_account<B>(mut request: Request<B>, account: &str) -> Result<Request<B>, Error> {
+    let invalid = |_| Error::new(ErrorKind::InvalidRequest, "The account ID is not valid");
+    request.headers_mut().insert(ACCOUNT_HEADER, HeaderValue::from_str(account).map_err(invalid)?);
+    Ok(request)
+}
+
 /// Returns the account in which moto runs a request that asks for `requested`.
 async fn moto_account(upstream: &Upstream, requested: &str) -> Option<String> {
-    let request = http::Request::post("/")
+    let request = Request::post("/")
         .header(ACCOUNT_HEADER, requested)
         .header(http::header::CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(Bytes::from_static(b"Action=GetCallerIdentity&Version=2011-06-15"));

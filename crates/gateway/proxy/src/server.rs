@@ -27,6 +27,7 @@ use crate::{
     relay_client::RelayClient,
     request::REQUESTS_MAX,
     state::Gateway,
+    store::Store,
     telemetry::{AccessLog, Metrics, admin},
     upstream::Upstream,
 };
@@ -100,6 +101,7 @@ impl Server {
                 relay: RelayClient::new(&config.cluster, &certificates)?,
                 access_log: AccessLog::open(config.access_log.clone(), Arc::clone(&metrics))?,
                 namespace: Namespace::detect(&upstream, &config.upstream).await,
+                store: Store::default(),
                 locks: Locks::default(),
                 cors: CorsLookups::default(),
                 condition_keys: ConditionKeys::new(&config.services, upstream.profile),
@@ -161,7 +163,7 @@ impl Server {
         statement::sentences(&self.gateway)
     }
 
-    /// Returns a sentence about the upstream's buckets that have no owner, if there may be any.
+    /// Returns a sentence about the upstream's buckets that are inaccessible, if there may be any.
     /// Call it once the gateway is [ready](Self::ready).
     pub async fn unregistered_buckets(&self) -> Option<String> {
         crate::buckets::describe_unregistered(&self.gateway).await

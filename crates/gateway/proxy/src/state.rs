@@ -20,6 +20,7 @@ use crate::{
     nodes::Nodes,
     quota::{Quota, overloaded},
     relay_client::RelayClient,
+    store::{Store, binding_of},
     telemetry::{AccessLog, Metrics},
     upstream::Upstream,
 };
@@ -35,6 +36,7 @@ pub(crate) struct Gateway {
     pub(crate) nodes: Nodes,
     pub(crate) relay: RelayClient,
     pub(crate) upstream: Upstream,
+    pub(crate) store: Store,
     pub(crate) namespace: Namespace,
     pub(crate) locks: Locks,
     pub(crate) cors: CorsLookups,
@@ -57,6 +59,12 @@ impl Gateway {
     ) -> Result<Option<Resource>, Error> {
         let (lock, read) = (format!("unknown bucket {account}"), self.nodes.resource(arn, true));
         self.locks.run(&lock, UNKNOWN_BUCKET_WAIT, read).await.ok_or_else(overloaded)?
+    }
+
+    /// Fails unless a registered bucket may be used through this gateway's upstream. A decision
+    /// includes this check for the view that it was made on.
+    pub(crate) async fn check_store(&self, bucket: &Resource) -> Result<(), Error> {
+        self.store.check(&self.upstream, &binding_of(bucket)).await
     }
 
     /// Returns the scheme, host and port of the URLs in responses to `peer`.

@@ -114,7 +114,9 @@ async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     })
     .await;
     let drill = cluster.client_at(&address).await;
-    assert_eq!(stored_resources(&drill).await, resources);
+    let (definition, mut bucket) = stored_resources(&drill).await;
+    assert!(bucket.restore_date.take().is_some());
+    assert_eq!((definition, bucket), resources);
     eventually("the restored node accepts writes", async || create(&drill, "false").await.is_ok())
         .await;
     // In its config, n2 and n3 are the original cluster's nodes.

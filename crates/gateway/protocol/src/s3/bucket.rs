@@ -101,7 +101,8 @@ pub fn delete_request(bucket: &str) -> Result<Request<Bytes>, Error> {
 pub fn contents_request(profile: Profile, bucket: &str) -> Result<Option<Request<Bytes>>, Error> {
     let selector = match profile {
         Profile::SeaweedFs => ("versions", ""),
-        Profile::Conservative => ("list-type", "2"),
+        // Garage removes only the name if the bucket has another, as it does during a key rotation.
+        Profile::Conservative | Profile::Garage => ("list-type", "2"),
         _ => return Ok(None),
     };
     request(Method::GET, Some(bucket), None, &[selector, ("max-keys", "1")]).map(Some)

@@ -14,6 +14,8 @@ use crate::Error;
 
 const KEY_BYTES_MAX: usize = 1024;
 const ID_BYTES_MAX: usize = 1024;
+/// The start of the name of a bucket that identifies a store.
+pub(super) const MARKER_PREFIX: &str = "tidegate-store-";
 
 /// A kind of upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -190,9 +192,10 @@ impl Profile {
     }
 
     pub(super) fn check_bucket(self, name: &str) -> Result<(), Error> {
-        // These paths belong to other APIs on the same port.
+        // Except for markers, these paths belong to other APIs on the same port.
         let is_reserved = match name {
             "v20180820" => true,
+            _ if is_marker(name) => true,
             "latest" | "favicon.ico" => matches!(self, Self::Conservative | Self::Moto),
             _ if name.starts_with("moto-api") => matches!(self, Self::Conservative | Self::Moto),
             "minio" | "crossdomain.xml" => self.may_be_minio(),
@@ -283,6 +286,11 @@ impl Profile {
         // A store without versioning can ignore the ID and act on the current object.
         if version == "null" { Ok(()) } else { self.require(Feature::Versioning, "A version ID") }
     }
+}
+
+/// Returns whether a bucket name is reserved for identifying a store.
+pub(super) fn is_marker(bucket: &str) -> bool {
+    bucket.starts_with(MARKER_PREFIX)
 }
 
 /// Checks a version or upload ID. An upstream can use it as a file name, so an ID that contains a

@@ -5,18 +5,23 @@ use std::{fmt, sync::Arc, time::Duration};
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::{
     Error,
-    s3::{Profile, bucket},
+    s3::{bucket, store::Status},
 };
 use tidegate_net::tls::Reloader;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
-    resource::v1::{AdoptResourceRequest, GetResourceRequest},
+    resource::v1::{AdoptResourceRequest, GetResourceRequest, Resource},
 };
 
 use super::registry::{self, is_active};
 use crate::{
-    ClusterConfig, StartError, UpstreamConfig, config::s3_arn, moto, nodes::Nodes, state::Gateway,
-    telemetry::Metrics, upstream::Upstream,
+    ClusterConfig, StartError, UpstreamConfig,
+    config::s3_arn,
+    nodes::Nodes,
+    state::Gateway,
+    store::{Store, binding_of, status_in},
+    telemetry::Metrics,
+    upstream::Upstream,
 };
 
 /// Time that counting the unregistered buckets may delay the startup.
@@ -30,6 +35,10 @@ pub enum AdoptOutcome {
     Adopted,
     /// The account already owns the bucket.
     AlreadyOwned,
+    /// The account owns a bucket with this name in another store.
+    InOtherStore,
+    /// The account owned the name at the time of a restored backup, but may not own this bucket.
+    Unconfirmed,
     /// The account with this ID owns the bucket.
     OwnedBy(String),
     /// The account with this ID has started to create a bucket with the same name.
@@ -47,7 +56,10 @@ pub enum AdoptError {
     #[error(transparent)]
     Connect(#[from] StartError),
     /// A request to the upstream failed.
-    #[error("failed to query the upstream: check that it is up and its key can use the bucket")]
+    #[error(
+        "failed to query the upstream: check that it is up, and that its key can use the bucket \
+         and create buckets"
+    )]
     Upstream(#[from] Error),
     /// The cluster is unavailable or rejected a call.
     #[error(transparent)]
@@ -58,6 +70,8 @@ pub enum AdoptError {
 pub struct Adopter {
     nodes: Nodes,
     upstream: Upstream,
+    store: Store,
+    is_confirming: bool,
 }
 
 impl fmt::Debug for Adopter {
@@ -76,32 +90,33 @@ impl Adopter {
         let metrics = Arc::new(Metrics::new());
         let reloader = Reloader::default();
         let nodes = Nodes::new(cluster, Arc::clone(&metrics), &reloader)?;
-        Ok(Self { nodes, upstream: Upstream::connect(upstream, metrics, &reloader).await? })
+        let upstream = Upstream::connect(upstream, metrics, &reloader).await?;
+        Ok(Self { nodes, upstream, store: Store::default(), is_confirming: false })
+    }
+
+    /// Sets whether to adopt a bucket that is otherwise reported as [`AdoptOutcome::InOtherStore`]
+    /// or [`AdoptOutcome::Unconfirmed`]. It keeps its policy and settings.
+    #[must_use]
+    pub fn confirming(self, is_confirming: bool) -> Self {
+        Self { is_confirming, ..self }
     }
 
     /// Returns the sorted names of all buckets in the upstream. In moto, these are the buckets of
     /// its default account and of `account`.
     pub async fn buckets(&self, account: &str) -> Result<Vec<String>, AdoptError> {
-        let upstream = &self.upstream;
-        let mut names = upstream_buckets(upstream).await?;
-        if upstream.profile == Profile::Moto {
-            let request = moto::in_account(bucket::list_request()?, account)?;
-            names.extend(bucket::names(&upstream.fetch(request, upstream.s3()).await?)?);
-            names.sort_unstable();
-            names.dedup();
-        }
-        Ok(names)
+        let inventory = self.store.list(&self.upstream, account).await?;
+        Ok(inventory.names().map(str::to_owned).collect())
     }
 
-    /// Registers the bucket `name` for `account`, unless another account has it. A dry run only
-    /// reports the outcome.
+    /// Registers the bucket `name` for `account`, unless another account has it, and binds it to
+    /// the upstream. A dry run only reports the outcome.
     pub async fn adopt(
         &self,
         name: &str,
         account: &str,
         is_dry_run: bool,
     ) -> Result<AdoptOutcome, AdoptError> {
-        let Self { nodes, upstream } = self;
+        let Self { nodes, upstream, store, .. } = self;
         if bucket::check_name(upstream.profile, name).is_err() {
             return Ok(AdoptOutcome::InvalidName);
         }
@@ -114,44 +129,82 @@ impl Adopter {
             Err(error) if error.kind() == ErrorReason::NoSuchEntity => None,
             response => response?.resource,
         };
-        if let Some(resource) = current {
-            match (resource.account_id == account, is_active(&resource)) {
-                (true, true) => return Ok(AdoptOutcome::AlreadyOwned),
-                (false, true) => return Ok(AdoptOutcome::OwnedBy(resource.account_id)),
-                (false, false) => return Ok(AdoptOutcome::ClaimedBy(resource.account_id)),
+        let mut outcome = AdoptOutcome::Adopted;
+        if let Some(resource) = &current {
+            match (resource.account_id == account, is_active(resource)) {
+                (true, true) => match store.status(upstream, &binding_of(resource)).await? {
+                    Status::Bound => outcome = AdoptOutcome::AlreadyOwned,
+                    _ if self.is_confirming => {}
+                    Status::OtherStore => return Ok(AdoptOutcome::InOtherStore),
+                    Status::Unconfirmed | Status::Unlisted => return Ok(AdoptOutcome::Unconfirmed),
+                },
+                (false, true) => return Ok(AdoptOutcome::OwnedBy(resource.account_id.clone())),
+                (false, false) => return Ok(AdoptOutcome::ClaimedBy(resource.account_id.clone())),
                 (true, false) => {}
             }
         }
         if !is_dry_run {
-            // The registry rejects this if another account has claimed the name in the meantime.
-            let (arn, account_id) = (request.arn, account.to_owned());
-            nodes.write(AdoptResourceRequest { arn, account_id, ..Default::default() }).await?;
+            let request = AdoptResourceRequest {
+                arn: request.arn,
+                account_id: account.to_owned(),
+                store_id: store.identify(upstream).await?,
+                store_creation_date: store
+                    .list(upstream, account)
+                    .await?
+                    .creation_date(name)
+                    .into(),
+                request_id: String::new(),
+            };
+            let is_recorded = current.filter(is_active).is_some_and(|found| {
+                (&found.store_id, &found.store_creation_date, found.restore_date)
+                    == (&request.store_id, &request.store_creation_date, None)
+            });
+            if !is_recorded {
+                // The registry rejects this if another account has claimed the name since.
+                nodes.write(request).await?;
+            }
         }
-        Ok(AdoptOutcome::Adopted)
+        Ok(outcome)
     }
 }
 
-/// Returns a sentence for the startup statement, unless all of the upstream's buckets are known to
-/// be registered.
+/// Returns sentences for the startup statement, unless all of the upstream's buckets are known to
+/// be accessible.
 pub(crate) async fn describe_unregistered(gateway: &Gateway) -> Option<String> {
-    let count = async {
-        let names = upstream_buckets(&gateway.upstream).await.ok()?;
-        let registered = registry::list(&gateway.nodes, "", None).await.ok()?;
-        Some(names.iter().filter(|name| !registered.contains(*name)).count())
+    let Gateway { nodes, store, upstream, config, .. } = gateway;
+    let counts = async {
+        let registered = registry::list(nodes, "", None).await.ok()?;
+        let inventory = store.list(upstream, "").await.ok()?;
+        let found = || inventory.names().map(|name| registered.get(name));
+        let is_rejected = |found: &&Resource| status_in(&inventory, found) != Status::Bound;
+        Some((
+            found().filter(Option::is_none).count(),
+            found().flatten().filter(is_rejected).count(),
+        ))
     };
-    let finding = match tokio::time::timeout(COUNT_TIMEOUT, count).await.ok().flatten() {
-        Some(0) => return None,
-        Some(1) => "1 bucket in the upstream is".to_owned(),
-        Some(count) => format!("{count} buckets in the upstream are"),
-        None => "Buckets in the upstream may be".to_owned(),
+    let counts = tokio::time::timeout(COUNT_TIMEOUT, counts).await.ok().flatten();
+    let subject = |count| match count {
+        0 => None,
+        1 => Some("1 bucket in the upstream is".to_owned()),
+        count => Some(format!("{count} buckets in the upstream are")),
     };
-    Some(format!(
-        "{finding} unregistered and therefore inaccessible. To assign an owner, run `tidegate \
-         gateway adopt --upstream {} --account ID --all` as an operator.",
-        gateway.config.upstream.url
-    ))
-}
-
-async fn upstream_buckets(upstream: &Upstream) -> Result<Vec<String>, Error> {
-    bucket::names(&upstream.fetch(bucket::list_request()?, upstream.s3()).await?)
+    let (unregistered, rejected) = match counts {
+        Some((unregistered, rejected)) => (subject(unregistered), subject(rejected)),
+        None => (Some("Buckets in the upstream may be".to_owned()), None),
+    };
+    let command =
+        format!("`tidegate gateway adopt --upstream {} --account ID --all`", config.upstream.url);
+    let unregistered = unregistered.map(|subject| {
+        format!(
+            "{subject} unregistered and therefore inaccessible. To assign an owner, run {command} \
+             as an operator."
+        )
+    });
+    let rejected = rejected.map(|subject| {
+        format!(
+            "{subject} registered for another store, or unconfirmed since a restore, and therefore \
+             inaccessible. For details, run {command} with `--dry-run`."
+        )
+    });
+    unregistered.into_iter().chain(rejected).reduce(|first, second| format!("{first}\n{second}"))
 }

@@ -4,7 +4,10 @@ use bytes::Bytes;
 use http::{Request, Response};
 use tidegate_gateway_protocol::{
     Error, ErrorKind,
-    s3::{Forward, Profile, bucket, remnants},
+    s3::{
+        Forward, Profile, bucket, remnants,
+        store::{Status, in_other_store, unconfirmed},
+    },
 };
 use tidegate_proto::{common::v1::ErrorReason, resource::v1::ClaimResourceRequest};
 
@@ -18,7 +21,8 @@ use crate::{
     config::PARTITION,
     moto,
     namespace::Namespace,
-    state::RequestContext,
+    state::{Gateway, RequestContext},
+    store::binding_of,
 };
 
 /// Maximum number of times that `CreateBucket` starts, if other requests keep changing its claim.
@@ -76,15 +80,20 @@ pub(super) async fn create(
 
 /// Takes an unfinished claim to the state `ACTIVE`.
 async fn finish(claim: &Claim<'_>, forward: &Forward, region: &str) -> Attempt {
+    let upstream = &claim.gateway.upstream;
+    let mut store_id = claim.gateway.store.identify(upstream).await?;
+    let mut resource = claim.resource.clone();
     if claim.is_pending() {
         if claim.exists().await? {
             return if claim.release().await? { Err(bucket::already_exists()) } else { Ok(None) };
         }
-        if !claim.confirm().await? {
-            return Ok(None);
-        }
+        let Some(confirmed) = claim.confirm(store_id.clone()).await? else { return Ok(None) };
+        resource = confirmed;
     }
-    let upstream = &claim.gateway.upstream;
+    if !resource.store_id.is_empty() {
+        require_own_store(&Claim { resource: &resource, ..*claim }).await?;
+        store_id = resource.store_id;
+    }
     let mut request = match upstream.profile {
         Profile::Moto => forward.regional_create_request(PARTITION, region)?,
         _ => forward.upstream_request()?,
@@ -98,7 +107,17 @@ async fn finish(claim: &Claim<'_>, forward: &Forward, region: &str) -> Attempt {
         return Ok(Some(response));
     }
     remove_remnants(claim).await?;
-    if claim.activate().await? { bucket::created(claim.bucket()).map(Some) } else { Ok(None) }
+    claim.activate(store_id).await?.then(|| bucket::created(claim.bucket())).transpose()
+}
+
+/// Fails unless `CreateBucket` may continue with this claim in this gateway's store.
+async fn require_own_store(claim: &Claim<'_>) -> Result<(), Error> {
+    let Gateway { store, upstream, .. } = claim.gateway;
+    match store.status(upstream, &binding_of(claim.resource)).await? {
+        Status::Bound | Status::Unlisted => Ok(()),
+        Status::OtherStore => Err(in_other_store(claim.bucket(), true)),
+        Status::Unconfirmed => Err(unconfirmed(claim.bucket())),
+    }
 }
 
 /// Removes the state that the upstream has kept from a deleted bucket with the same name, which
@@ -137,6 +156,7 @@ async fn create_again(
     let resource = resource.filter(|r| is_active(r) && r.account_id == signer.account_id);
     let Some(resource) = resource else { return Ok(None) };
     let claim = Claim::new(cx, &resource, Some(signer));
+    require_own_store(&claim).await?;
     if claim.exists().await? {
         return bucket::created_again(claim.bucket(), region).map(Some);
     }
@@ -152,6 +172,12 @@ pub(super) async fn delete(claim: &Claim<'_>) -> Result<Response<Bytes>, Error> 
         return if claim.release().await? { Ok(no_content()) } else { Err(bucket::conflict()) };
     }
     let upstream = &claim.gateway.upstream;
+    // Another store would report the bucket as missing, and its policy would be lost. The upstream
+    // may have been replaced since the last listing.
+    if is_active(claim.resource) || !claim.resource.store_id.is_empty() {
+        claim.gateway.store.list(upstream, &claim.resource.account_id).await?;
+        claim.gateway.check_store(claim.resource).await?;
+    }
     if let Some(request) = bucket::contents_request(upstream.profile, claim.bucket())? {
         bucket::require_empty(&upstream.fetch(request, upstream.s3()).await?)?;
     }

@@ -1,6 +1,6 @@
 //! Reads and changes the registrations of buckets.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::{Error, s3::bucket};
@@ -31,12 +31,12 @@ pub(super) fn is_deleted(resource: &Resource) -> bool {
     resource.state == "DELETED"
 }
 
-/// Returns the names of the active buckets of `account`, or of all accounts if it is empty.
+/// Returns the active buckets of `account`, or of all accounts if it is empty, by name.
 pub(super) async fn list(
     nodes: &Nodes,
     account: &str,
     consistency: Option<Consistency>,
-) -> Result<BTreeSet<String>, CallError> {
+) -> Result<BTreeMap<String, Resource>, CallError> {
     list_matching(nodes, account, consistency, is_active).await
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn list_matching(
     account: &str,
     consistency: Option<Consistency>,
     is_match: fn(&Resource) -> bool,
-) -> Result<BTreeSet<String>, CallError> {
+) -> Result<BTreeMap<String, Resource>, CallError> {
     let mut request = pb::ListResourcesRequest {
         account_id: account.to_owned(),
         service: "s3".into(),
@@ -54,11 +54,11 @@ pub(super) async fn list_matching(
         page_token: String::new(),
         consistency,
     };
-    let mut names = BTreeSet::new();
+    let mut names = BTreeMap::new();
     loop {
         let page = nodes.read(&request).await?;
-        let matching = page.resources.iter().filter(|resource| is_match(resource));
-        names.extend(matching.map(|resource| name(resource).to_owned()));
+        let matching = page.resources.into_iter().filter(is_match);
+        names.extend(matching.map(|resource| (name(&resource).to_owned(), resource)));
         if page.next_page_token.is_empty() {
             return Ok(names);
         }
@@ -125,20 +125,29 @@ impl<'a> Claim<'a> {
         bucket::exists(response.status())
     }
 
-    /// Moves the claim to `CREATING`. Returns false if it has been released.
-    pub(super) async fn confirm(&self) -> Result<bool, Error> {
-        self.transition(claim_request!(self, ConfirmResourceClaimRequest { renew: false })).await
+    /// Moves the claim to `CREATING` in this store, unless another request has confirmed it.
+    /// Returns `None` if it has been released.
+    pub(super) async fn confirm(&self, store_id: String) -> Result<Option<Resource>, Error> {
+        let request = claim_request!(self, ConfirmResourceClaimRequest { renew: false, store_id });
+        Ok(self.write(request).await?.and_then(|response| response.resource))
     }
 
     /// Gives an active claim a new ID. Returns `None` if it has been released.
     pub(super) async fn renew(&self) -> Result<Option<Resource>, Error> {
-        let request = claim_request!(self, ConfirmResourceClaimRequest { renew: true });
+        let store_id = String::new();
+        let request = claim_request!(self, ConfirmResourceClaimRequest { renew: true, store_id });
         Ok(self.write(request).await?.and_then(|response| response.resource))
     }
 
-    /// Moves the claim to `ACTIVE`. Returns false if it has been released.
-    pub(super) async fn activate(&self) -> Result<bool, Error> {
-        self.transition(claim_request!(self, ActivateResourceRequest {})).await
+    /// Moves the claim to `ACTIVE`, with the bucket's creation date in this store. Returns false if
+    /// it has been released.
+    pub(super) async fn activate(&self, store_id: String) -> Result<bool, Error> {
+        let Gateway { store, upstream, .. } = self.gateway;
+        let inventory = store.list(upstream, &self.resource.account_id).await?;
+        let store_creation_date = inventory.creation_date(self.bucket()).to_owned();
+        let request =
+            claim_request!(self, ActivateResourceRequest { store_id, store_creation_date });
+        self.transition(request).await
     }
 
     /// Gives up the claim. Returns false if it has been released already, or if it was pending and

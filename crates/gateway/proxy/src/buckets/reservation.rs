@@ -57,7 +57,7 @@ pub(super) async fn make_room(gateway: &Gateway, signer: &Signer) -> Result<bool
     let nodes = &gateway.nodes;
     let names = registry::list_matching(nodes, &signer.account_id, None, is_deleted).await;
     let names = names.map_err(|error| nodes.unavailable(&error))?;
-    let Some(name) = names.first() else { return Ok(false) };
+    let Some(name) = names.keys().next() else { return Ok(false) };
     Ok(release_now(gateway, &s3_arn(name), signer).await? == Name::Released)
 }
 

@@ -54,6 +54,7 @@ impl<'a> UploadTarget<'a> {
         }
         let resource = gateway.nodes.resource(&bucket_arn(self.head), false).await?;
         let resource = resource.filter(is_active).ok_or_else(no_such_bucket)?;
+        gateway.check_store(&resource).await?;
         let created = resource.create_date.and_then(|date| {
             Some(
                 u64::try_from(date.seconds).ok()? * 1000

@@ -155,9 +155,15 @@ impl Call<'_> {
     async fn activate(&self, found: &pb::Resource) -> Result<(), Error> {
         let (nodes, failed) = (&self.gateway.nodes, |error| self.write_failed(&error));
         if found.state != "ACTIVE" {
-            let confirm = change!(ConfirmResourceClaimRequest, None, found, renew: false);
+            let confirm = change!(
+                ConfirmResourceClaimRequest, None, found, renew: false, store_id: String::new()
+            );
             nodes.write(confirm).await.map_err(failed)?;
-            nodes.write(change!(ActivateResourceRequest, None, found)).await.map_err(failed)?;
+            let activate = change!(
+                ActivateResourceRequest, None, found,
+                store_id: String::new(), store_creation_date: String::new()
+            );
+            nodes.write(activate).await.map_err(failed)?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ pub const POLICY_BYTES_MAX: usize = 2 << 20;
 /// Maximum total size of the CORS configurations of an account's buckets, in bytes.
 pub const CORS_BYTES_MAX: usize = 2 << 20;
 
-/// The state of a registration. It only moves forward.
+/// The state of a registration. It only moves forward, except in a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum ClaimState {
@@ -54,6 +54,20 @@ messages! {
         is_deleted: bool = (bool, tag = "8");
         /// A bucket's `CORSConfiguration` document, as XML. Empty for none.
         cors_configuration: String = (string, tag = "9");
+        /// The store that has the bucket, if that is known.
+        binding: Option<StoreBinding> = (message, optional, tag = "10");
+        /// Time at which a bucket's record was restored from a backup, or 0 if it is confirmed.
+        restored_at: u64 = (uint64, tag = "11");
+    }
+
+    /// The location of a bucket.
+    StoreBinding {
+        /// The ID that gateways derive from the store.
+        store_id: String = (string, tag = "1");
+        /// The bucket's creation date as the store reports it. Empty if it is unknown.
+        creation_date: String = (string, tag = "2");
+        /// Time at which this was recorded, in milliseconds since the Unix epoch.
+        recorded_at: u64 = (uint64, tag = "3");
     }
 }
 
@@ -87,5 +101,26 @@ impl Registration {
     /// Returns `true` if the resource has a public policy.
     pub fn is_public(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.is_public)
+    }
+
+    /// Returns the record for a cluster that is restored at `now` from a backup that was started at
+    /// `backup_taken`. A bucket may have been deleted since, and its name taken by another account.
+    #[must_use]
+    pub fn restored(mut self, backup_taken: u64, now: u64) -> Self {
+        if !arn::ResourceArn::parse(&self.arn).is_ok_and(|arn| arn.is_bucket()) {
+            return self;
+        }
+        if self.state() != ClaimState::Active {
+            // If the store has the bucket now, it need not be the claimant's.
+            return Self { state: ClaimState::Pending.into(), binding: None, ..self };
+        }
+        // A date in whole seconds could also be that of a bucket that was created after the backup.
+        if let Some(binding) = &mut self.binding
+            && !binding.creation_date.contains('.')
+            && backup_taken < binding.recorded_at.saturating_add(1000)
+        {
+            binding.creation_date.clear();
+        }
+        Self { restored_at: now, ..self }
     }
 }

@@ -22,6 +22,7 @@ use tidegate_consensus::reinitialize_at;
 use tidegate_model::{
     DirectoryState, Key,
     record::{AccountPlacement, AuditGap, Cluster, Placement},
+    registered_resource::Registration,
 };
 use tidegate_net::platform::{Platform, TokioPlatform};
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Record, Stamp};
@@ -173,6 +174,10 @@ fn rewrite_directory(
             Some(Key::AccountPlacement(_)) => {
                 let old = AccountPlacement::decode(value).map_err(unsupported)?;
                 Some(AccountPlacement { former_voters: Vec::new(), ..old }.encode_to_vec().into())
+            }
+            Some(Key::Registration(_)) => {
+                let old = Registration::decode(value).map_err(unsupported)?;
+                Some(old.restored(cluster.backup_taken, cluster.restored_at).encode_to_vec().into())
             }
             _ => Some(value),
         };

@@ -181,6 +181,25 @@ pub struct Signer {
     #[prost(string, tag = "3")]
     pub user_id: ::prost::alloc::string::String,
 }
+/// The location of a registered bucket. See `tidegate.resource.v1.Resource` for details.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketBinding {
+    /// ARN of the bucket.
+    #[prost(string, tag = "1")]
+    pub arn: ::prost::alloc::string::String,
+    /// The 12-digit ID of the owner.
+    #[prost(string, tag = "2")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The store that has the bucket, or empty if that is unknown.
+    #[prost(string, tag = "3")]
+    pub store_id: ::prost::alloc::string::String,
+    /// The creation date that the store reported, or empty if that is unknown.
+    #[prost(string, tag = "4")]
+    pub store_creation_date: ::prost::alloc::string::String,
+    /// Set if the registration was restored from a backup, and has not been confirmed since.
+    #[prost(message, optional, tag = "5")]
+    pub restore_date: ::core::option::Option<::prost_types::Timestamp>,
+}
 /// Response message for `AuthorizeSignedRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuthorizeSignedRequestResponse {
@@ -205,6 +224,10 @@ pub struct AuthorizeSignedRequestResponse {
     /// The permissions that were denied only because of their `unknown_keys`.
     #[prost(message, repeated, tag = "5")]
     pub missing_keys: ::prost::alloc::vec::Vec<MissingKeys>,
+    /// The active buckets that the permissions refer to. The decisions apply only to the buckets that
+    /// these describe, so the gateway must compare them with its store.
+    #[prost(message, repeated, tag = "6")]
+    pub buckets: ::prost::alloc::vec::Vec<BucketBinding>,
 }
 /// Request message for `VerifySignatures`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -32,6 +32,17 @@ pub struct Resource {
     /// returns it.
     #[prost(string, tag = "9")]
     pub cors_configuration: ::prost::alloc::string::String,
+    /// The store that has the bucket: the name of its marker bucket, or `mock`. If it is empty, any
+    /// store that has a bucket with this name serves it.
+    #[prost(string, tag = "10")]
+    pub store_id: ::prost::alloc::string::String,
+    /// The bucket's creation date as the store reported it, or empty if that is unknown.
+    #[prost(string, tag = "11")]
+    pub store_creation_date: ::prost::alloc::string::String,
+    /// When the registration was restored from a backup, unless it has been confirmed since. While it
+    /// is set, a gateway serves the bucket only if the store reports `store_creation_date`.
+    #[prost(message, optional, tag = "12")]
+    pub restore_date: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// A bucket's Block Public Access settings. All are set for a new bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -98,6 +109,9 @@ pub struct ConfirmResourceClaimRequest {
     /// has lost it. A release that is still on its way then has no effect.
     #[prost(bool, tag = "6")]
     pub renew: bool,
+    /// Binds a pending bucket to this store. The response shows the store of an earlier confirmation.
+    #[prost(string, tag = "7")]
+    pub store_id: ::prost::alloc::string::String,
 }
 /// Response message for `ConfirmResourceClaim`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -128,6 +142,12 @@ pub struct ActivateResourceRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
+    /// The store that has created the bucket. It does not replace another store.
+    #[prost(string, tag = "6")]
+    pub store_id: ::prost::alloc::string::String,
+    /// The creation date that this store reports for the bucket.
+    #[prost(string, tag = "7")]
+    pub store_creation_date: ::prost::alloc::string::String,
 }
 /// Response message for `ActivateResource`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -185,6 +205,13 @@ pub struct AdoptResourceRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "3")]
     pub request_id: ::prost::alloc::string::String,
+    /// Binds a bucket to this store, even if it is bound to another one, and confirms a registration
+    /// that was restored from a backup. If it is empty, an existing binding does not change.
+    #[prost(string, tag = "4")]
+    pub store_id: ::prost::alloc::string::String,
+    /// The creation date that this store reports for the bucket.
+    #[prost(string, tag = "5")]
+    pub store_creation_date: ::prost::alloc::string::String,
 }
 /// Response message for `AdoptResource`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -550,8 +577,9 @@ pub mod resource_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Moves a claim from `CREATING` to `ACTIVE`, after the upstream has created the resource. Does
-        /// nothing if it is active, and fails with `CONCURRENT_MODIFICATION` if it is pending.
+        /// Moves a claim from `CREATING` to `ACTIVE`, after the upstream has created the resource. If it
+        /// is active, only its creation date changes. Fails with `CONCURRENT_MODIFICATION` if it is
+        /// pending.
         pub async fn activate_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::ActivateResourceRequest>,

@@ -13,6 +13,7 @@ use std::{
 };
 
 use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
+use tidegate_model::{RegisteredResource, registered_resource::Registration};
 use tidegate_net::connection_limiter::source_key;
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
@@ -169,6 +170,22 @@ impl Client {
         let payer = owner.unwrap_or(cx.caller()?.account).as_u64() | ANONYMOUS_PAYER;
         cx.hold(api.limits.anonymous_clients.try_acquire(payer).ok_or_else(throttled)?);
         Ok(Self { signer: None, view: directory_view(cx, consistency).await?, payer })
+    }
+
+    /// Returns the active buckets that `requests` will be decided on.
+    pub(crate) fn buckets(&self, requests: &[Permission]) -> Vec<&Registration> {
+        if requests.first().is_some_and(|first| first.request.action == "s3:CreateBucket") {
+            return Vec::new();
+        }
+        let found = requests
+            .iter()
+            .filter(|found| found.request.action.starts_with("s3:"))
+            .filter_map(|found| self.view.directory.registered_resource(&found.request.resource));
+        let active = found.filter(|found| found.is_active()).map(RegisteredResource::record);
+        let mut buckets: Vec<_> = active.collect();
+        buckets.sort_unstable_by(|a, b| a.arn.cmp(&b.arn));
+        buckets.dedup_by(|a, b| a.arn == b.arn);
+        buckets
     }
 
     /// Decides `requests`. Unless the gateway is going to repeat the call, updates metrics and

@@ -68,6 +68,7 @@ pub(crate) async fn authorize_signed_request(
         }
     };
     let signer = client.signer.as_ref().map(to_signer);
+    let buckets = client.buckets(&requests).into_iter().map(wire::bucket_binding).collect();
     let (results, metadata) = match client.decide(cx, &origin, requests).await {
         Ok(decided) => decided,
         Err(failure) => return reject(failure),
@@ -86,6 +87,7 @@ pub(crate) async fn authorize_signed_request(
         decisions: decisions.collect(),
         consistency_metadata: Some(wire::to_wire_metadata(cluster, metadata)),
         missing_keys,
+        buckets,
     })
 }
 

@@ -9,11 +9,13 @@ use tidegate_model::{
     Command, RegisteredResource, Reply,
     registered_resource::{
         ChangeRegistration, ClaimState, PublicAccessBlock, Registration, RegistrationChange,
-        ResourceArn, ResourcePolicy,
+        ResourceArn, ResourcePolicy, StoreBinding,
     },
 };
 use tidegate_proto::{
-    common::v1::ResponseMetadata, gateway::v1::SignedRequest, resource::v1 as pb,
+    common::v1::ResponseMetadata,
+    gateway::v1::{BucketBinding, SignedRequest},
+    resource::v1 as pb,
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{
@@ -97,6 +99,7 @@ struct Write<'a> {
     payer: AccountId,
     /// The lineage of the gateway's client or, without one, of the caller.
     authors: Vec<String>,
+    binding: Option<StoreBinding>,
 }
 
 impl<'a> Write<'a> {
@@ -106,7 +109,13 @@ impl<'a> Write<'a> {
         cx.authorize_operator(&cx.operation().action(), &cx.account_arn(owner))?;
         let payer = limit(cx, Some(owner))?;
         let (arn, authors) = (ResourceArn::parse(arn)?, policy_authors(cx.caller()?, owner));
-        Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors })
+        Ok(Self { cx, arn, owner, is_bypass: false, cleanup: None, payer, authors, binding: None })
+    }
+
+    /// Names the store that has the bucket, unless `store_id` is empty.
+    fn in_store(self, store_id: String, creation_date: String) -> Self {
+        let binding = StoreBinding { store_id, creation_date, recorded_at: 0 };
+        Self { binding: Some(binding).filter(|binding| !binding.store_id.is_empty()), ..self }
     }
 
     /// Like [`Self::new`], and requires that a client asked for `change`, that it needs no client,
@@ -171,7 +180,7 @@ impl<'a> Write<'a> {
         change: RegistrationChange,
     ) -> Result<(Option<pb::Resource>, Option<ResponseMetadata>), ApiError> {
         self.charge_cleanup(&change)?;
-        let Self { cx, arn, owner, is_bypass, .. } = self;
+        let Self { cx, arn, owner, is_bypass, binding, .. } = self;
         if !(1..=CLAIM_ID_BYTES_MAX).contains(&claim_id.len()) {
             return Err(ApiError::invalid("claim_id must be the ID of the resource's claim"));
         }
@@ -184,6 +193,7 @@ impl<'a> Write<'a> {
             owner: owner.as_u64(),
             claim_id,
             change: Some(change),
+            binding,
         });
         let result = cx.commit_to_directory(&caller, command).await?;
         let resource = match &result.reply.reply {
@@ -211,6 +221,7 @@ pub(crate) async fn adopt(
     request: pb::AdoptResourceRequest,
 ) -> Result<pb::AdoptResourceResponse, ApiError> {
     let write = Write::new(cx, &request.arn, &request.account_id)?;
+    let write = write.in_store(request.store_id, request.store_creation_date);
     cx.audit().charge_to(cx.caller()?.account.as_u64())?;
     let (resource, metadata) =
         write.commit(hex::encode(cx.random_id()), RegistrationChange::Claim(true)).await?;
@@ -227,6 +238,7 @@ pub(crate) async fn confirm_claim(
         (Change::Advance, RegistrationChange::Confirm(true))
     };
     let write = Write::justified(cx, target!(request), asked).await?;
+    let write = write.in_store(request.store_id, String::new());
     let (resource, metadata) = write.commit(request.claim_id.clone(), change).await?;
     Ok(pb::ConfirmResourceClaimResponse { resource, metadata })
 }
@@ -236,6 +248,7 @@ pub(crate) async fn activate(
     request: pb::ActivateResourceRequest,
 ) -> Result<pb::ActivateResourceResponse, ApiError> {
     let write = Write::justified(cx, target!(request), Change::Advance).await?;
+    let write = write.in_store(request.store_id, request.store_creation_date);
     let (resource, metadata) =
         write.commit(request.claim_id.clone(), RegistrationChange::Activate(true)).await?;
     Ok(pb::ActivateResourceResponse { resource, metadata })
@@ -404,9 +417,14 @@ fn to_resource(record: &Registration) -> pb::Resource {
         ClaimState::Creating => "CREATING",
         ClaimState::Active => "ACTIVE",
     };
+    let BucketBinding { arn, account_id, store_id, store_creation_date, restore_date } =
+        wire::bucket_binding(record);
     pb::Resource {
-        arn: record.arn.clone(),
-        account_id: format!("{:012}", record.owner),
+        arn,
+        account_id,
+        store_id,
+        store_creation_date,
+        restore_date,
         state: state.to_owned(),
         claim_id: record.claim_id.clone(),
         create_date: Some(wire::timestamp(UnixMillis(record.created))),

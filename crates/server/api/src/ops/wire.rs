@@ -1,10 +1,15 @@
 //! Conversions between protobuf messages and internal types that several gRPC services share.
 
 use futures::stream::BoxStream;
+use tidegate_base::UnixMillis;
 use tidegate_cluster::{Cluster, ClusterHandle};
 pub use tidegate_decision_protocol::{duration, timestamp};
 pub(crate) use tidegate_decision_protocol::{parse_duration, parse_timestamp};
-use tidegate_proto::common::v1::{self as pb, consistency::Mode};
+use tidegate_model::registered_resource::Registration;
+use tidegate_proto::{
+    common::v1::{self as pb, consistency::Mode},
+    gateway::v1::BucketBinding,
+};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
@@ -16,6 +21,18 @@ use crate::{
 
 /// A stream of messages. It ends at the first error.
 pub type MessageStream<T> = BoxStream<'static, Result<T, ApiError>>;
+
+/// Converts the part of a registration that locates a bucket.
+pub(crate) fn bucket_binding(record: &Registration) -> BucketBinding {
+    let binding = record.binding.clone().unwrap_or_default();
+    BucketBinding {
+        arn: record.arn.clone(),
+        account_id: format!("{:012}", record.owner),
+        store_id: binding.store_id,
+        store_creation_date: binding.creation_date,
+        restore_date: (record.restored_at > 0).then(|| timestamp(UnixMillis(record.restored_at))),
+    }
+}
 
 /// Converts a request's consistency option.
 ///

@@ -19,6 +19,10 @@ pub(super) struct AdoptArgs {
     /// ID of the account that will own the buckets
     #[arg(long, value_name = "ID")]
     account: AccountId,
+    /// Also accept the account's buckets that moved from another store, or failed the check after
+    /// a restore
+    #[arg(long)]
+    confirm: bool,
     /// Report the outcome without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -29,6 +33,7 @@ pub(super) struct AdoptArgs {
 /// Prints one line for each bucket. Fails if a bucket that was named cannot be adopted.
 pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let adopter = Adopter::connect(&cluster_config(globals)?, &args.upstream.config()?).await?;
+    let adopter = adopter.confirming(args.confirm);
     let names =
         if args.all { adopter.buckets(args.account.as_str()).await? } else { args.buckets.clone() };
     let adopted_label = if args.dry_run { "would be adopted" } else { "adopted" };
@@ -44,6 +49,16 @@ pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<Exi
             AdoptOutcome::ClaimedBy(owner) => format!(
                 "skipped, account {owner} has an unfinished claim (see `tidegate resource release`)"
             ),
+            AdoptOutcome::InOtherStore => {
+                "skipped, registered for another store (if it has moved here, pass --confirm)"
+                    .into()
+            }
+            AdoptOutcome::Unconfirmed => {
+                "skipped, may have changed hands since the restored backup \
+                (if its data is this account's, pass --confirm; otherwise see `tidegate resource \
+                release`)"
+                    .into()
+            }
             AdoptOutcome::NotFound => "skipped, not found in the upstream".to_owned(),
             AdoptOutcome::InvalidName => "skipped, not a valid bucket name".to_owned(),
         };

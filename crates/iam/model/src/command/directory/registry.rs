@@ -10,11 +10,14 @@ use crate::{
     command::account::ApplyResult,
     record::registered_resource::{
         CORS_BYTES_MAX, ClaimState, POLICY_BYTES_MAX, PublicAccessBlock, RESOURCES_MAX,
-        Registration, ResourcePolicy, arn::ResourceArn,
+        Registration, ResourcePolicy, StoreBinding, arn::ResourceArn,
     },
     state::authors,
     validate,
 };
+
+/// Maximum length of a store's ID, and of a creation date that it reports.
+const BINDING_BYTES_MAX: usize = 64;
 
 impl ApplyToDirectory for ChangeRegistration {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
@@ -73,6 +76,13 @@ impl ApplyToDirectory for ChangeRegistration {
             }
             None => return Err(Rejection::invalid("The change is missing.")),
         };
+        if let Some(binding) = &self.binding {
+            check_binding(&arn, binding)?;
+            if self.replaces_binding(current, binding) {
+                record.binding = Some(StoreBinding { recorded_at: cx.time, ..binding.clone() });
+                record.restored_at = 0;
+            }
+        }
         cx.changes.put(key, &record);
         // The reply is kept in an idempotency record, which must stay small.
         if let Some(policy) = &mut record.policy {
@@ -95,6 +105,36 @@ impl ApplyToDirectory for ChangeRegistration {
     }
 }
 
+impl ChangeRegistration {
+    /// Returns whether `binding` takes effect. Only an adoption moves a bucket to another store.
+    fn replaces_binding(&self, current: Option<&Registration>, binding: &StoreBinding) -> bool {
+        match (&self.change, current) {
+            (Some(RegistrationChange::Claim(is_adoption)), _) => *is_adoption,
+            (Some(RegistrationChange::Confirm(_)), Some(current)) => {
+                current.state() == ClaimState::Pending
+            }
+            (Some(RegistrationChange::Activate(_)), Some(current)) => {
+                current.binding.as_ref().is_none_or(|old| old.store_id == binding.store_id)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn check_binding(arn: &ResourceArn<'_>, binding: &StoreBinding) -> Result<(), Rejection> {
+    let is_valid = |text: &str| {
+        text.len() <= BINDING_BYTES_MAX
+            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.:".contains(&b))
+    };
+    if !arn.is_bucket() {
+        return Err(Rejection::invalid("Only a bucket can be bound to a store."));
+    }
+    if !is_valid(&binding.store_id) || !is_valid(&binding.creation_date) {
+        return Err(Rejection::invalid("The store's ID or creation date is not valid."));
+    }
+    Ok(())
+}
+
 fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Registration {
     Registration {
         arn: c.arn.clone(),
@@ -106,6 +146,8 @@ fn new_claim(time: u64, arn: &ResourceArn<'_>, c: &ChangeRegistration) -> Regist
         public_access_block: arn.is_bucket().then_some(PublicAccessBlock::ALL),
         is_deleted: false,
         cors_configuration: String::new(),
+        binding: None,
+        restored_at: 0,
     }
 }
 
@@ -152,6 +194,9 @@ pub struct ChangeRegistration {
     pub claim_id: String,
     #[prost(oneof = "RegistrationChange", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub change: Option<RegistrationChange>,
+    /// The store in which a bucket is adopted, confirmed or activated.
+    #[prost(message, optional, tag = "14")]
+    pub binding: Option<StoreBinding>,
 }
 
 /// The change that a [`ChangeRegistration`] makes.

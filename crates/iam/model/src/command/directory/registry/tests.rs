@@ -48,7 +48,22 @@ impl Fixture {
         change: RegistrationChange,
     ) -> Result<(), RejectionKind> {
         let (arn, claim_id, change) = (arn.to_owned(), claim_id.to_owned(), Some(change));
-        self.apply(Command::ChangeRegistration(ChangeRegistration { arn, owner, claim_id, change }))
+        let command = ChangeRegistration { arn, owner, claim_id, change, binding: None };
+        self.apply(Command::ChangeRegistration(command))
+    }
+
+    /// Changes Ada's bucket in the store `store_id`, and returns the store that it is bound to.
+    fn change_in(&mut self, store_id: &str, change: RegistrationChange) -> String {
+        let (store_id, creation_date) = (store_id.to_owned(), "12:00:00Z".to_owned());
+        let command = ChangeRegistration {
+            arn: BUCKET.into(),
+            owner: ADA,
+            claim_id: "1".into(),
+            change: Some(change),
+            binding: Some(StoreBinding { store_id, creation_date, recorded_at: 0 }),
+        };
+        self.apply(Command::ChangeRegistration(command)).unwrap();
+        self.bucket().record().binding.clone().unwrap_or_default().store_id
     }
 
     fn bucket(&self) -> &RegisteredResource {
@@ -78,6 +93,32 @@ fn deleted_resource_keeps_its_name_under_a_new_claim() {
     assert!(!f.bucket().record().is_deleted);
     let late_release = f.change(BUCKET, (ADA, "2"), Release(true));
     assert_eq!(late_release, Err(RejectionKind::ConcurrentModification));
+}
+
+#[test]
+fn only_adoption_moves_a_bucket_to_another_store() {
+    let mut f = Fixture::new();
+    assert_eq!(f.change_in("a", Claim(false)), "");
+    assert_eq!(f.change_in("a", Confirm(true)), "a");
+    assert_eq!(f.change_in("b", Confirm(true)), "a");
+    assert_eq!(f.change_in("b", Activate(true)), "a");
+    assert_eq!(f.change_in("b", Claim(true)), "b");
+}
+
+#[test]
+fn restore_keeps_only_what_a_later_bucket_cannot_share() {
+    let mut f = Fixture::new();
+    f.change_in("a", Claim(false));
+    f.change_in("a", Confirm(true));
+    assert_eq!(f.bucket().record().clone().restored(0, 9).state(), ClaimState::Pending);
+
+    f.change_in("a", Activate(true));
+    let record = f.bucket().record();
+    let recorded_at = record.binding.as_ref().unwrap().recorded_at;
+    for (age, date) in [(999, ""), (1000, "12:00:00Z")] {
+        let restored = record.clone().restored(recorded_at + age, 9);
+        assert_eq!((restored.restored_at, &*restored.binding.unwrap().creation_date), (9, date));
+    }
 }
 
 #[test]
