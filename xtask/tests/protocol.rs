@@ -19,13 +19,14 @@ const WRITE: &str = "TIDEGATE_GENERATE";
 
 /// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
 /// they cannot be logged.
-const SECRET_MESSAGES: [&str; 14] = [
+const SECRET_MESSAGES: [&str; 15] = [
     ".tidegate.gateway.v1.Credential",
     ".tidegate.gateway.v1.SignedString",
     ".tidegate.iam.v1.CreatedAccessKey",
     ".tidegate.iam.v1.PutSignInProviderRequest",
     ".tidegate.iam.v1.SetRootPasswordRequest",
     ".tidegate.audit.v1.CreateSinkRequest",
+    ".tidegate.iam.v1.ImportAccessKeyRequest",
     ".tidegate.iam.v1.ImportHardwareTokenRequest",
     ".tidegate.peer.v1.Header",
     ".tidegate.peer.v1.ForwardedCall",

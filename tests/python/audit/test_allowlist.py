@@ -13,7 +13,8 @@ OMITTED = set(
     addPrivateKey address authenticationCode1 authenticationCode2 base32Seed certificateBody
     certificateChain clientSecret domains encodedMessage instanceSecret marker method newPassword
     oldPassword operation pageToken password privateKey referer removePrivateKey sAMLAssertion
-    sSHPublicKeyBody secret sourceIp target token tokenCode tokens userAgent webIdentityToken
+    sSHPublicKeyBody secret secretAccessKey sourceIp target token tokenCode tokens userAgent
+    webIdentityToken
     """.split()
 )
 

@@ -96,7 +96,7 @@ ECHOES = {
     "group": "add-user attach create delete delete-policy detach policies put-policy remove-user",
     "hardware-token": "delete import",
     "instance": "deregister list register",
-    "key": "delete set",
+    "key": "delete import set",
     "policy": "add-version create delete delete-version generate set-default test versions",
     "quarantine": "lift revoke-sessions",
     "resource": "adopt put-policy release",

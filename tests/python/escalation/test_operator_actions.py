@@ -86,7 +86,7 @@ def test_deny_by_resource_account_covers_assume_root_and_quarantine(env):
 @grpc_only
 def test_deny_by_resource_account_covers_account_operations(env):
     """An operator who is denied an account cannot read, move or close it."""
-    (_, moved), (_, account) = env.member_account(), env.member_account()
+    (_, moved), (root, account) = env.member_account(), env.member_account()
     eve = env.user(EVERYTHING, deny("aws:ResourceAccount", [account, moved]))
     attempts = {
         "AccountService/GetAccount": {"account_id": account},
@@ -96,6 +96,12 @@ def test_deny_by_resource_account_covers_account_operations(env):
             "account_id": account,
             "name": "RolesPerAccount",
             "value": 2000,
+        },
+        "AccountService/ImportAccessKey": {
+            "account_id": account,
+            "user_name": env.member_user(root).name,
+            "access_key_id": env.unique("imported"),
+            "secret_access_key": "an imported secret",
         },
         "AccountService/DeleteAccount": {"account_id": account},
         "MembershipService/MigrateAccount": {

@@ -23,7 +23,8 @@ pub const SINK_HOST: &str = "sinkHost";
 pub const WEAKENED: &str = "weakened";
 /// The fact set on an event that grants access outside an account. Its value describes the grant.
 pub const EXTERNAL_ACCESS: &str = "externalAccess";
-/// The fact set with [`EXTERNAL_ACCESS`]. Its value is the ID of the account that is opened.
+/// The fact set with [`EXTERNAL_ACCESS`], and on the import of an access key. Its value is the ID
+/// of the account that is opened.
 pub const RESOURCE_OWNER: &str = "resourceOwner";
 /// The fact that has the time of the event that raised an alarm, in milliseconds since the Unix
 /// epoch.
@@ -233,27 +234,36 @@ fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     Some((rule, format!("{caller} called {} on {target}", event.name)))
 }
 
-/// Returns the alarms for a successful change that grants access outside an account: one for the
-/// event's account, and one for the resource's owner if that is another account.
-fn external_access_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
-    let Some(grant) = event.facts.get(EXTERNAL_ACCESS) else { return Vec::new() };
-    let alarm = |caller: &str| {
-        let message = format!("{caller} called {}, which grants {grant}", event.name);
-        caused_by(event, Rule::ExternalAccessGranted, message)
-    };
+/// Returns the alarm for a successful change that grants access outside an account.
+fn external_access_alarm(event: &Event, caller: &str) -> Option<(Rule, String)> {
+    let grant = event.facts.get(EXTERNAL_ACCESS)?;
+    let message = format!("{caller} called {}, which grants {grant}", event.name);
+    Some((Rule::ExternalAccessGranted, message))
+}
+
+/// Returns the alarms for a successful change in another account, which that account receives.
+fn alarms_for_owner(event: &Event) -> Vec<Alarm> {
     let owner = event.facts.get(RESOURCE_OWNER).and_then(|owner| owner.parse::<u64>().ok());
+    let Some(account) = owner.filter(|owner| *owner != event.account) else { return Vec::new() };
     // Like the owner's copy of the event, its alarm does not name another account's principal.
-    let for_owner = owner.filter(|owner| *owner != event.account).map(|account| {
-        let mut cause_attributes = event.attributes_as_cause(&[Attribute::ResourceName]);
-        cause_attributes.retain(|pair| !pair.contains(&format!(":{:012}:", event.account)));
-        Alarm {
-            account,
-            cause: uuid(&event.derived_id(b"copy")),
-            cause_attributes,
-            ..alarm(&format!("account {:012}", event.account))
-        }
-    });
-    [alarm(caller)].into_iter().chain(for_owner).collect()
+    let caller = format!("account {:012}", event.account);
+    let mut cause_attributes = event.attributes_as_cause(&[Attribute::ResourceName]);
+    cause_attributes.retain(|pair| !pair.contains(&format!(":{:012}:", event.account)));
+    let import =
+        alarm_for_change(event, &caller).filter(|_| event.facts.contains_key(CREDENTIAL_OWNER));
+    let alarm = |(rule, message)| Alarm {
+        account,
+        cause: uuid(&event.derived_id(b"copy")),
+        cause_attributes: cause_attributes.clone(),
+        ..caused_by(event, rule, message)
+    };
+    external_access_alarm(event, &caller).into_iter().chain(import).map(alarm).collect()
+}
+
+/// Returns the alarm for outside access, followed by the alarms of the resource's owner.
+fn access_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
+    let own = external_access_alarm(event, caller).map(|(rule, text)| caused_by(event, rule, text));
+    own.into_iter().chain(alarms_for_owner(event)).collect()
 }
 
 fn caused_by(event: &Event, rule: Rule, message: String) -> Alarm {
@@ -371,7 +381,7 @@ impl AlarmDetector {
         let mut alarms = Vec::new();
         if is_own && event.error_code.is_empty() && !event.is_report {
             triggered.extend(alarm_for_change(event, caller));
-            alarms = external_access_alarms(event, caller);
+            alarms = access_alarms(event, caller);
         }
         alarms.extend(triggered.into_iter().map(|(rule, text)| caused_by(event, rule, text)));
         alarms

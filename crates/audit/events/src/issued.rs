@@ -41,9 +41,10 @@ impl Event {
         Some(self.issuing_response()?.pointer(SESSION_KEY)?.as_str()?.to_owned())
     }
 
-    /// Returns the type and name of the credential that an IAM request changed.
+    /// Returns the type and name of the credential that an IAM request or an import changed.
     fn changed_credential(&self) -> Option<(&'static str, String)> {
-        if self.service != "iam" || self.read_only {
+        let is_import = self.service == "tidegate" && self.name == "ImportAccessKey";
+        if !is_import && (self.service != "iam" || self.read_only) {
             return None;
         }
         REQUEST_MEMBERS.into_iter().find_map(|(member, kind)| {

@@ -2,7 +2,7 @@
 
 use tidegate_audit::{Event, PermissionChange, alarms, resource_type, truncate_text};
 use tidegate_model::{
-    AccountState, Command, Envelope, ResourceKind,
+    AccountState, Command, Envelope, ResourceKind, TargetResource,
     resource::{Resource, ResourceBody, ResourceChange},
 };
 use tidegate_service::{ExternalGrant, View, external_grant};
@@ -23,6 +23,10 @@ pub fn flag_command(event: &mut Event, account: &AccountState, command: &Command
     if let Some(owner) = command.credential_owner(account) {
         event.set_fact(alarms::CREDENTIAL_OWNER, truncate_text(&owner));
         flag_administrator_change(event, account);
+    }
+    if let Command::ImportAccessKey(c) = command {
+        event.add_resource(TargetResource::user(account, &c.user).arn());
+        event.set_fact(alarms::RESOURCE_OWNER, account.id().as_u64().to_string());
     }
     if let Some(change) = command.weakening(account) {
         event.set_fact(alarms::WEAKENED, truncate_text(&change));

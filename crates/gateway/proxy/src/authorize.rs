@@ -278,6 +278,8 @@ async fn call(
     }
     if let Some(signer) = &response.signer {
         cx.record.principal = Some(signer.arn.clone());
+        // Until it is verified, an imported ID cannot be told from a misplaced secret.
+        cx.record.access_key_id = signature.map(|found| found.credential.access_key_id.clone());
         let account = signer.account_id.parse().map_err(|_| invalid_response())?;
         if let Some(slot) = &cx.peer.slot {
             slot.assign_to_account(account);

@@ -204,15 +204,15 @@ pub struct SigningKeyCache {
 type DerivedKeys = (VecDeque<String>, BTreeMap<String, SigningKey>);
 
 impl SigningKeyCache {
-    /// Returns the signing key for a signature whose access key was created at `created`. On a
+    /// Returns the signing key for a signature whose access key has the secret `version`. On a
     /// miss, derives it from `secret` without caching it; see [`SigningKeyCache::insert`].
     pub fn get<E>(
         &self,
         request_signature: &RequestSignature,
-        created: u64,
+        version: u64,
         secret: impl FnOnce() -> Result<Secret, E>,
     ) -> Result<CachedKey, E> {
-        let name = cache_key(request_signature, &request_signature.date, created);
+        let name = cache_key(request_signature, &request_signature.date, version);
         if let Some(key) = self.derived_keys.lock().1.get(&name) {
             return Ok(CachedKey { key: key.clone(), cache_key: None });
         }
@@ -234,14 +234,14 @@ impl SigningKeyCache {
         &self,
         request_signature: &RequestSignature,
         date: &str,
-        created: u64,
+        version: u64,
         key: &[u8],
     ) {
         let mut granted = self.granted.lock();
         let day_keys = granted.entry(date.to_owned()).or_default();
         if day_keys.len() < GRANTS_MAX {
             day_keys
-                .insert(cache_key(request_signature, date, created), SigningKey::from_bytes(key));
+                .insert(cache_key(request_signature, date, version), SigningKey::from_bytes(key));
         }
         while granted.len() > GRANT_DAYS_MAX {
             granted.pop_first();
@@ -277,11 +277,10 @@ impl SigningKeyCache {
     }
 }
 
-/// Returns the cache key. An access key's secret never changes, so its id and creation time
-/// identify the secret.
-fn cache_key(request_signature: &RequestSignature, date: &str, created: u64) -> String {
+/// Returns the cache key. `version` distinguishes the secrets of access keys that had the same ID.
+fn cache_key(request_signature: &RequestSignature, date: &str, version: u64) -> String {
     let RequestSignature { access_key_id, region, service, .. } = request_signature;
-    [access_key_id.as_str(), &created.to_string(), date, region, service].join("/")
+    [access_key_id.as_str(), &version.to_string(), date, region, service].join("/")
 }
 
 /// A signing key that can be cached once it has verified a signature.

@@ -168,6 +168,7 @@ commands! {
         EraseAccount(EraseAccount) = 122,
         Reseal(Reseal) = 183,
         SetQuota(SetQuota) = 200,
+        ImportAccessKey(ImportAccessKey) = 201,
         SignIn(Box<SignIn>) = 210,
         ChangeSignIn(ChangeSignIn) = 211,
         ChangeUserStatus(ChangeUserStatus) = 300,

@@ -2,6 +2,13 @@
 
 use tidegate_base::AccountId;
 
+use crate::record::node_local::ROOT_ENTITY;
+
+/// Replaces a policy's earlier authors when there are too many. Anyone may be among them.
+pub const UNTRACED: &str = "untraced";
+/// Replaces the origins of a credential that exceed a limit.
+pub(crate) const UNKNOWN: &str = "unknown";
+
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// The type of entity that a unique ID identifies, which determines its prefix.
@@ -89,9 +96,54 @@ pub fn account_of_key(id: &str) -> Option<AccountId> {
     AccountId::from_u64(number).ok()
 }
 
+/// Checks that a long-term access key can have this ID.
+///
+/// Lineages, quarantines and last-used records store key IDs next to other identifiers, so an ID
+/// must not look like one of those. For the same reason it cannot contain `/`, `:` or `*`.
+pub fn check_custom_key_id(id: &str) -> Result<(), &'static str> {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"_+.@-".contains(&b);
+    if !(3..=128).contains(&id.len()) || !id.bytes().all(is_allowed) {
+        return Err("an access key ID must have 3 to 128 letters, digits or characters of _+.@-");
+    }
+    let prefixes = ["ASIA", IdKind::User.prefix(), IdKind::Role.prefix()];
+    if prefixes.iter().any(|prefix| id.starts_with(prefix)) {
+        return Err("an access key ID must not start with ASIA, AIDA or AROA");
+    }
+    let is_account_id = id.len() == 12 && id.bytes().all(|b| b.is_ascii_digit());
+    if is_account_id || [ROOT_ENTITY, UNKNOWN, UNTRACED].contains(&id) {
+        return Err("an access key ID must not be an account ID, `root`, `unknown` or `untraced`");
+    }
+    Ok(())
+}
+
+/// Returns `true` if a lineage entry or a quarantine's target is the ID of a long-term access key.
+pub fn is_long_term_key_id(id: &str) -> bool {
+    check_custom_key_id(id).is_ok()
+}
+
+/// Checks that an imported access key can have this secret.
+pub fn check_imported_secret(secret: &str) -> Result<(), &'static str> {
+    if (8..=1024).contains(&secret.len()) {
+        Ok(())
+    } else {
+        Err("a secret access key must have 8 to 1,024 bytes")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn custom_key_ids_differ_from_all_other_identifiers() {
+        for id in ["bob", "app-1", "a.b+c@example.com", "GK0a1b", "Root", "AKIAIOSFODNN7EXAMPLE"] {
+            assert!(is_long_term_key_id(id), "{id}");
+        }
+        let others = "ab * root unknown untraced 123456789012 ASIA1 AIDA1 AROA1 epoch:1 1/bob a,b";
+        for id in others.split(' ') {
+            assert!(!is_long_term_key_id(id), "{id}");
+        }
+    }
 
     #[test]
     fn ids_match_aws_format_and_encode_account() {

@@ -77,7 +77,7 @@ pub use validate::DUPLICATE_TAG_KEYS;
 /// The callers who granted access through a policy or an identity provider. Earlier authors stay on
 /// record for as long as a rewritten policy keeps one of its grantees.
 pub mod authors {
-    pub use crate::state::authors::UNTRACED;
+    pub use crate::ids::UNTRACED;
 }
 
 /// Compliance controls, their exceptions, user status and access reviews.

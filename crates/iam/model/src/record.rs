@@ -122,6 +122,9 @@ messages! {
         reactivated: u64 = (uint64, tag = "191");
         /// The warning that the key will be deactivated for inactivity.
         inactivity_warning: Option<InactivityWarning> = (message, optional, tag = "192");
+        /// A random number that distinguishes an imported key from earlier keys with the same ID.
+        /// It is 0 for a generated key.
+        import_id: u64 = (uint64, tag = "193");
     }
 
     /// A period that the audit log does not cover, in milliseconds since the Unix epoch.

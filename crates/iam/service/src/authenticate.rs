@@ -149,6 +149,7 @@ pub(crate) fn caller_ref_from_session(session: Session) -> CallerRef {
         mfa_at: attributes.mfa_at,
         issued_ahead: attributes.ahead,
         time_resets: attributes.time_resets,
+        import_id: 0,
         federation: session.federation.map(federation::to_log_record),
     }
 }
@@ -190,7 +191,7 @@ pub fn authenticate(
                 state.access_key(id).filter(|k| k.active).ok_or_else(|| unknown_key_error(id))?;
             // A read replica would otherwise report a voter's rejection as a signature mismatch.
             state.check_key_age(stored, now.0)?;
-            let key = cache.get(presented, stored.created, || {
+            let key = cache.get(presented, stored.secret_version(), || {
                 let plaintext =
                     cluster_key.open_secret(id, &stored.sealed_secret).map_err(|e| {
                         if e.is_unknown_key() {
@@ -206,6 +207,7 @@ pub fn authenticate(
                 kind,
                 account: account.as_u64(),
                 access_key: id.clone(),
+                import_id: stored.import_id,
                 lineage: state.access_key_lineage(&stored.user),
                 ..CallerRef::default()
             };

@@ -160,7 +160,10 @@ fn resolve(
         }
         QuarantineTarget::AccessKey(id) => {
             let account = view.directory.account_of_key(id).ok_or_else(|| {
-                invalid("an access key id must have 20 characters and encode its account")
+                invalid(
+                    "an access key id must have 20 characters and encode its account, or belong \
+                     to an imported key that has reached this node",
+                )
             })?;
             let state = view.account(account)?;
             let long_term = state.access_key(id);

@@ -9,6 +9,7 @@ use tidegate_base::{AccountId, shell::Command};
 use tidegate_model::{
     AccountState, RequiredPermission, ResourceKind,
     authors::UNTRACED,
+    ids::is_long_term_key_id,
     node_local::{Quarantine, QuarantineSubject, Target, target_kind},
     permissions::TargetResource as Needed,
     record::AccessKey,
@@ -374,7 +375,7 @@ pub fn residual_access(
 fn unknown_key(view: &View, quarantine: &Quarantine) -> Option<ResidualAccess> {
     let id = &quarantine.target.as_ref()?.id;
     let state = view.account(AccountId::from_u64(quarantine.account).ok()?).ok()?;
-    (id.starts_with("AKIA") && state.access_key(id).is_none()).then(|| {
+    (is_long_term_key_id(id) && state.access_key(id).is_none()).then(|| {
         let description =
             format!("the key {id} is deleted, mistyped or not yet known to this node");
         let command = Command::new("tidegate audit search").option("--key", id);

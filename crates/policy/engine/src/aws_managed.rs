@@ -37,7 +37,7 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:PutServiceDefinition","tidegate:DeleteServiceDefinition","#,
     r#""tidegate:RevokeSessions","tidegate:UnlockUser","#,
     r#""tidegate:DisableUser","tidegate:EnableUser","tidegate:UpdateUserStatus","#,
-    r#""tidegate:SetUserMfaRequirement","#,
+    r#""tidegate:SetUserMfaRequirement","tidegate:ImportAccessKey","#,
     r#""tidegate:BypassClientSignature","tidegate:OverrideDenials","#,
     r#""tidegate:ClaimResource","tidegate:ConfirmResourceClaim","tidegate:ActivateResource","#,
     r#""tidegate:ReleaseResource","tidegate:AdoptResource","tidegate:PutResourcePolicy","#,

@@ -98,6 +98,7 @@ operations! {
         change DeleteAccount DeleteAccountRequest DeleteAccountResponse;
         read ListQuotas ListQuotasRequest ListQuotasResponse;
         change SetQuota SetQuotaRequest SetQuotaResponse;
+        change ImportAccessKey ImportAccessKeyRequest ImportAccessKeyResponse;
         read GetAccount GetAccountRequest GetAccountResponse;
         read ListAccounts ListAccountsRequest ListAccountsResponse;
     }

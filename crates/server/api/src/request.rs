@@ -2,6 +2,7 @@
 
 use std::{
     any::Any,
+    borrow::Cow,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
@@ -9,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts, uri::Authority};
+use tidegate_base::percent_decode;
 use tidegate_net::{connection::PeerIdentity, connection_limiter::Slot};
 use tidegate_proto::peer::v1::IngressInfo;
 use tidegate_service::Caller;
@@ -157,10 +159,17 @@ pub fn split_endpoint_path(path: &str) -> (&'static str, &str) {
 }
 
 /// Returns the access key id that a request claims, without verifying it; empty if there is none.
-pub fn claimed_access_key(parts: &Parts) -> &str {
+pub fn claimed_access_key(parts: &Parts) -> Cow<'_, str> {
     let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     // Most clients begin the header this way, and a prefix is cheaper than a search.
     let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
     let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
-    usual.or_else(other).and_then(|rest| rest.split(['/', '%']).next()).unwrap_or_default()
+    let credential = usual.or_else(other).unwrap_or_default();
+    let id = credential.split(['/', '&']).next().unwrap_or_default();
+    if !id.contains('%') {
+        return id.into();
+    }
+    // A query encodes the slashes, and the `@` and `+` of an imported ID.
+    let decoded = percent_decode(id).unwrap_or_default();
+    decoded.split('/').next().unwrap_or_default().to_owned().into()
 }

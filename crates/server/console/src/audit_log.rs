@@ -34,6 +34,7 @@ const SUMMARY_TEMPLATES: &[(&str, &str)] = &[
     ("AddUserToGroup", "added {userName} to {groupName}"),
     ("RemoveUserFromGroup", "removed {userName} from {groupName}"),
     ("CreateAccessKey", "created an access key for {it}"),
+    ("ImportAccessKey", "imported an access key for {userName}"),
     ("UpdateAccessKey", "updated an access key of {it}"),
     ("DeleteAccessKey", "deleted an access key of {it}"),
     ("CreateLoginProfile", "set a password for {it}"),

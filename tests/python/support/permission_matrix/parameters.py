@@ -422,6 +422,12 @@ def only_grpc(e: Entities) -> dict:
             "name": "RolesPerAccount",
             "value": 2000,
         },
+        "AccountService/ImportAccessKey": lambda: {
+            "account_id": e.account,
+            "user_name": e.user(),
+            "access_key_id": numbered("imported"),
+            "secret_access_key": "an imported secret",
+        },
         "AccountService/DeleteAccount": lambda: {"account_id": e.member_account()},
         "IamService/ImportHardwareToken": lambda: {
             "serial_number": "Gaht00000001",

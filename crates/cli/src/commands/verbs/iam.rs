@@ -239,6 +239,15 @@ verbs! {
 
     "key" "create" "Create an access key; the secret is shown only once"
         Iam/CreateAccessKey [USER_OR_CALLER] NO_LIST;
+    "key" "import" "Give a user an access key from another system (operators only)"
+        Account/ImportAccessKey [
+            OWNER,
+            USER,
+            KEY,
+            f("secret_access_key", "FILE", ArgKind::File,
+                "File containing the secret, or - for stdin"),
+            f("inactive", "inactive", ArgKind::Flag, "Import the key as inactive"),
+        ] NO_LIST;
     "key" "set" "Activate or deactivate an access key"
         Iam/UpdateAccessKey [
             KEY,

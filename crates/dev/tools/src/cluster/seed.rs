@@ -198,15 +198,8 @@ impl Seed {
             account.validate(account_id.as_u64(), &mut next_id)?;
             for (_, key) in account.keys() {
                 let (offset, id) = (key.id.span().start, key.id.get_ref());
-                let is_word_char = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
-                if !(16..=128).contains(&id.len())
-                    || !id.bytes().all(is_word_char)
-                    || id.starts_with("ASIA")
-                {
-                    let message = "an access key ID must have 16 to 128 letters, digits or \
-                         underscores, and must not start with ASIA";
-                    return Err((offset, message.to_owned()));
-                }
+                tidegate_model::ids::check_custom_key_id(id)
+                    .map_err(|message| (offset, message.to_owned()))?;
                 if key.secret.is_empty() || key.secret.len() > 256 {
                     return Err((offset, "a secret must have 1 to 256 characters".to_owned()));
                 }

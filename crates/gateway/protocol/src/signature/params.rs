@@ -51,11 +51,12 @@ pub(super) fn parse(headers: &HeaderMap, query: &Query) -> Result<Option<Request
         (None, true) => return Ok(None),
     };
     // The region and the service become parts of ARNs, and all three are logged.
-    let is_name = |name: &String| {
+    let is_name = |name: &String, symbols: &[u8]| {
         (1..=NAME_MAX).contains(&name.len())
-            && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
+            && name.bytes().all(|b| b.is_ascii_alphanumeric() || symbols.contains(&b))
     };
-    if ![&parsed.access_key_id, &parsed.region, &parsed.service].into_iter().all(is_name) {
+    let is_scope = [&parsed.region, &parsed.service].iter().all(|name| is_name(name, b"-_."));
+    if !is_scope || !is_name(&parsed.access_key_id, b"-_.+@") {
         return Err(malformed(Malformed::Credential));
     }
     // Some clients send an empty token with long-term credentials.

@@ -23,6 +23,7 @@ impl Command {
     pub fn credential_owner(&self, account: &AccountState) -> Option<String> {
         match self {
             Self::CreateAccessKey(c) => Some(user(&c.user)),
+            Self::ImportAccessKey(c) => Some(user(&c.user)),
             Self::UpdateAccessKey(c) => Some(user(&c.user)),
             Self::ChangePassword(c) => Some(user(&c.user)),
             Self::EnableMfaDevice(c) => Some(user(&c.user)),

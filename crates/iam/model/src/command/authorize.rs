@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tidegate_policy::{Context, PrincipalKind};
 
 use super::{
-    ChangePassword, ChangeSignIn, LiftQuarantine, ResourceChange, SignInChange, UseMfaCode,
+    ChangePassword, ChangeSignIn, ImportAccessKey, LiftQuarantine, ResourceChange, SetQuota,
+    SignInChange, UseMfaCode,
 };
 use crate::{
     AccountState, CallerRef, Command, Envelope, Rejection, RejectionKind, RequiredPermission,
@@ -21,6 +22,18 @@ use crate::{
         status::{QuarantineSubject, find_quarantine, is_session_revoked},
     },
 };
+
+impl Command {
+    /// Returns the action that lets an operator apply this command to any account, if there is one.
+    /// The proposing leader must check it on the account's root ARN.
+    pub fn operator_action(&self) -> Option<&'static str> {
+        match self {
+            Self::SetQuota(_) => Some(SetQuota::ACTION),
+            Self::ImportAccessKey(_) => Some(ImportAccessKey::ACTION),
+            _ => None,
+        }
+    }
+}
 
 /// Rejects IAM commands from federated user sessions and from user sessions created without MFA
 /// (AWS, "Comparing the AWS STS API operations").
@@ -115,7 +128,7 @@ pub(super) fn check_caller(
     // has already authorized the command.
     if caller.account != envelope.account
         && !matches!(command, Command::LiftQuarantine(c) if c.by_operator)
-        && !matches!(command, Command::SetQuota(_))
+        && command.operator_action().is_none()
     {
         let message = format!(
             "The caller's account {:012} is not the account {:012}.",
@@ -293,6 +306,7 @@ fn check_recent_sign_in(
     let changes_factor = match command {
         // Otherwise a stolen session could bypass the check by creating its own key or password.
         Command::CreateAccessKey(c) => is_own(&c.user),
+        Command::ImportAccessKey(c) => is_own(&c.user),
         Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
         Command::ChangeResource(c) => match c.kind() {
             Some(ResourceKind::LoginProfile) => is_own(&c.name),

@@ -212,6 +212,7 @@ impl GroupState {
         creators.extend(caller.into_iter().flat_map(|caller| account.workload_creators(caller)));
         if let Some(
             Command::CreateAccessKey(_)
+            | Command::ImportAccessKey(_)
             | Command::ChangeResource(_)
             | Command::ChangePassword(_)
             | Command::ChangeSignIn(_),

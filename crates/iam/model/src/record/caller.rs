@@ -41,6 +41,8 @@ messages! {
         issued_ahead: u64 = (uint64, tag = "191");
         /// The length of `record::Account::time_resets` when the session was issued.
         time_resets: u64 = (uint64, tag = "192");
+        /// The `record::AccessKey::import_id` of the long-term key that signed the request.
+        import_id: u64 = (uint64, tag = "193");
     }
 
     /// A condition key and its values, as captured by the serving node.

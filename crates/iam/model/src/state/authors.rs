@@ -7,8 +7,8 @@
 use tidegate_base::AccountId;
 use tidegate_policy::PolicyDocument;
 
-/// Replaces the earlier authors when there are too many. Anyone may be among them.
-pub const UNTRACED: &str = "untraced";
+use crate::ids::UNTRACED;
+
 /// Maximum number of entries, unless the latest author alone has more.
 const AUTHORS_MAX: usize = 64;
 

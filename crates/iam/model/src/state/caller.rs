@@ -120,7 +120,7 @@ impl AccountState {
             caller_kind::ROOT | caller_kind::USER => {
                 let key = self
                     .access_key(&caller.access_key)
-                    .filter(|k| k.active)
+                    .filter(|k| k.active && k.import_id == caller.import_id)
                     .ok_or_else(|| invalid_token(&caller.access_key))?;
                 self.check_key_age(key, now)?;
                 if key.user.is_empty() {
@@ -157,7 +157,8 @@ impl AccountState {
         if !matches!(caller.kind, caller_kind::ROOT | caller_kind::USER) {
             return self.session(caller, now);
         }
-        let user = &self.access_key(&caller.access_key)?.user;
+        let key = self.access_key(&caller.access_key);
+        let user = &key.filter(|key| key.import_id == caller.import_id)?.user;
         if user.is_empty() { Some(self.root()) } else { self.resolve_user(user) }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidegate_base::AccountId;
 use tidegate_model::{
-    Command, Envelope, SetQuota,
+    Command, Envelope,
     command::{ResetTime, caller_kind},
 };
 use tidegate_service::{
@@ -14,9 +14,9 @@ use tidegate_service::{
 
 use crate::cluster::ClusterHandle;
 
-/// Rejects a proposal from a quarantined caller, and unauthorized quarantine lifts, quota changes
-/// and time resets. An unknown caller is left to the state machine, except for those three: they
-/// can cross accounts, and nothing else checks them.
+/// Rejects a proposal from a quarantined caller, and unauthorized quarantine lifts, time resets
+/// and operator commands. An unknown caller is left to the state machine, except for those three:
+/// they can cross accounts, and nothing else checks them.
 pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), ServiceError> {
     let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
         return Ok(());
@@ -26,8 +26,8 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
         _ => None,
     };
     let resets_time = matches!(envelope.command, Some(Command::ResetTime(_)));
-    let crosses_accounts =
-        lift.is_some() || resets_time || matches!(envelope.command, Some(Command::SetQuota(_)));
+    let operator_action = envelope.command.as_ref().and_then(Command::operator_action);
+    let crosses_accounts = lift.is_some() || resets_time || operator_action.is_some();
     let unknown = || {
         if crosses_accounts {
             Err(ServiceError::new(Reason::AccessDenied, "the caller is unknown to this node"))
@@ -52,21 +52,27 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
     let state = Arc::clone(state);
     let caller =
         Caller { reference, account, group, state, resolved, context, organization, checks: None };
-    match lift {
-        Some(lift) => check_foreign_lift(&view, &caller, lift),
-        None if resets_time => check_reset_time(&view, &caller),
-        None => check_set_quota(&view, &caller, envelope.account),
+    match (lift, operator_action) {
+        (Some(lift), _) => check_foreign_lift(&view, &caller, lift),
+        (None, Some(action)) => check_operator(&view, &caller, action, envelope.account),
+        (None, None) => check_reset_time(&view, &caller),
     }
 }
 
-/// Rejects any caller except an operator who is allowed to set this account's quotas.
-fn check_set_quota(view: &View, caller: &Caller, account: u64) -> Result<(), ServiceError> {
+/// Rejects any caller except an operator who is allowed `action` on this account.
+fn check_operator(
+    view: &View,
+    caller: &Caller,
+    action: &str,
+    account: u64,
+) -> Result<(), ServiceError> {
     let account = AccountId::from_u64(account)
         .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
     if !is_operator(view, caller) {
-        return Err(ServiceError::new(Reason::AccessDenied, "only operators can set quotas"));
+        let message = format!("only operators can perform {action}");
+        return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    tidegate_service::check(caller, SetQuota::ACTION, &account_arn(view, account))
+    tidegate_service::check(caller, action, &account_arn(view, account))
 }
 
 /// Rejects any caller except an operator who is allowed to reset a Raft group's time.

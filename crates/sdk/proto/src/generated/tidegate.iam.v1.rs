@@ -405,6 +405,39 @@ pub struct SetQuotaResponse {
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
+/// Request message for `ImportAccessKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ImportAccessKeyRequest {
+    /// The 12-digit account ID.
+    #[prost(string, tag = "1")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The user that receives the key. The root user cannot receive one.
+    #[prost(string, tag = "2")]
+    pub user_name: ::prost::alloc::string::String,
+    /// 3 to 128 letters, digits and `_+.@-`. The ID stays with the account until that is deleted.
+    #[prost(string, tag = "3")]
+    pub access_key_id: ::prost::alloc::string::String,
+    /// 8 to 1,024 bytes. Line breaks at the end are ignored.
+    #[prost(string, tag = "4")]
+    pub secret_access_key: ::prost::alloc::string::String,
+    /// Create the key with the status `Inactive`. The status of an existing key never changes.
+    #[prost(bool, tag = "5")]
+    pub inactive: bool,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "6")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Response message for `ImportAccessKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportAccessKeyResponse {
+    /// False if the user already had this key.
+    #[prost(bool, tag = "1")]
+    pub created: bool,
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
 /// Request message for `CreateUser`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateUserRequest {
@@ -2165,6 +2198,35 @@ pub mod account_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("tidegate.iam.v1.AccountService", "SetQuota"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives a user an access key that another system issued. Operators only. Repeating an import
+        /// changes nothing. Fails with `ENTITY_ALREADY_EXISTS` if the ID belongs to another account or
+        /// user, or has another secret.
+        pub async fn import_access_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportAccessKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportAccessKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.AccountService/ImportAccessKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.AccountService", "ImportAccessKey"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }

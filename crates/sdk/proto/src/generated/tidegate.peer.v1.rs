@@ -188,6 +188,9 @@ pub struct DayKey {
     /// The derived signing key.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+    /// Identifies the secret that it is derived from, because an imported ID can be reused.
+    #[prost(uint64, tag = "3")]
+    pub secret_version: u64,
 }
 /// Request message for `Introduce`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -155,6 +155,11 @@ impl KeyMembers {
         Self::new(others.chain(created_account.map(|id| (ACCOUNT, id))))
     }
 
+    /// Returns true if the request names another account than `own`, and so its entities.
+    pub(super) fn is_for_other(&self, own: &AccountState) -> bool {
+        self.get(ACCOUNT).is_some_and(|id| !id.is_empty() && id != own.id().as_str())
+    }
+
     /// Returns true if the request activates a credential.
     pub(super) fn is_activation(&self) -> bool {
         self.get(STATUS) == Some("Active")

@@ -353,19 +353,20 @@ impl AuditRecord {
         for check in self.checks.take() {
             facts::add_check(event, &check);
         }
+        let own = draft.account.as_deref().filter(|own| !draft.request.is_for_other(own));
         // `log_entry` has already added the request's resources.
         if !draft.is_in_log_entry {
-            facts::add_resources(event, draft.account.as_deref(), &draft.request);
+            facts::add_resources(event, own, &draft.request);
         }
         facts::add_resources(event, None, &draft.response);
         let members = [&draft.request, &draft.response];
         let other =
             facts::other_account(operation, event, members, || self.api.audit_log.operator());
         event.shared_with = other.unwrap_or(0);
-        if let Some(before) = draft.account.as_ref().filter(|_| succeeds) {
+        if let Some(before) = own.filter(|_| succeeds) {
             // A write gets here twice: before the change and after it.
             let view = self.api.cluster.views.load();
-            let account = view.account(before.id()).unwrap_or(before);
+            let account = view.account(before.id()).map_or(before, Arc::as_ref);
             flag_administrator_change(event, account);
         }
     }
@@ -450,7 +451,11 @@ impl AuditRecord {
     pub(crate) fn count_failure(&self, code: Code) {
         let RequestHead { parts, source, .. } = &*self.head;
         let address = source.address.to_string();
-        self.api.audit_log.count_failure(&address, &truncate_text(claimed_access_key(parts)), code);
+        self.api.audit_log.count_failure(
+            &address,
+            &truncate_text(&claimed_access_key(parts)),
+            code,
+        );
     }
 }
 
@@ -501,12 +506,17 @@ impl Draft {
     }
 }
 
-/// Returns false for a recovery, which must always go through, and for the alias commands that only
+/// Returns false for a recovery, which must always go through, and for the reservations that only
 /// accompany the actual change.
 fn carries_event(envelope: &Envelope) -> bool {
     !matches!(
         envelope.command,
-        Some(Command::RecoverGroups(_) | Command::ReserveAlias(_) | Command::ReleaseAlias(_))
+        Some(
+            Command::RecoverGroups(_)
+                | Command::ReserveAlias(_)
+                | Command::ReleaseAlias(_)
+                | Command::ReserveAccessKey(_)
+        )
     )
 }
 

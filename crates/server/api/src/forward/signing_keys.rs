@@ -32,17 +32,15 @@ pub fn derive(cluster: &Cluster, signature: &RequestSignature) -> Option<Vec<Day
     dates.insert(signature.date.clone());
     let key = |date: String| {
         let key = SigningKey::derive_bytes(&secret, &date, &signature.region, &signature.service);
-        DayKey { date, key: key.into() }
+        DayKey { date, key: key.into(), secret_version: stored.secret_version() }
     };
     Some(dates.into_iter().map(key).collect())
 }
 
-/// Returns the Raft group of an access key's account, and the key's creation time.
-fn locate(cluster: &ClusterHandle, id: &str) -> Option<(GroupId, u64)> {
+/// Returns the Raft group of an access key's account.
+fn locate(cluster: &ClusterHandle, id: &str) -> Option<GroupId> {
     let view = cluster.views.load();
-    let account = view.directory.account_of_key(id)?;
-    let stored = view.account(account).ok()?.access_key(id)?;
-    Some((view.group_of(account).ok()?, stored.created))
+    view.group_of(view.directory.account_of_key(id)?).ok()
 }
 
 /// Returns the nodes to ask for signing keys: the voters, then the standbys, reachable ones first.
@@ -68,7 +66,7 @@ pub(crate) async fn fetch(
     timeout: Duration,
 ) -> Result<(), ServiceError> {
     let cluster = &api.cluster;
-    let (group, created) = locate(cluster, &signature.access_key_id).unwrap_or_default();
+    let group = locate(cluster, &signature.access_key_id).unwrap_or_default();
     let deadline = cluster.platform.monotonic() + timeout;
     let mut cause = "no voter was reached".to_owned();
     for node in grantors(cluster, group) {
@@ -84,7 +82,7 @@ pub(crate) async fn fetch(
         match grant.await {
             Ok(response) => {
                 for key in &response.keys {
-                    api.signing_keys.grant(signature, &key.date, created, &key.key);
+                    api.signing_keys.grant(signature, &key.date, key.secret_version, &key.key);
                 }
                 return Ok(());
             }

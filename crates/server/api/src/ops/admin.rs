@@ -3,6 +3,7 @@
 //! Most are restricted to the operator's account. Those that change anything authorize twice: first
 //! on the local view, which is cheap, and then after a strong read (see [`Context::confirm`]).
 
+pub(crate) mod access_keys;
 pub(crate) mod accounts;
 pub(crate) mod backup;
 pub(crate) mod cluster;

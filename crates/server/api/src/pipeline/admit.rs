@@ -128,12 +128,12 @@ where
     };
     result.inspect_err(|error| {
         let access_key = claimed_access_key(parts);
-        api.audit_log.count_failure(&source.to_string(), access_key, error.aws().code);
+        api.audit_log.count_failure(&source.to_string(), &access_key, error.aws().code);
     })
 }
 
 fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
-    let (cluster, id) = (&api.cluster, claimed_access_key(parts));
+    let (cluster, id) = (&api.cluster, &*claimed_access_key(parts));
     if id.is_empty() || !parts.headers.contains_key(AUTHORIZATION) {
         return Ok(UNSIGNED_BODY_TIMEOUT);
     }

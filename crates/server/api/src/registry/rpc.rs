@@ -14,7 +14,8 @@ use crate::{
     operation::Operation,
     ops::{
         admin::{
-            accounts, backup, cluster, development, group_time, membership, node, quotas, recovery,
+            access_keys, accounts, backup, cluster, development, group_time, membership, node,
+            quotas, recovery,
         },
         audit, compliance, decision, follower, gateway, hardware_tokens, propagation, quarantine,
         resources, service_definitions, sign_in, workload,
@@ -123,6 +124,7 @@ operations! {
         Tidegate DeleteAccount => unary accounts::delete, Write;
         Tidegate ListQuotas => unary quotas::list, Read;
         Tidegate SetQuota => unary quotas::set, Write;
+        Tidegate ImportAccessKey => unary access_keys::import, Write;
     }
     iam.IamService {
         Tidegate ImportHardwareToken => unary hardware_tokens::import, Write;

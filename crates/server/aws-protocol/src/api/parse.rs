@@ -191,12 +191,17 @@ fn shape(
         "blob" => Kind::Blob,
         other => return Err(ModelError::Type(name.to_owned(), other.to_owned())),
     };
+    let (min, pattern) = match name {
+        // Imported keys have IDs that AWS would not issue, such as `app-1`.
+        "accessKeyIdType" => (Some(3), Some(r"[\w+.@-]+")),
+        _ => (s.min, s.pattern.as_deref()),
+    };
     Ok(Shape {
         name: name.to_owned(),
         kind,
-        min: s.min,
+        min,
         max: s.max,
-        pattern: s.pattern.as_deref().map(Pattern::new),
+        pattern: pattern.map(Pattern::new),
         allowed: s.allowed.clone(),
         is_sensitive: s.sensitive,
     })

@@ -54,10 +54,16 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
         let [toggle, delete] =
             [toggle, delete].map(|form| form.hidden("AccessKeyId", id).into_html(ctx));
         let is_creation = |e: &&Event| {
-            !e.is_from_revoked_node && e.get("/responseElements/accessKey/accessKeyId") == id
+            let is_import = e.get("/eventName") == "ImportAccessKey"
+                && e.get("/errorCode").is_empty()
+                && e.get("/requestParameters/accessKeyId") == id;
+            !e.is_from_revoked_node
+                && (is_import || e.get("/responseElements/accessKey/accessKeyId") == id)
         };
-        if !creations.iter().any(|event| is_creation(&event)) {
-            creations.extend(creation_events_near(ctx, key).await);
+        for name in ["CreateAccessKey", "ImportAccessKey"] {
+            if !creations.iter().any(|event| is_creation(&event)) {
+                creations.extend(creation_events_near(ctx, key, name).await);
+            }
         }
         let creation = creations.iter().find(is_creation);
         section.rows.push(key_row(ctx, arn, key, creation).await.action(toggle).action(delete));
@@ -84,13 +90,13 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
 
 /// Searches for a key's creation event by time. A search by name misses it after a rename or many
 /// denied attempts.
-async fn creation_events_near(ctx: &PageContext<'_>, key: &Xml) -> Vec<Event> {
+async fn creation_events_near(ctx: &PageContext<'_>, key: &Xml, name: &str) -> Vec<Event> {
     let created = key.time("CreateDate").map_or(0, |time| (time.0 / 1_000).cast_signed());
     let timestamp = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
     let search = LookupEventsRequest {
         start_time: timestamp(created - 60),
         end_time: timestamp(created + 2),
-        ..audit_log::lookup_request(&[("EventName", "CreateAccessKey")], 50)
+        ..audit_log::lookup_request(&[("EventName", name)], 50)
     };
     audit_log::search(ctx, search).await.unwrap_or_default().events
 }

@@ -102,8 +102,8 @@ fn reports_errors_with_line_numbers() {
         "seed.toml:4: Tag keys that begin with `tidegate:` are reserved",
     );
     let key = |id: &str| format!("{account}root_key = [{{ id = \"{id}\", secret = \"s\" }}]\n");
-    check(&key("short"), "seed.toml:3: an access key ID must have 16 to 128");
-    check(&key("ASIAIOSFODNN7EXAMPLE"), "seed.toml:3: an access key ID must have");
+    check(&key("ab"), "seed.toml:3: an access key ID must have 3 to 128");
+    check(&key("ASIAIOSFODNN7EXAMPLE"), "seed.toml:3: an access key ID must not start");
     let second = "[[account]]\nid = \"444455556666\"\n";
     let duplicate = "root_key = [{ id = \"AKIAIOSFODNN7EXAMPLE\", secret = \"s\" }]\n";
     check(

@@ -3,8 +3,26 @@
 use super::{Apply, ApplyContext, ApplyResult, iam};
 use crate::{
     ACCESS_KEYS_MAX, AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission,
-    TargetResource, record::AccessKey,
+    TargetResource, ids, record::AccessKey,
 };
+
+/// Checks that `user`, a lowercase name, has room for another key, and that `id` is unused.
+fn check_can_add(account: &AccountState, user: &str, id: &str) -> Result<(), Rejection> {
+    if account.access_keys(user).count() >= ACCESS_KEYS_MAX {
+        return Err(Rejection::limit("AccessKeysPerUser", ACCESS_KEYS_MAX));
+    }
+    if account.access_key(id).is_some() {
+        return Err(Rejection::exists("AccessKey", id));
+    }
+    Ok(())
+}
+
+impl AccessKey {
+    /// Returns a number that, together with the key's ID, identifies its secret.
+    pub fn secret_version(&self) -> u64 {
+        if self.import_id == 0 { self.created } else { self.import_id }
+    }
+}
 
 impl Apply for CreateAccessKey {
     fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
@@ -13,12 +31,7 @@ impl Apply for CreateAccessKey {
 
     fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
         let user = cx.owner_name(&self.user)?;
-        if cx.account.access_keys(&user).count() >= ACCESS_KEYS_MAX {
-            return Err(Rejection::limit("AccessKeysPerUser", ACCESS_KEYS_MAX));
-        }
-        if cx.account.access_key(&self.id).is_some() {
-            return Err(Rejection::exists("AccessKey", &self.id));
-        }
+        check_can_add(cx.account, &user, &self.id)?;
         let key = AccessKey {
             id: self.id.clone(),
             user,
@@ -35,6 +48,53 @@ impl Apply for CreateAccessKey {
     fn clear_generated(&mut self) {
         self.id.clear();
         self.sealed_secret.clear();
+    }
+}
+
+impl ImportAccessKey {
+    /// The action that the operator must be allowed on the account's root ARN.
+    pub const ACTION: &str = "tidegate:ImportAccessKey";
+
+    /// Checks that `account` can take the key, and returns the user's lowercase name.
+    pub fn check(&self, account: &AccountState) -> Result<String, Rejection> {
+        ids::check_custom_key_id(&self.id).map_err(Rejection::invalid)?;
+        let user = account.require_user(&self.user)?.value.name.to_ascii_lowercase();
+        check_can_add(account, &user, &self.id)?;
+        Ok(user)
+    }
+}
+
+impl Apply for ImportAccessKey {
+    /// These apply only in the operator's own account, where an import must not get around a deny
+    /// of `iam:CreateAccessKey`.
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        let root = TargetResource::from_trusted_arn(&account.root_arn());
+        vec![
+            RequiredPermission::new(Self::ACTION, root),
+            iam("CreateAccessKey", TargetResource::user(account, &self.user)),
+        ]
+    }
+
+    fn apply(&self, cx: &mut ApplyContext<'_>) -> ApplyResult {
+        let is_own_account = cx.caller.is_some_and(|caller| caller.account == cx.account_id);
+        let key = AccessKey {
+            id: self.id.clone(),
+            user: self.check(cx.account)?,
+            active: self.active,
+            sealed_secret: self.sealed_secret.clone(),
+            created: cx.time,
+            creators: if is_own_account { &cx.creators } else { &self.creators }.clone(),
+            import_id: self.import_id,
+            ..AccessKey::default()
+        };
+        cx.changes.put(Key::AccessKey(cx.account_id, self.id.clone()), &key);
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {
+        self.sealed_secret.clear();
+        self.creators.clear();
+        self.import_id = 0;
     }
 }
 
@@ -79,6 +139,26 @@ messages! {
         id: String = (string, tag = "2");
         /// The secret, sealed with a cluster key.
         sealed_secret: Vec<u8> = (bytes = "vec", tag = "3");
+    }
+
+    /// Gives a user an access key that another system issued. The key works only if the directory
+    /// has reserved its ID for the account.
+    ///
+    /// The proposing leader checks that the caller is an operator.
+    ImportAccessKey {
+        /// User name.
+        user: String = (string, tag = "1");
+        /// Access key ID.
+        id: String = (string, tag = "2");
+        /// The secret, sealed with a cluster key.
+        sealed_secret: Vec<u8> = (bytes = "vec", tag = "3");
+        /// The key's initial status.
+        active: bool = (bool, tag = "4");
+        /// See [`AccessKey::import_id`].
+        import_id: u64 = (uint64, tag = "5");
+        /// The key's creators if the caller is in another account, which this Raft group cannot
+        /// read.
+        creators: Vec<String> = (string, repeated, tag = "6");
     }
 
     /// Activates, deactivates or deletes an access key.

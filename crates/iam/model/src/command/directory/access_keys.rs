@@ -11,9 +11,6 @@ use crate::{
     Key, Rejection, RejectionKind, Reply, command::account::ApplyResult, ids, record::KeyOwner,
 };
 
-/// Valid lengths of an access key ID, from the IAM service model.
-const ID_LENGTHS: core::ops::RangeInclusive<usize> = 16..=128;
-
 fn key_id_in_use(id: &str) -> Rejection {
     let message = format!("The access key ID {id} belongs to another account.");
     Rejection::new(RejectionKind::EntityAlreadyExists, message)
@@ -21,26 +18,15 @@ fn key_id_in_use(id: &str) -> Rejection {
 
 impl ApplyToDirectory for ReserveAccessKey {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
-        let is_word_char = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
-        if !ID_LENGTHS.contains(&self.id.len()) || !self.id.bytes().all(is_word_char) {
-            let message =
-                "An access key ID must consist of 16 to 128 letters, digits and underscores.";
-            return Err(Rejection::invalid(message));
-        }
-        // This prefix identifies session keys, which are never looked up in the directory.
-        if self.id.starts_with("ASIA") {
-            return Err(Rejection::invalid(
-                "Access key IDs that begin with ASIA are reserved for sessions.",
-            ));
-        }
+        ids::check_custom_key_id(&self.id).map_err(Rejection::invalid)?;
         cx.directory.require_account(self.account)?;
         let encoded_account = ids::account_of_key(&self.id).map(AccountId::as_u64);
         let is_other_account =
             |number: u64| number != self.account && cx.directory.accounts.contains_key(&number);
-        if cx.directory.reserved_keys.contains_key(self.id.as_str())
-            || encoded_account.is_some_and(is_other_account)
-        {
-            return Err(key_id_in_use(&self.id));
+        match cx.directory.reserved_keys.get(self.id.as_str()) {
+            Some(owner) if *owner == self.account => return Ok(Reply::Done(false)),
+            None if !encoded_account.is_some_and(is_other_account) => {}
+            _ => return Err(key_id_in_use(&self.id)),
         }
         cx.changes.put(Key::CustomKeyId(self.id.clone()), &KeyOwner { account: self.account });
         Ok(Reply::Done(true))
@@ -51,7 +37,7 @@ impl ApplyToDirectory for ReserveAccessKey {
 
 messages! {
     /// Reserves an access key ID that does not encode its account, so that it is unique across
-    /// accounts.
+    /// accounts. The reservation lasts until the account is deleted.
     ReserveAccessKey {
         account: u64 = (uint64, tag = "1");
         id: String = (string, tag = "2");

@@ -395,11 +395,12 @@ fn access_key_ids_are_unique_across_accounts() {
         assert!(error.contains(expected), "{error}");
     };
     assert_rejected(&mut directory, reserve_key(9, CUSTOM_KEY_ID), "000000000009");
-    for bad in ["AKIA", "ASIAIOSFODNN7EXAMPLE", "AKIAIOSFODNN7EXAMP E"] {
+    for bad in ["AK", "ASIAIOSFODNN7EXAMPLE", "AKIAIOSFODNN7EXAMP E"] {
         assert!(run(&mut directory, reserve_key(7, bad)).is_err(), "{bad}");
     }
     run(&mut directory, reserve_key(7, CUSTOM_KEY_ID)).unwrap();
     assert_eq!(directory.account_of_key(CUSTOM_KEY_ID).unwrap().as_u64(), 7);
+    run(&mut directory, reserve_key(7, CUSTOM_KEY_ID)).unwrap();
     assert_rejected(&mut directory, reserve_key(8, CUSTOM_KEY_ID), "another account");
     // An ID that encodes its account needs no reservation, and another account cannot reserve it.
     let generated = ids::access_key_id(8, &[3; 16]);

@@ -284,6 +284,10 @@ fn other_commands() -> Vec<(Command, &'static str)> {
         (Command::ChangeSignIn(unlock), "tidegate:UnlockUser"),
         (Command::LiftQuarantine(lift), "tidegate:LiftQuarantine"),
         (Command::SetQuota(SetQuota::default()), "tidegate:SetQuota"),
+        (
+            Command::ImportAccessKey(ImportAccessKey::default()),
+            "tidegate:ImportAccessKey iam:CreateAccessKey",
+        ),
         (Command::EraseAccount(EraseAccount::default()), ""),
         (Command::ExpireIdentity(ExpireIdentity::default()), ""),
         (Command::ImportLocalRecords(ImportLocalRecords::default()), ""),

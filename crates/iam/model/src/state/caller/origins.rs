@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     AccountState, CallerRef, Rejection, RejectionKind, ResourceKind,
+    ids::{UNKNOWN, is_long_term_key_id},
     record::{caller::caller_kind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
 };
 
@@ -20,8 +21,6 @@ const INHERITED_MAX: usize = 64;
 const ORIGINS_MAX: usize = 1_024;
 /// Maximum length of the result of [`AccountState::trace_creators`].
 const CREATORS_MAX: usize = 256;
-/// Replaces the origins that exceed a limit.
-const UNKNOWN: &str = "unknown";
 
 /// Returns `true` for the root user or an IAM user of this account.
 fn is_user(entry: &str) -> bool {
@@ -162,7 +161,7 @@ impl AccountState {
 
     /// A session outlives its access key, which is the only record of who created that key.
     fn has_deleted_key(&self, lineage: &[String]) -> bool {
-        lineage.iter().any(|entry| entry.starts_with("AKIA") && self.access_key(entry).is_none())
+        lineage.iter().any(|entry| is_long_term_key_id(entry) && self.access_key(entry).is_none())
     }
 
     /// Returns a lineage and, transitively, the creators of the users and credentials in it.

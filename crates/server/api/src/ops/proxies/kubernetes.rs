@@ -172,7 +172,7 @@ async fn authenticate(
     let head = RequestHead::new(Protocol::Aws, operation, parts, source);
     let (caller, signature) = verify_signature(api, &head, &Bytes::new(), cx.remaining())
         .await
-        .inspect_err(|error| count_failure(cx, claimed_access_key(&head.parts), error))?;
+        .inspect_err(|error| count_failure(cx, &claimed_access_key(&head.parts), error))?;
     api.usage.record_credentials(&caller, "eks", Some(signature.region.as_str()), cx.now());
     Ok(caller)
 }
