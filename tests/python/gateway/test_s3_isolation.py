@@ -246,7 +246,9 @@ def test_a_version_id_has_one_spelling(gateway, s3, bucket, shared_tenant):
         assert_error("InvalidArgument", 400, user.get_object, **key | target)
         assert_error("InvalidArgument", 400, user.copy_object, **key, CopySource=key | target)
         batch = {"Objects": [target]}
-        assert_error("InvalidArgument", 400, user.delete_objects, Bucket=bucket, Delete=batch)
+        result = user.delete_objects(Bucket=bucket, Delete=batch)
+        assert [error["Code"] for error in result["Errors"]] == ["InvalidArgument"]
+        assert "Deleted" not in result
     for canonical in (version, "null"):
         s3.get_object(**key, VersionId=canonical)
 

@@ -1,18 +1,17 @@
 """Every form of an upload's body. A body that fails a check must never be stored."""
 
-import base64
 import contextlib
 import hashlib
 import http.client
 import random
 import socket
 import types
-import zlib
 
 import pytest
 from botocore.auth import S3SigV4Auth
 
 from support.aws import assert_error
+from support.checksums import ALGORITHMS, checksum
 from support.gateway import REGION, STORES, Response, on_stores, unique
 
 HASHED, UNSIGNED = "hashed", "UNSIGNED-PAYLOAD"
@@ -24,31 +23,6 @@ ATOMIC_STORES = [kind for kind in STORES if kind != "rclone"]
 CHUNK_BYTES = 64 << 10
 # Large enough that the store receives most of it before the gateway can detect a problem.
 DATA = random.Random(0).randbytes(8 * CHUNK_BYTES + 100)
-
-
-def crc(polynomial: int, width: int):
-    def compute(data: bytes) -> bytes:
-        mask = value = (1 << width) - 1
-        for byte in data:
-            value ^= byte
-            for _ in range(8):
-                value = value >> 1 ^ polynomial * (value & 1)
-        return (value ^ mask).to_bytes(width // 8)
-
-    return compute
-
-
-ALGORITHMS = {
-    "crc32": lambda data: zlib.crc32(data).to_bytes(4),
-    "crc32c": crc(0x82F63B78, 32),
-    "crc64nvme": crc(0x9A6C9329AC4BC9B5, 64),
-    "sha1": lambda data: hashlib.sha1(data).digest(),
-    "sha256": lambda data: hashlib.sha256(data).digest(),
-}
-
-
-def checksum(algorithm: str, data: bytes) -> str:
-    return base64.b64encode(ALGORITHMS[algorithm](data)).decode()
 
 
 def sha256(data: bytes) -> str:
@@ -147,6 +121,21 @@ def test_checksums_are_verified_in_every_form(uploader, algorithm):
         response = uploader.send(key, *uploader.encode(key, form, data, algorithm, right))
         assert response.headers[f"x-amz-checksum-{algorithm}"] == right, (form, response)
         assert uploader.store.get(uploader.bucket, key) == data
+
+
+@on_stores("garage", "minio", "moto")
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_a_verified_checksum_is_stored(uploader, algorithm):
+    cases = [(form, DATA[:1000]) for form in FORMS] + [(UNSIGNED_TRAILER, b"")]
+    if algorithm == "crc32":
+        # The gateway sends chunks of 1 MiB.
+        cases += [(SIGNED_TRAILER, (DATA * 5)[:size]) for size in (1 << 20, (2 << 20) + 1)]
+    for form, data in cases:
+        key, mode = unique("key"), {"x-amz-checksum-mode": "ENABLED"}
+        assert uploader.send(key, *uploader.encode(key, form, data, algorithm)).status == 200
+        read = uploader.gateway.request(uploader.user, "GET", f"/{uploader.bucket}/{key}", mode)
+        assert read.body == data
+        assert read.headers[f"x-amz-checksum-{algorithm}"] == checksum(algorithm, data), form
 
 
 def in_data(body: bytes) -> bytes:

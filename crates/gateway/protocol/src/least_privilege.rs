@@ -71,7 +71,8 @@ impl Observations {
 
     /// Records a permission. Its condition keys are ignored.
     pub fn record(&mut self, permission: &Permission) {
-        let Permission { action, resource, .. } = permission;
+        let action = &permission.action;
+        let resource = if permission.has_resource() { &*permission.resource } else { "*" };
         if Action::parse(action).is_err() || !is_expressible(resource) {
             self.dropped = self.dropped.saturating_add(1);
             return;

@@ -23,6 +23,7 @@
 mod chain;
 mod checksum;
 mod chunked;
+mod encoder;
 mod headers;
 
 use core::fmt;
@@ -36,7 +37,8 @@ use chunked::Chunked;
 use headers::Declared;
 
 pub use chain::{BATCH_CHUNKS_MAX, Batch};
-pub use checksum::Checksum;
+pub use checksum::{Algorithm, Checksum};
+pub use encoder::Encoder;
 pub use headers::Framing;
 
 /// The caller's next action.
@@ -102,6 +104,11 @@ impl Decoder {
             held: Bytes::new(),
             unconfirmed: None,
         })
+    }
+
+    /// Returns the algorithm of the checksum that the request declares, until the body has ended.
+    pub fn algorithm(&self) -> Option<Algorithm> {
+        self.verifier.checksum.as_ref().map(|expected| expected.algorithm)
     }
 
     /// Consumes bytes from the front of `input` and returns the next action. `is_end` is true if no

@@ -48,6 +48,16 @@ pub struct Permission {
     pub context: BTreeMap<String, Vec<String>>,
 }
 
+impl Permission {
+    /// Returns false if the resource is `*`, or the placeholder that AWS uses for some actions
+    /// without a resource type, such as `arn:aws:sqs:REGION:ACCOUNT:` for `sqs:ListQueues`.
+    pub(crate) fn has_resource(&self) -> bool {
+        let is_placeholder = [":", ":*", "/*"].iter().any(|end| self.resource.ends_with(end))
+            && catalog::action(&self.action).is_some_and(|found| found.resource_types.is_empty());
+        self.resource != "*" && !is_placeholder
+    }
+}
+
 /// The ARN fields of a resource that a request identifies by name only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scope<'a> {

@@ -18,20 +18,21 @@
 //! - If [`Forward::copies_tags`], look up the source's tags and call [`Forward::pin_tags`].
 //! - Make the [`Forward::version_check`], and call [`Forward::pin_storage_class`].
 //! - If there is a [`Forward::streamed_copy`], send its requests instead.
-//! - Pass the response of `GetObject` and `HeadObject` to [`Forward::hide_directory`].
+//! - Pass the response of `GetObject` and `HeadObject` to [`Forward::hide_directory`] and
+//!   [`Forward::correct_checksum`].
+//! - Send a streamed body through [`Forward::encoder`], and make the checks in [`multipart`].
 //!
 //! # Differences from AWS
 //!
 //! - Keys with control characters are rejected, as are keys that the upstream's [`Profile`] does
 //!   not store under their own name.
-//! - A checksum in a trailer or of an XML body is verified, but not forwarded. Except with moto and
-//!   `SeaweedFS`, no checksum of a multipart upload is forwarded: each part's is verified, but the
-//!   whole object's is neither verified nor stored.
+//! - The gateway verifies checksums itself, because only some stores do. See [`multipart`].
 //! - Browser uploads and operations that [`Operation`] does not list are rejected with
 //!   `NotImplemented`.
 
 pub mod acl;
 pub mod bucket;
+mod checksums;
 mod copy;
 pub mod cors;
 mod document;
@@ -44,6 +45,7 @@ mod head;
 mod ignored;
 pub mod local;
 mod minio;
+pub mod multipart;
 pub mod notifications;
 mod null_versions;
 mod operation;

@@ -1,5 +1,6 @@
 //! Authorizes S3 requests and forwards those that operate on objects.
 
+mod multipart;
 mod payload;
 mod versions;
 
@@ -95,7 +96,7 @@ pub(crate) async fn handle(
         return buckets::forward(cx, forward, signature, &decisions).await;
     }
     let response =
-        execute(&gateway, &cx.peer, &forward, &decisions, payload, region(&gateway, signature))
+        execute(&gateway, &cx.peer, &mut forward, &decisions, payload, region(&gateway, signature))
             .await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
     let result = filter(&gateway, &forward, response).await;
@@ -194,11 +195,12 @@ async fn check_owners(gateway: &Gateway, expected: &[(String, String)]) -> Resul
 async fn execute(
     gateway: &Gateway,
     peer: &PeerIdentity,
-    forward: &Forward,
+    forward: &mut Forward,
     decisions: &Decisions,
     payload: Payload<'_>,
     region: &str,
 ) -> Result<Response, Error> {
+    multipart::check(gateway, forward, payload.algorithm()).await?;
     if let Some(copy) = forward.streamed_copy() {
         return stream_copy(&gateway.upstream, forward, copy).await;
     }
@@ -206,10 +208,12 @@ async fn execute(
     let request = moto::route(gateway, bucket, forward.upstream_request()?).await?;
     match forward.head().operation() {
         _ if forward.head().body_kind() == BodyKind::Stream => {
-            payload.upload(request, buckets::UploadTarget::new(forward.head(), decisions)).await
+            let target = buckets::UploadTarget::new(forward.head(), decisions);
+            payload.upload(forward, request, target).await
         }
         Operation::GetObject | Operation::HeadObject => {
-            let response = upstream.send(request, upstream.s3()).await?;
+            let mut response = upstream.send(request, upstream.s3()).await?;
+            forward.correct_checksum(response.headers_mut());
             Ok(forward.hide_directory(&response).map_or(response, body::buffered))
         }
         Operation::HeadBucket => {
@@ -219,9 +223,12 @@ async fn execute(
             }
             Ok(response)
         }
+        Operation::CreateMultipartUpload => multipart::create(upstream, forward, request).await,
         Operation::CompleteMultipartUpload => {
             let location = format!("{}{}", gateway.origin(peer), request.uri().path());
             let response = upstream.fetch(request, upstream.s3()).await?;
+            let response =
+                response.map(|body| forward.correct_completion(&body).map_or(body, Bytes::from));
             Ok(body::buffered(response.map(|body| with_location(&body, &location).unwrap_or(body))))
         }
         _ => upstream.send(request, upstream.s3()).await,

@@ -104,6 +104,7 @@ impl Server {
                 store: Store::default(),
                 locks: Locks::default(),
                 cors: CorsLookups::default(),
+                verified_parts: parking_lot::Mutex::default(),
                 condition_keys: ConditionKeys::new(&config.services, upstream.profile),
                 upstream,
                 metrics,

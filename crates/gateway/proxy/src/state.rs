@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Uri, request::Parts, uri::Authority};
-use tidegate_gateway_protocol::{Error, access_log::Record, condition_keys::ConditionKeys};
+use parking_lot::Mutex;
+use tidegate_gateway_protocol::{
+    Error, access_log::Record, condition_keys::ConditionKeys, s3::multipart::VerifiedParts,
+};
 use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::{
     gateway::v1::{Header, SignedRequest},
@@ -40,6 +43,7 @@ pub(crate) struct Gateway {
     pub(crate) namespace: Namespace,
     pub(crate) locks: Locks,
     pub(crate) cors: CorsLookups,
+    pub(crate) verified_parts: Mutex<VerifiedParts>,
     pub(crate) condition_keys: ConditionKeys,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access_log: AccessLog,

@@ -1,5 +1,6 @@
 //! The HTTP client for the upstream. It signs requests and never follows a redirect.
 
+mod connection;
 mod probe;
 mod response;
 
@@ -39,6 +40,7 @@ use crate::{
     clock::now,
     telemetry::Metrics,
 };
+use connection::Connector;
 
 /// Maximum size of a response that is buffered.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
@@ -52,7 +54,7 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_mins(15);
 const DEFAULT_REGION: &str = "us-east-1";
 
 /// A pooled HTTP/1.1 client.
-pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
+pub(crate) type HttpClient = Client<HttpsConnector<Connector>, Body>;
 
 /// Returns a client for HTTP and HTTPS that trusts the CAs in the file `ca`, or else the system's.
 /// A change of the file replaces the client, and with it all pooled connections.
@@ -81,7 +83,7 @@ fn trusting(roots: RootCertStore) -> Result<HttpClient, TlsError> {
         .with_tls_config(tls)
         .https_or_http()
         .enable_http1()
-        .wrap_connector(tcp);
+        .wrap_connector(Connector(tcp));
     Ok(Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(POOL_IDLE_TIMEOUT)

@@ -160,7 +160,7 @@ pub use organization::Organization;
 pub use policy_set::{PolicySet, with_rcp_full_access};
 pub use principal::{Principal, PrincipalKind};
 pub use principal_names::{expand_account_principals, rename_principals};
-pub use request::{Request, ResourceFacts};
+pub use request::{Request, ResourceFacts, implied_resource};
 pub use session::SessionContext;
 pub use source::{PolicySource, PolicyType};
 pub use tidegate_base::{AccountId, Arn, UnixMillis};

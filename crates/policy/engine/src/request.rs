@@ -52,14 +52,31 @@ impl ResourceFacts {
     }
 }
 
+/// Returns the ARN that policies are matched against when a request for `action` names no resource.
+///
+/// S3 authorizes `s3:ListAllMyBuckets` on the literal text `arn:aws:s3:::*`, and AWS's managed
+/// policies depend on that. `caller_arn` selects the partition.
+pub fn implied_resource(action: &str, caller_arn: &str) -> Option<&'static str> {
+    action.eq_ignore_ascii_case("s3:ListAllMyBuckets").then(|| match caller_arn.split(':').nth(1) {
+        Some("aws-cn") => "arn:aws-cn:s3:::*",
+        Some("aws-us-gov") => "arn:aws-us-gov:s3:::*",
+        _ => "arn:aws:s3:::*",
+    })
+}
+
 impl<'a> Request<'a> {
-    /// Creates a same-account request without resource attributes.
+    /// Creates a same-account request without resource attributes. The resource `*` is replaced
+    /// with the action's [`implied_resource`], if it has one.
     pub fn new(
         principal: &'a Principal,
         action: &'a Action,
         resource: &'a str,
         context: &'a Context,
     ) -> Self {
+        let resource = match resource {
+            "*" => implied_resource(action.lower(), &principal.arn).unwrap_or(resource),
+            _ => resource,
+        };
         Self {
             principal,
             action,
@@ -72,6 +89,12 @@ impl<'a> Request<'a> {
             budget: Budget::UNLIMITED,
             services: None,
         }
+    }
+
+    /// Returns the resource for messages and suggested statements, which is `*` if it is implied.
+    pub fn named_resource(&self) -> &'a str {
+        let implied = implied_resource(self.action.lower(), &self.principal.arn);
+        if implied == Some(self.resource) { "*" } else { self.resource }
     }
 
     /// Returns the caller's position in its organization.

@@ -26,7 +26,7 @@ pub(crate) fn statement_json(statement: &StatementRef) -> Value {
 pub(super) fn decision_json(decision_json: &Decision, request: &Request<'_>) -> Value {
     json!({
         "action": request.action.as_str(),
-        "resource": request.resource,
+        "resource": request.named_resource(),
         "decision": effect_name(decision_json.effect),
         "policy_type": decision_json.policy_type.map(|policy_type| policy_type.to_string()),
         "statements": decision_json.statements.iter().map(statement_json).collect::<Vec<_>>(),

@@ -104,7 +104,7 @@ impl KeyLookup {
             Some(Self { subject, arn: arn.to_owned(), target, pages: 0, token: None, values: None })
         };
         let arn = permission.resource.as_str();
-        if arn == "*" && (is_tag || is_metadata || pattern == ALIASES) {
+        if !permission.has_resource() && (is_tag || is_metadata || pattern == ALIASES) {
             return with(Subject::Nothing, "", LookupTarget::default());
         }
         let fields: Vec<&str> = arn.splitn(6, ':').collect();

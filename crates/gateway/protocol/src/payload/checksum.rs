@@ -7,55 +7,138 @@ use md5::{Digest as _, Md5};
 
 use crate::{Error, ErrorKind};
 
-/// A verified checksum of the body.
+/// A checksum algorithm that the gateway can verify.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Algorithm {
+    /// CRC-32, as in gzip.
+    Crc32,
+    /// CRC-32 with Castagnoli's polynomial.
+    Crc32c,
+    /// CRC-64, as in the `NVMe` specification.
+    Crc64Nvme,
+    /// SHA-1.
+    Sha1,
+    /// SHA-256.
+    Sha256,
+}
+
+impl Algorithm {
+    const ALL: [Self; 5] = [Self::Crc32, Self::Crc32c, Self::Crc64Nvme, Self::Sha1, Self::Sha256];
+
+    /// Parses a name such as `CRC32`, ignoring case.
+    pub(crate) fn parse(name: &str) -> Result<Self, Error> {
+        Self::find(name, Self::name)
+    }
+
+    /// Parses a header name such as `x-amz-checksum-crc32`, ignoring case.
+    pub(crate) fn for_header(name: &str) -> Result<Self, Error> {
+        Self::find(name, Self::header)
+    }
+
+    fn find(name: &str, spelling: fn(Self) -> &'static str) -> Result<Self, Error> {
+        Self::ALL.into_iter().find(|a| spelling(*a).eq_ignore_ascii_case(name)).ok_or_else(|| {
+            let message = format!(
+                "the checksum `{name:.64}` is not supported; use CRC32, CRC32C, CRC64NVME, SHA1 \
+                 or SHA256"
+            );
+            Error::new(ErrorKind::NotImplemented, message)
+        })
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Crc32 => "CRC32",
+            Self::Crc32c => "CRC32C",
+            Self::Crc64Nvme => "CRC64NVME",
+            Self::Sha1 => "SHA1",
+            Self::Sha256 => "SHA256",
+        }
+    }
+
+    /// Returns the name of the header or trailer that contains the checksum.
+    pub fn header(self) -> &'static str {
+        match self {
+            Self::Crc32 => "x-amz-checksum-crc32",
+            Self::Crc32c => "x-amz-checksum-crc32c",
+            Self::Crc64Nvme => "x-amz-checksum-crc64nvme",
+            Self::Sha1 => "x-amz-checksum-sha1",
+            Self::Sha256 => "x-amz-checksum-sha256",
+        }
+    }
+
+    /// Returns the CRC's definition and its size in bytes.
+    fn crc(self) -> Option<(CrcAlgorithm, usize)> {
+        match self {
+            Self::Crc32 => Some((CrcAlgorithm::Crc32IsoHdlc, 4)),
+            Self::Crc32c => Some((CrcAlgorithm::Crc32Iscsi, 4)),
+            Self::Crc64Nvme => Some((CrcAlgorithm::Crc64Nvme, 8)),
+            Self::Sha1 | Self::Sha256 => None,
+        }
+    }
+
+    pub(super) fn hasher(self) -> Hasher {
+        let sha = |algorithm| Box::new(digest::Context::new(algorithm));
+        match self.crc() {
+            Some((crc, size)) => Hasher::Crc(Box::new(crc_fast::Digest::new(crc)), size),
+            None if self == Self::Sha1 => Hasher::Sha(sha(&SHA1_FOR_LEGACY_USE_ONLY)),
+            None => Hasher::Sha(sha(&SHA256)),
+        }
+    }
+
+    /// Returns the Base64-encoded checksum of `data`.
+    pub(crate) fn compute(self, data: &[u8]) -> String {
+        let mut hasher = self.hasher();
+        hasher.update(data);
+        hasher.into_base64()
+    }
+
+    /// Returns the Base64-encoded checksum of concatenated parts, given each one's decoded checksum
+    /// and size. Returns `None` unless the algorithm is a CRC.
+    pub(crate) fn combine<'a>(
+        self,
+        parts: impl Iterator<Item = (&'a [u8], u64)>,
+    ) -> Option<String> {
+        let (crc, width) = self.crc()?;
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+        let values = parts.map(|(bytes, size)| (number(bytes), size));
+        let (value, _) = values.reduce(|(before, _), (next, size)| {
+            (crc_fast::checksum_combine(crc, before, next, size), 0)
+        })?;
+        Some(encode_crc(value, width))
+    }
+}
+
+fn encode_crc(value: u64, size: usize) -> String {
+    STANDARD.encode(value.to_be_bytes().split_at(8 - size).1)
+}
+
+/// A checksum and its algorithm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checksum {
-    /// The header name, such as `x-amz-checksum-crc32`.
-    pub name: &'static str,
+    /// The algorithm.
+    pub algorithm: Algorithm,
     /// The Base64-encoded value.
     pub value: String,
 }
 
 /// The running state of a checksum algorithm.
 pub(super) enum Hasher {
-    Crc32(crc_fast::Digest),
-    Crc64(crc_fast::Digest),
-    Sha(digest::Context),
+    /// A CRC, with its size in bytes.
+    Crc(Box<crc_fast::Digest>, usize),
+    Sha(Box<digest::Context>),
 }
 
 impl Hasher {
-    /// Returns the canonical name and the hasher for a checksum header.
-    pub(super) fn for_header(name: &str) -> Result<(&'static str, Self), Error> {
-        let (crc, sha) = (crc_fast::Digest::new, digest::Context::new);
-        Ok(match name.to_ascii_lowercase().strip_prefix("x-amz-checksum-") {
-            Some("crc32") => ("x-amz-checksum-crc32", Self::Crc32(crc(CrcAlgorithm::Crc32IsoHdlc))),
-            Some("crc32c") => ("x-amz-checksum-crc32c", Self::Crc32(crc(CrcAlgorithm::Crc32Iscsi))),
-            Some("crc64nvme") => {
-                ("x-amz-checksum-crc64nvme", Self::Crc64(crc(CrcAlgorithm::Crc64Nvme)))
-            }
-            Some("sha1") => ("x-amz-checksum-sha1", Self::Sha(sha(&SHA1_FOR_LEGACY_USE_ONLY))),
-            Some("sha256") => ("x-amz-checksum-sha256", Self::Sha(sha(&SHA256))),
-            _ => {
-                let message = format!(
-                    "the checksum `{name:.64}` is not supported; use CRC32, CRC32C, CRC64NVME, \
-                     SHA1 or SHA256"
-                );
-                return Err(Error::new(ErrorKind::NotImplemented, message));
-            }
-        })
-    }
-
     fn update(&mut self, data: &[u8]) {
         match self {
-            Self::Crc32(crc) | Self::Crc64(crc) => crc.update(data),
+            Self::Crc(crc, _) => crc.update(data),
             Self::Sha(context) => context.update(data),
         }
     }
 
     fn into_base64(self) -> String {
         match self {
-            Self::Crc32(crc) => STANDARD.encode(crc.finalize().to_be_bytes().split_at(4).1),
-            Self::Crc64(crc) => STANDARD.encode(crc.finalize().to_be_bytes()),
+            Self::Crc(crc, size) => encode_crc(crc.finalize(), size),
             Self::Sha(context) => STANDARD.encode(context.finish()),
         }
     }
@@ -63,7 +146,7 @@ impl Hasher {
 
 /// The checksum that a request declares.
 pub(super) struct Expected {
-    pub name: &'static str,
+    pub algorithm: Algorithm,
     pub hasher: Hasher,
     /// `None` if the value is in the trailer.
     pub value: Option<String>,
@@ -103,13 +186,13 @@ impl Verifier {
         if self.md5.take().is_some_and(|(md5, value)| STANDARD.encode(md5.finalize()) != value) {
             return Err(mismatch("content-md5"));
         }
-        let Some(Expected { name, hasher, value: in_header }) = self.checksum.take() else {
+        let Some(Expected { algorithm, hasher, value: in_header }) = self.checksum.take() else {
             return Ok(None);
         };
         let value = hasher.into_base64();
         if in_header.or(trailer).as_ref() != Some(&value) {
-            return Err(mismatch(name));
+            return Err(mismatch(algorithm.header()));
         }
-        Ok(Some(Checksum { name, value }))
+        Ok(Some(Checksum { algorithm, value }))
     }
 }

@@ -7,7 +7,7 @@ use tidegate_authn::{UNSIGNED_PAYLOAD, sigv4::parse_hex};
 
 use super::{
     Batch, Chunked, Verifier,
-    checksum::{Expected, Hasher},
+    checksum::{Algorithm, Expected},
     invalid,
 };
 use crate::{
@@ -16,14 +16,18 @@ use crate::{
     syntax::{CONTENT_SHA256, single},
 };
 
-const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
-const TRAILER: &str = "x-amz-trailer";
+pub(super) const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
+pub(super) const TRAILER: &str = "x-amz-trailer";
 
 /// The headers that describe the decoded body to the upstream.
 #[derive(Clone, Debug)]
 pub struct Framing {
     content_length: u64,
     content_sha256: HeaderValue,
+    /// The algorithm of the body's checksum.
+    pub(crate) algorithm: Option<Algorithm>,
+    /// Whether that checksum follows the body.
+    pub(crate) has_trailer: bool,
 }
 
 impl Framing {
@@ -69,8 +73,11 @@ impl Declared {
             )));
         }
         let checksum = checksum(head, trailer)?;
-        let trailer = checksum.as_ref().filter(|_| has_trailer).map(|checksum| checksum.name);
+        let algorithm = checksum.as_ref().map(|checksum| checksum.algorithm);
+        let trailer = algorithm.filter(|_| has_trailer).map(Algorithm::header);
         let framing = Framing {
+            algorithm,
+            has_trailer,
             content_length: content_length(headers, is_chunked)?,
             content_sha256: hash
                 .and(headers.get(CONTENT_SHA256).cloned())
@@ -99,9 +106,9 @@ fn checksum(head: &Parts, trailer: Option<&str>) -> Result<Option<Expected>, Err
     if names.next().is_some() {
         return Err(invalid("the request has more than one `x-amz-checksum-*` header or trailer"));
     }
-    let (name, hasher) = Hasher::for_header(name)?;
+    let algorithm = Algorithm::for_header(name)?;
     let value = if trailer.is_some() { None } else { single(&head.headers, name)? };
-    Ok(Some(Expected { name, hasher, value: value.map(str::to_owned) }))
+    Ok(Some(Expected { algorithm, hasher: algorithm.hasher(), value: value.map(str::to_owned) }))
 }
 
 fn content_length(headers: &HeaderMap, is_chunked: bool) -> Result<u64, Error> {

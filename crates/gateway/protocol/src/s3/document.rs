@@ -6,7 +6,7 @@ use md5::{Digest, Md5};
 
 use super::{
     acl, cors, encryption,
-    error::{acls_disabled, bad_request, malformed_xml, not_implemented},
+    error::{acls_disabled, bad_request, encode_error, malformed_xml, not_implemented},
     fields::{check_tags, is_timestamp},
     head::Head,
     operation::{BodyKind, Operation},
@@ -17,6 +17,8 @@ use crate::{Error, ErrorKind};
 
 /// Maximum number of keys in `DeleteObjects`.
 const OBJECTS_MAX: usize = 1000;
+/// The elements that make an entry of `DeleteObjects` conditional.
+const DELETE_CONDITIONS: [&str; 3] = ["ETag", "LastModifiedTime", "Size"];
 
 /// A validated request body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,16 +60,23 @@ impl Document {
             _ => None,
         };
         let root = Element::parse(body, name).or_else(|| Element::parse(body, alias?));
-        let mut root = Element { name: name.into(), ..root.ok_or_else(malformed_xml)? };
+        let root = Element { name: name.into(), ..root.ok_or_else(malformed_xml)? };
         validate(head, &root)?;
-        if head.operation == Operation::CompleteMultipartUpload
-            && !head.profile.accepts_multipart_checksums()
-        {
-            for part in &mut root.children {
-                part.children.retain(|field| !field.name.starts_with("Checksum"));
-            }
-        }
         Ok(Self::Xml(root))
+    }
+
+    /// Removes the entries of `DeleteObjects` that cannot be forwarded, and returns their `Error`
+    /// elements. No permission is derived from them, so they reach neither a node nor the upstream.
+    pub(super) fn take_invalid_objects(&mut self, head: &Head) -> Vec<Element> {
+        let (Self::Xml(root), Operation::DeleteObjects) = (self, head.operation) else {
+            return Vec::new();
+        };
+        let mut errors = Vec::new();
+        root.children.retain(|child| {
+            let result = if child.name == "Object" { check_object(head, child) } else { Ok(()) };
+            result.inspect_err(|error| errors.push(object_error(child, error))).is_ok()
+        });
+        errors
     }
 
     pub(super) fn root(&self) -> Option<&Element> {
@@ -97,8 +106,9 @@ fn require(is_valid: bool) -> Result<(), Error> {
 /// Enforces the schema of each document that permissions or condition keys are derived from.
 fn validate(head: &Head, root: &Element) -> Result<(), Error> {
     match head.operation {
-        Operation::DeleteObjects => validate_delete(head, root),
         Operation::PutBucketCors => cors::Rules::parse(&root.to_document()).map(drop),
+        Operation::DeleteObjects => validate_delete(root),
+        Operation::RestoreObject => validate_restore(root),
         Operation::PutBucketEncryption => encryption::check_configuration(head.profile, root),
         Operation::PutBucketLifecycleConfiguration => require(has_valid_days(root)),
         Operation::PutObjectTagging | Operation::PutBucketTagging => tags(root).map(drop),
@@ -138,7 +148,7 @@ fn has_valid_days(element: &Element) -> bool {
     element.children.iter().all(has_valid_days)
 }
 
-fn validate_delete(head: &Head, root: &Element) -> Result<(), Error> {
+fn validate_delete(root: &Element) -> Result<(), Error> {
     require((1..=OBJECTS_MAX).contains(&root.all("Object").count()))?;
     require(root.all("Quiet").count() <= 1)?;
     for child in &root.children {
@@ -146,19 +156,47 @@ fn validate_delete(head: &Head, root: &Element) -> Result<(), Error> {
             require(matches!(child.text.as_str(), "true" | "false"))?;
             continue;
         }
-        if ["ETag", "LastModifiedTime", "Size"].iter().any(|name| child.field(name).is_some()) {
-            return Err(not_implemented("Conditions in DeleteObjects are not supported"));
-        }
-        require(child.name == "Object" && child.has_only_fields(&["Key", "VersionId"]))?;
-        let key = child.field("Key").ok_or_else(malformed_xml)?;
-        if let Some(version) = child.field("VersionId") {
-            head.profile.check_key(key)?;
-            head.profile.check_version(version)?;
-        } else {
-            head.profile.check_key_or_marker(key)?;
-        }
+        let fields = [["Key", "VersionId"].as_slice(), &DELETE_CONDITIONS].concat();
+        require(child.name == "Object" && child.has_only_fields(&fields))?;
+        require(child.field("Key").is_some())?;
     }
     Ok(())
+}
+
+/// Checks one entry of `DeleteObjects`.
+fn check_object(head: &Head, object: &Element) -> Result<(), Error> {
+    if DELETE_CONDITIONS.iter().any(|name| object.field(name).is_some()) {
+        return Err(not_implemented("Conditions in DeleteObjects are not supported"));
+    }
+    let key = object.field("Key").unwrap_or_default();
+    let Some(version) = object.field("VersionId") else {
+        return head.profile.check_key_or_marker(key);
+    };
+    head.profile.check_key(key)?;
+    head.profile.check_version(version)
+}
+
+/// Converts an `Object` element of `DeleteObjects` to an `Error` element of the response.
+pub(super) fn object_error(object: &Element, error: &Error) -> Element {
+    let names = ["Key", "VersionId"].into_iter();
+    let identity = names.filter_map(|name| Some((name, object.field(name)?)));
+    let reason = [("Code", encode_error(error, "").code), ("Message", &error.message)];
+    Element::with_fields("Error", identity.chain(reason))
+}
+
+/// Accepts only the restoration of the object itself. A query would write to another location.
+fn validate_restore(root: &Element) -> Result<(), Error> {
+    let is_plain = |child: &Element| match child.name.as_str() {
+        "Days" | "Description" | "Tier" => child.children.is_empty(),
+        "GlacierJobParameters" => child.has_only_fields(&["Tier"]),
+        _ => false,
+    };
+    match root.children.iter().find(|child| !is_plain(child)) {
+        Some(other) => {
+            Err(not_implemented(format!("RestoreObject does not support {}", other.name)))
+        }
+        None => require(has_valid_days(root)),
+    }
 }
 
 /// Returns the tags in a `Tagging` element.

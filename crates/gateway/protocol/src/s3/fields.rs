@@ -8,7 +8,7 @@ use super::{
     profile::{Profile, check_id},
     uri::{Fields, encode_query, parse_query},
 };
-use crate::Error;
+use crate::{Error, payload::Algorithm};
 
 /// Maximum number of tags. This is the limit for buckets; the upstream enforces that for objects.
 const TAGS_MAX: usize = 50;
@@ -76,6 +76,7 @@ pub(super) fn accepts_parameter(op: Operation, name: &str) -> bool {
                 | Op::PutObjectLegalHold
                 | Op::GetObjectRetention
                 | Op::PutObjectRetention
+                | Op::RestoreObject
         ),
         "partNumber" => {
             matches!(op, Op::GetObject | Op::HeadObject | Op::UploadPart | Op::UploadPartCopy)
@@ -162,9 +163,11 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
         matches!(algorithm, "crc32" | "crc32c" | "crc64nvme" | "md5" | "sha1" | "sha256" | "sha512")
             || matches!(algorithm, "xxhash3" | "xxhash64" | "xxhash128")
     });
-    let uploads = op.body_kind() == BodyKind::Stream || op == Op::CompleteMultipartUpload;
+    let describes_object = is_checksum || matches!(name, "checksum-type" | "mp-object-size");
     match name {
-        _ if is_checksum && uploads => Treatment::Forward,
+        // The gateway verifies these, and a store derives the checksum that it keeps.
+        _ if describes_object && op == Op::CompleteMultipartUpload => Treatment::Retain,
+        _ if is_checksum && op.body_kind() == BodyKind::Stream => Treatment::Forward,
         // The checksum does not apply to the rebuilt document.
         _ if is_checksum && is_document => Treatment::Ignore,
         "object-ownership" if op == Op::CreateBucket => Treatment::Retain,
@@ -188,7 +191,7 @@ fn forwards_amz_header(op: Operation, name: &str, creates: bool) -> bool {
             matches!(op, Op::DeleteObject | Op::DeleteObjects | Op::PutObjectRetention)
         }
         "checksum-mode" => true,
-        "checksum-type" => matches!(op, Op::CreateMultipartUpload | Op::CompleteMultipartUpload),
+        "checksum-type" => op == Op::CreateMultipartUpload,
         "copy-source-if-match"
         | "copy-source-if-none-match"
         | "copy-source-if-modified-since"
@@ -198,7 +201,6 @@ fn forwards_amz_header(op: Operation, name: &str, creates: bool) -> bool {
         | "copy-source-server-side-encryption-customer-key-md5" => copies,
         "copy-source-range" => op == Op::UploadPartCopy,
         "metadata-directive" | "tagging-directive" => op == Op::CopyObject,
-        "mp-object-size" => op == Op::CompleteMultipartUpload,
         "object-attributes" | "max-parts" | "part-number-marker" => op == Op::GetObjectAttributes,
         "optional-object-attributes" => op.lists_objects(),
         "server-side-encryption-customer-algorithm"
@@ -247,8 +249,7 @@ pub(super) fn header_value(
     if short_name.starts_with("object-lock-") {
         profile.require(Feature::Lock, name)?;
     }
-    let is_multipart =
-        matches!(op, Op::CreateMultipartUpload | Op::UploadPart | Op::CompleteMultipartUpload);
+    let is_multipart = matches!(op, Op::CreateMultipartUpload | Op::UploadPart);
     if is_multipart && short_name.starts_with("checksum-") && !profile.accepts_multipart_checksums()
     {
         return Ok(None);
@@ -263,6 +264,10 @@ pub(super) fn header_value(
             }
             return Ok(value);
         }
+        "checksum-algorithm" if is_multipart && !value.is_empty() => {
+            return Algorithm::parse(value).map(|algorithm| Some(algorithm.name().into()));
+        }
+        "checksum-type" => one_of(name, value, &["COMPOSITE", "FULL_OBJECT", ""])?,
         "content-encoding" => {
             let codings = value.split(',').map(str::trim_ascii);
             let is_kept = |c: &&str| !c.is_empty() && !c.eq_ignore_ascii_case("aws-chunked");

@@ -228,6 +228,8 @@ impl Forward {
                     || self.is_within_prefix(&body) == Some(true);
                 let body = if self.lists_null_versions() {
                     null_versions::listing(&body)
+                } else if operation == Operation::ListParts {
+                    self.hide_placeholder(body)
                 } else {
                     Some(body)
                 };

@@ -37,6 +37,7 @@ pub(super) enum Feature {
     Notifications,
     PartCopy,
     ReadRetention,
+    Restore,
     Tagging,
     VersionListing,
     Versioning,
@@ -122,6 +123,7 @@ operations! {
     DeleteObject: DELETE Object "" => DeleteObject, Core;
     DeleteObjects: POST Bucket "delete" => DeleteObject, Core;
     GetObjectAttributes: GET Object "attributes" => GetObjectAttributes, Attributes;
+    RestoreObject: POST Object "restore" => RestoreObject, Restore;
     CreateMultipartUpload: POST Object "uploads" => PutObject, Core;
     UploadPart: PUT Object "uploadId" => PutObject, Core;
     UploadPartCopy: PUT Copy "uploadId" => PutObject, PartCopy;
@@ -261,6 +263,7 @@ impl Operation {
             Self::PutObjectLockConfiguration => "ObjectLockConfiguration",
             Self::PutObjectRetention => "Retention",
             Self::PutPublicAccessBlock => "PublicAccessBlockConfiguration",
+            Self::RestoreObject => "RestoreRequest",
             _ => return None,
         })
     }

@@ -237,7 +237,7 @@ pub(super) fn permission(
     let mut action = format!("s3:{action}");
     if let Some(version) = version {
         context.insert("s3:versionid".into(), vec![version.into()]);
-        if !action.ends_with("Retention") && !action.ends_with("LegalHold") {
+        if !["Retention", "LegalHold", "RestoreObject"].iter().any(|end| action.ends_with(end)) {
             action = action.replacen("Object", "ObjectVersion", 1);
         }
     }

@@ -71,10 +71,11 @@ impl Profile {
             // SeaweedFS keeps the rules of all buckets in one file, which it rewrites without a
             // lock, so a change to one bucket can restore a deleted rule of another.
             Feature::Expiry => matches!(self, Moto | Garage | Minio),
-            Feature::Encryption => matches!(self, Moto | SeaweedFs),
+            Feature::Encryption => matches!(self, Moto | SeaweedFs | Minio),
             Feature::Notifications => self == Moto,
             // moto returns the object's content instead.
             Feature::ReadRetention => matches!(self, SeaweedFs | Minio),
+            Feature::Restore => self == Minio,
         }
     }
 
@@ -140,10 +141,18 @@ impl Profile {
         }
     }
 
-    /// Returns whether a multipart upload with a checksum algorithm accepts a part without that
-    /// checksum, as it must because trailers are not forwarded. Such a part crashes Garage.
+    /// Returns whether the upstream is told the checksum algorithm of a multipart upload. An
+    /// unrecognized store could then require each part's checksum, but may not read trailers.
     pub(super) fn accepts_multipart_checksums(self) -> bool {
-        matches!(self, Self::Moto | Self::SeaweedFs)
+        !matches!(self, Self::Conservative | Self::Rclone)
+    }
+
+    /// Returns whether the upstream stores a checksum that arrives in a trailer.
+    pub(super) fn stores_trailer(self, operation: Operation) -> bool {
+        matches!(
+            (self, operation),
+            (Self::Garage | Self::Minio, _) | (Self::Moto, Operation::PutObject)
+        )
     }
 
     /// Returns whether the upstream accepts a header or parameter that is a condition key, but does

@@ -5,7 +5,7 @@ use tidegate_base::UnixMillis;
 
 use super::{
     bucket::DEFAULT_REGION,
-    document::Document,
+    document::{Document, object_error},
     encryption,
     forward::{Forward, UploadCheck},
     head::Head,
@@ -15,7 +15,7 @@ use super::{
     profile::Profile,
     xml::Element,
 };
-use crate::{Error, Permission};
+use crate::{Error, ErrorKind, Permission};
 
 /// A request that is ready for authorization.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Request {
     required: Vec<Permission>,
     /// The permissions for each key of `DeleteObjects`.
     per_object: Vec<Vec<Permission>>,
+    /// An `Error` element for each invalid key that was removed from `DeleteObjects`.
+    pub(super) invalid_objects: Vec<Element>,
     existence: Option<Permission>,
 }
 
@@ -40,7 +42,7 @@ pub enum Outcome {
         /// The bucket policy or XML configuration. It is empty if the operation has no body.
         body: Bytes,
     },
-    /// Respond with status 200 and this XML body: every key of `DeleteObjects` was denied.
+    /// Respond with status 200 and this XML body: every key of `DeleteObjects` has failed.
     Respond(Bytes),
     /// Ask the upstream whether the upload ID belongs to the key.
     CheckUpload(UploadCheck),
@@ -57,11 +59,12 @@ impl Head {
         partition: &str,
         now: UnixMillis,
     ) -> Result<Request, Error> {
-        let document = Document::parse(&self, body)?;
+        let mut document = Document::parse(&self, body)?;
+        let invalid_objects = document.take_invalid_objects(&self);
         let mapper = Mapper { head: &self, document: &document, partition, now };
         let (required, per_object) = (mapper.required()?, mapper.per_object());
         let existence = mapper.existence();
-        Ok(Request { head: self, document, required, per_object, existence })
+        Ok(Request { head: self, document, required, per_object, invalid_objects, existence })
     }
 }
 
@@ -71,7 +74,8 @@ impl Request {
         &self.head
     }
 
-    /// Returns the permissions that the request needs to succeed completely. There is at least one.
+    /// Returns the permissions that the request needs to succeed completely. There is at least one,
+    /// unless every key of `DeleteObjects` is invalid.
     pub fn permissions(&self) -> impl Iterator<Item = &Permission> {
         self.required.iter().chain(self.per_object.iter().flatten())
     }
@@ -117,13 +121,15 @@ impl Request {
         if self.head.operation.handling() == Handling::Local {
             return Outcome::Local { head: self.head, body: self.document.to_bytes() };
         }
-        let mut denied_objects = Vec::new();
+        let mut denied_objects = self.invalid_objects;
         if let Document::Xml(root) = &mut self.document
-            && !self.per_object.is_empty()
+            && self.head.operation == Operation::DeleteObjects
         {
             let mut decisions = self.per_object.iter().map(|all| all.iter().all(&is_allowed));
             let is_denied = |e: &mut Element| e.name == "Object" && decisions.next() != Some(true);
-            denied_objects.extend(root.children.extract_if(.., is_denied).map(denial));
+            let denial = Error::new(ErrorKind::AccessDenied, "Access Denied");
+            let denied = root.children.extract_if(.., is_denied);
+            denied_objects.extend(denied.map(|object| object_error(&object, &denial)));
             if root.all("Object").next().is_none() {
                 let result =
                     Element { children: denied_objects, ..Element::new("DeleteResult", "") };
@@ -145,12 +151,4 @@ impl Request {
             Outcome::Forward(forward)
         }
     }
-}
-
-/// Converts an `Object` element of the request to an `Error` element of the response.
-fn denial(mut object: Element) -> Element {
-    object.name = "Error".into();
-    object.children.push(Element::new("Code", "AccessDenied"));
-    object.children.push(Element::new("Message", "Access Denied"));
-    object
 }

@@ -53,6 +53,13 @@ fn parse(profile: Profile, text: &str) -> Result<Request, Error> {
 /// Returns the name of the operation, or the error code.
 fn classify(profile: Profile, text: &str) -> &'static str {
     match parse(profile, text) {
+        Ok(request) if !request.invalid_objects.is_empty() => {
+            // The only key of `DeleteObjects` fails, and is neither authorized nor forwarded.
+            assert_eq!(request.permissions().count(), 0);
+            let code = request.invalid_objects[0].field("Code").unwrap().to_owned();
+            assert!(matches!(request.authorize(|_| true), Outcome::Respond(_)));
+            code.leak()
+        }
         Ok(request) => request.head().operation().name(),
         Err(error) => encode_error(&error, "").code,
     }
@@ -69,7 +76,7 @@ fn forward(outcome: Outcome) -> Forward {
 /// does not forward.
 fn check_round_trip(mut request: Request) {
     let forward = match request.clone().authorize(|_| true) {
-        Outcome::Local { .. } => return,
+        Outcome::Local { .. } | Outcome::Respond(_) => return,
         Outcome::CheckUpload(check) => check.0,
         outcome => forward(outcome),
     };
@@ -107,6 +114,7 @@ fn recorded_requests_map_to_their_operation_and_actions() {
         let needs_moto =
             ["Notification", "Lifecycle"].iter().any(|n| recorded.operation.contains(n));
         let profile = if needs_moto { Profile::Moto } else { Profile::SeaweedFs };
+        let profile = if recorded.operation == "RestoreObject" { Profile::Minio } else { profile };
         let request = parse(profile, &format!("{text}||{}", recorded.body));
         let request = request.unwrap_or_else(|error| panic!("{error}: {line}"));
         let name = request.head().operation().name();

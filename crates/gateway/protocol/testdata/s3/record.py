@@ -43,7 +43,7 @@ REQUIRED = dict(
     OwnershipControls={"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]},
     ServerSideEncryptionConfiguration={"Rules": [{"BucketKeyEnabled": True}]})
 OPTIONAL = dict(
-    MultipartUpload={"Parts": [dict(PartNumber=1, ETag='"e"')]}, LegalHold={"Status": "ON"}, Body=b"data",
+    MultipartUpload={"Parts": [dict(PartNumber=1, ETag='"e"')]}, LegalHold={"Status": "ON"}, Body=b"data", RestoreRequest={"Days": 1},
     Retention=dict(Mode="GOVERNANCE", RetainUntilDate="2099-01-01T00:00:00Z"), Metadata={"a": "b"},
     ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"}, CreateBucketConfiguration={"LocationConstraint": "eu-west-1"},
     LifecycleConfiguration={"Rules": [dict(Status="Enabled", Filter={"Prefix": ""}, Expiration={"Days": 1})]})

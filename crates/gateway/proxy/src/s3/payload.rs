@@ -8,7 +8,8 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, UpstreamBody,
-    payload::{Checksum, Decoder, Step},
+    payload::{Algorithm, Checksum, Decoder, Encoder, Step},
+    s3::{Forward, Operation},
     signature::Signature,
 };
 use tokio::{sync::mpsc, time::timeout};
@@ -66,10 +67,16 @@ impl<'a> Payload<'a> {
         }
     }
 
+    /// Returns the algorithm of the checksum that the request declares.
+    pub(super) fn algorithm(&self) -> Option<Algorithm> {
+        self.decoder.algorithm()
+    }
+
     /// Streams the body to the upstream. If it fails verification, the upstream's connection is
     /// closed before the declared length has been sent.
     pub(super) async fn upload(
         mut self,
+        forward: &Forward,
         mut request: Request<UpstreamBody>,
         target: UploadTarget<'_>,
     ) -> Result<Response, Error> {
@@ -79,7 +86,8 @@ impl<'a> Payload<'a> {
         };
         target.check(self.gateway, self.signature).await?;
         let length = framing.content_length();
-        framing.apply(request.headers_mut());
+        let encoder = forward.encoder(&framing, request.headers_mut());
+        let verified_parts = &self.gateway.verified_parts;
         let (sender, mut receiver) = mpsc::channel(PIECES_QUEUED);
         let frames = futures::stream::poll_fn(move |cx| {
             receiver
@@ -87,7 +95,7 @@ impl<'a> Payload<'a> {
                 .map(|data| data.map(|data| Ok::<_, io::Error>(Frame::data(data))))
         });
         let mut exchange = pin!(upstream.upload(request, StreamBody::new(frames).boxed_unsync()));
-        let mut pump = pin!(self.pump(sender, length, &target));
+        let mut pump = pin!(self.pump(sender, encoder, length, &target));
         let (checksum, mut response) = tokio::select! {
             biased;
             checksum = &mut pump => {
@@ -104,10 +112,16 @@ impl<'a> Payload<'a> {
                 (pump.await?, response)
             }
         };
-        if let Some(Checksum { name, value }) = checksum.filter(|_| response.status().is_success())
+        if !response.status().is_success() {
+            return Ok(response);
+        }
+        if let Some(Checksum { algorithm, value }) = &checksum
             && let Ok(value) = HeaderValue::try_from(value)
         {
-            response.headers_mut().insert(name, value);
+            response.headers_mut().insert(algorithm.header(), value);
+        }
+        if forward.head().operation() == Operation::UploadPart {
+            verified_parts.lock().insert(forward, response.headers(), length, checksum);
         }
         Ok(response)
     }
@@ -116,9 +130,16 @@ impl<'a> Payload<'a> {
     async fn pump(
         &mut self,
         sender: mpsc::Sender<Bytes>,
+        mut encoder: Encoder,
         mut remaining: u64,
         target: &UploadTarget<'_>,
     ) -> Result<Option<Checksum>, Error> {
+        let (upstream, sender) = (&self.gateway.upstream, &sender);
+        // If the upstream has closed the connection, its response reports the reason.
+        let send = |piece| async move {
+            let sent = timeout(PROGRESS_TIMEOUT, sender.send(piece)).await;
+            sent.map(drop).map_err(|error| upstream.failed(&error))
+        };
         loop {
             match self.next().await? {
                 Step::Data(data) => {
@@ -126,11 +147,16 @@ impl<'a> Payload<'a> {
                     if remaining == 0 {
                         target.check(self.gateway, self.signature).await?;
                     }
-                    // If the upstream has closed the connection, its response reports the reason.
-                    let sent = timeout(PROGRESS_TIMEOUT, sender.send(data)).await;
-                    drop(sent.map_err(|error| self.gateway.upstream.failed(&error))?);
+                    for piece in encoder.encode(data) {
+                        send(piece).await?;
+                    }
                 }
-                Step::Done(checksum) => return Ok(checksum),
+                Step::Done(checksum) => {
+                    if let Some(trailer) = encoder.finish(checksum.as_ref()) {
+                        send(trailer).await?;
+                    }
+                    return Ok(checksum);
+                }
                 _ => {}
             }
         }

@@ -70,6 +70,12 @@ fn can_be_denied(request: &Request<UpstreamBody>) -> bool {
         || request.headers().keys().any(|name| name.as_str().ends_with("-customer-key"))
 }
 
+/// Returns whether an error is Garage's for a full bucket, which has the code `AccessDenied`.
+fn is_over_quota(body: &str) -> bool {
+    let starts = ["Forbidden: Bucket size quota is reached", "Forbidden: Object quota is reached"];
+    element(body, "Message").is_some_and(|text| starts.iter().any(|start| text.starts_with(start)))
+}
+
 impl Upstream {
     /// Converts the upstream's response to `request` into one that a client may see.
     pub(super) async fn accept(
@@ -96,7 +102,8 @@ impl Upstream {
         if let Some(code) = credential_error(&text) {
             return Err(self.misconfigured(status, code));
         }
-        let is_denial = text.is_empty() || element(&text, "Code") == Some("AccessDenied");
+        let is_denial = text.is_empty()
+            || (element(&text, "Code") == Some("AccessDenied") && !is_over_quota(&text));
         if status != StatusCode::BAD_REQUEST
             && (text.contains(&self.key.access_key_id) || (is_denial && !can_be_denied(request)))
         {

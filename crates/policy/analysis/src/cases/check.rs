@@ -125,7 +125,7 @@ fn compare(case: &CaseSpec, inputs: &ResolvedCase, request: &Request<'_>) -> Opt
     let expected = Outcome::expected(case);
     let actual = Outcome::actual(&authorize(&inputs.policies, request), case);
     (expected != actual).then(|| Mismatch {
-        about: format!("{} on {}", request.action, request.resource),
+        about: format!("{} on {}", request.action, request.named_resource()),
         expected: expected.text(),
         actual: actual.text(),
         explanation: remove_blank_lines(&explain(&inputs.policies, request).to_string()),

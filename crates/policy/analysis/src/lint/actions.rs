@@ -85,16 +85,42 @@ fn applies_to(action: &CatalogAction, types: &ResourceTypeMap) -> bool {
     // The reference lists no resource type for many write actions that do check one, often the
     // resource being created.
     let is_unlisted = action.resource_types.is_empty() && action.access_level > AccessLevel::Read;
-    // The reference lists no resource type for this action, but AWS managed policies use it with
-    // log groups.
-    let on_groups = (action.service, action.name) == ("logs", "DescribeLogGroups");
+    // The reference lists no resource type for these actions, but AWS checks one.
+    let checked = match (action.service, action.name) {
+        ("lambda", "ListLayerVersions") => Some("layer"),
+        ("logs", "DescribeLogGroups") => Some("log-group"),
+        _ => None,
+    };
     action
         .resource_types
         .iter()
         .any(|resource_type| types.contains_key(&(action.service, resource_type.name)))
         || (is_shared_prefix || is_unlisted)
             && types.keys().any(|(service, _)| *service == action.service)
-        || on_groups && types.contains_key(&("logs", "log-group"))
+        || checked.is_some_and(|name| types.contains_key(&(action.service, name)))
+}
+
+/// Returns whether `resource` matches the fixed ARN on which AWS authorizes a listing.
+fn matches_listing(action: &CatalogAction, resource: &str) -> bool {
+    let name = match (action.service, action.name) {
+        ("dynamodb", "ListBackups") => "table/*/backup/*",
+        ("dynamodb", "ListExports") => "table/*/export/*",
+        ("dynamodb", "ListGlobalTables") => "global-table/*",
+        ("dynamodb", "ListImports") => "table/*/import/*",
+        ("dynamodb", "ListTables") => "table/*",
+        ("s3", "ListAllMyBuckets") => "*",
+        _ => return false,
+    };
+    let fields: Vec<&str> = resource.splitn(6, ':').collect();
+    matches!(*fields, [_, _, service, _, _, pattern]
+        if wildcard_matches(service, action.service) && wildcard_matches(pattern, name))
+}
+
+/// Returns whether an action is known to match no ARN, not even that of its whole service.
+fn needs_star(action: &CatalogAction) -> bool {
+    matches!(action.service, "kms" | "lambda" | "secretsmanager")
+        && action.resource_types.is_empty()
+        && action.access_level <= AccessLevel::Read
 }
 
 /// Checks that each action applies to some resource and each resource to some action.
@@ -133,7 +159,9 @@ fn check_resource_match(
         .collect();
     for (action, expanded) in &known {
         let is_match = |action: &&CatalogAction| {
-            unconstrained_services.iter().any(|service| wildcard_matches(service, action.service))
+            let is_own = |service: &&str| wildcard_matches(service, action.service);
+            (unconstrained_services.iter().any(is_own) && !needs_star(action))
+                || resources.iter().any(|resource| matches_listing(action, resource.text))
                 || types.iter().any(|types| applies_to(action, types))
         };
         if !expanded.iter().any(is_match) {
@@ -144,8 +172,8 @@ fn check_resource_match(
         return;
     }
     for (resource, types) in resources.iter().zip(&types).filter(|(_, types)| !types.is_empty()) {
-        let is_match = known.iter().flat_map(|(_, covered)| *covered).any(|a| applies_to(a, types));
-        if !is_match {
+        let mut covered = known.iter().flat_map(|(_, covered)| *covered);
+        if !covered.any(|a| applies_to(a, types) || matches_listing(a, resource.text)) {
             diagnostics.add(LintCode::ResourceWithoutAction, resource.span, resource.text);
         }
     }

@@ -138,8 +138,15 @@ impl From<Formula> for Verdict {
 pub fn evaluate_symbolic(set: &PolicySet, query: &SymbolicRequest<'_>) -> SymbolicDecision {
     let mut documents = DocumentCache::default();
     documents.load(set);
-    let globs = (Glob::new(&query.action.to_ascii_lowercase()), Glob::new(query.resource));
-    evaluate_symbolic_with(&documents, set, query, (&globs.0, &globs.1))
+    let action = Glob::new(&query.action.to_ascii_lowercase());
+    let resource = resource_glob(query.action, query.resource, &query.principal.arn);
+    evaluate_symbolic_with(&documents, set, query, (&action, &resource))
+}
+
+/// Parses the resource pattern of a query. `*` is the action's implied resource, if it has one.
+pub(crate) fn resource_glob(action: &str, resource: &str, caller_arn: &str) -> Glob {
+    let implied = tidegate_policy::implied_resource(action, caller_arn).filter(|_| resource == "*");
+    implied.map_or_else(|| Glob::new(resource), literal_glob)
 }
 
 /// Like [`evaluate_symbolic`], with preloaded documents and parsed patterns. The action must be

@@ -10,7 +10,7 @@ use super::{
     documents::DocumentCache,
     glob::Glob,
     prove::{Budget, CallerClass, Outcome, Proof, Query, all_classes, allows_witness},
-    symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with},
+    symbolic::{StatementMatch, SymbolicRequest, Verdict, evaluate_symbolic_with, resource_glob},
     witness::Witness,
 };
 use serde_json::json;
@@ -134,7 +134,8 @@ pub fn who_can_while(
     };
     let (mut documents, mut all) = (DocumentCache::default(), Vec::new());
     if roles.is_empty() || !is_only_roles || account.members.iter().any(lacks_trust) {
-        let patterns = (Glob::new(&action), Glob::new(target.resource));
+        let caller = account.members.first().map_or("", |member| &*member.arn);
+        let patterns = (Glob::new(&action), resource_glob(&action, target.resource, caller));
         let assumed = assumed_policy(account, target, owner);
         let (policy, documents) = (target.policy.or(assumed.as_ref()), &mut documents);
         all = AccessEvaluator {

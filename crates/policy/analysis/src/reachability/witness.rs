@@ -39,6 +39,8 @@ impl Witness {
             resource_account: self.resource_account,
             owner: self.owner,
             resource_facts: self.facts.as_ref(),
+            // A witness is a point in the analyzed space, so no resource is implied.
+            resource: &self.resource,
             ..Request::new(&self.principal, &self.action, &self.resource, &self.context)
         }
     }

@@ -12,7 +12,7 @@ impl Decision {
             PrincipalKind::Anonymous => "anonymous",
             _ => &request.principal.arn,
         };
-        let resource_clause = if request.resource == "*" {
+        let resource_clause = if request.named_resource() == "*" {
             String::new()
         } else {
             format!(" on resource: {}", request.resource)

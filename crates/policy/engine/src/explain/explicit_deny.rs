@@ -60,7 +60,7 @@ fn edits(
     parsed: &ReparsedPolicy<'_>,
 ) -> Vec<(Edit, Option<&'static str>)> {
     let request = blocker.request;
-    let (action, resource) = (request.action.as_str(), request.resource);
+    let (action, resource) = (request.action.as_str(), request.named_resource());
     let mut edits = Vec::new();
     // If the policy also applies to other principals, exempt only the caller.
     let is_shared = match blocker.policy_type {

@@ -114,7 +114,9 @@ fn add_value(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
     let value = match failed.element {
         FailedElement::Action => {
             let limited = match &statement.resources {
-                ResourceBlock::Resource(list) => request.resource == "*" || !has_wildcard(list),
+                ResourceBlock::Resource(list) => {
+                    request.named_resource() == "*" || !has_wildcard(list)
+                }
                 ResourceBlock::NotResource(_) => false,
                 ResourceBlock::None => true,
             };
@@ -127,7 +129,8 @@ fn add_value(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
                 }
                 ActionBlock::NotAction(_) => false,
             };
-            (is_only_action && !failed.negated && !is_public).then(|| request.resource.to_owned())
+            (is_only_action && !failed.negated && !is_public)
+                .then(|| request.named_resource().to_owned())
         }
         FailedElement::Condition => {
             let entry = statement.conditions.get(failed.condition_index)?;
@@ -225,7 +228,7 @@ fn minimal_statement(blocker: &Blocker<'_>) -> Statement {
         PolicyType::ServiceControl | PolicyType::ResourceControl => one("*"),
         // In a key policy, `*` means the key itself.
         PolicyType::Resource if request.action.service() == "kms" => one("*"),
-        _ => one(request.resource),
+        _ => one(request.named_resource()),
     };
     let principals = match policy_type {
         PolicyType::Resource | PolicyType::Trust => {

@@ -338,10 +338,16 @@ cases:
     expect: implicitDeny
   - name: An action without a resource needs a wildcard
     source: "Service Authorization Reference, Actions that do not support resource types"
+    identity: {Statement: {<<: *any, Action: "kms:ListKeys", Resource: "arn:aws:kms:*:*:*"}}
+    action: kms:ListKeys
+    resource: "*"
+    expect: implicitDeny
+  - name: Listing buckets matches the ARN of all buckets
+    source: "AWS Managed Policy Reference, policies that allow s3:ListAllMyBuckets"
     identity: {Statement: {<<: *any, Action: "s3:ListAllMyBuckets", Resource: "arn:aws:s3:::*"}}
     action: s3:ListAllMyBuckets
     resource: "*"
-    expect: implicitDeny
+    expect: allowed
   - name: An action without a resource and a wildcard
     source: "Service Authorization Reference, Actions that do not support resource types"
     identity: {Statement: {<<: *any, Action: "s3:ListAllMyBuckets"}}

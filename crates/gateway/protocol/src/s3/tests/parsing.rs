@@ -49,7 +49,8 @@ fn aliasing_keys_are_rejected_wherever_they_occur() {
             for request in &requests {
                 let is_rejected = classify(profile, request) == "InvalidArgument";
                 assert_eq!(is_rejected, !accepting.contains(&profile), "{profile:?}: {request}");
-                assert_eq!(parse(profile, request).is_err(), is_rejected, "{request}");
+                let is_valid = parse(profile, request).is_ok_and(|r| r.invalid_objects.is_empty());
+                assert_eq!(is_valid, !is_rejected, "{request}");
             }
         }
     }
@@ -267,15 +268,12 @@ fn copies_report_both_buckets() {
 }
 
 #[test]
-fn multipart_checksums_reach_only_upstreams_that_accept_parts_without_them() {
+fn multipart_checksums_reach_only_known_upstreams() {
     for text in [
         "POST /bucket/k?uploads|x-amz-checksum-algorithm: CRC32|x-amz-checksum-type: COMPOSITE",
         "PUT /bucket/k?uploadId=1&partNumber=1|x-amz-checksum-crc32: y/Q5Jg==",
-        "POST /bucket/k?uploadId=1|x-amz-checksum-crc32: y/Q5Jg==||<CompleteMultipartUpload/>",
-        "POST /bucket/k?uploadId=1||<CompleteMultipartUpload><Part><ETag>a</ETag>\
-            <ChecksumCRC32>y/Q5Jg==</ChecksumCRC32></Part></CompleteMultipartUpload>",
     ] {
-        for (profile, is_kept) in [(Garage, false), (SeaweedFs, true)] {
+        for (profile, is_kept) in [(Conservative, false), (Rclone, false), (Garage, true)] {
             let request = match parse(profile, text).unwrap().authorize(|_| true) {
                 Outcome::CheckUpload(check) => check.0,
                 outcome => forward(outcome),
