@@ -64,7 +64,7 @@ def of_object(algorithm: str, kind: str, parts: list[bytes]) -> str:
 def test_the_checksum_of_the_object_is_verified(gateway, s3, bucket, algorithm, kind):
     store, member = gateway.store.kind, f"Checksum{algorithm.upper()}"
     parts = [b"first", b"second part"]
-    if store in ("minio", "moto"):
+    if store in ("minio", "moto", "seaweedfs"):
         # They enforce the minimum size of a part.
         parts = [LARGE, b"last"] if algorithm == "crc32" else [b"only"]
     upload = Upload(s3, bucket, ChecksumAlgorithm=algorithm.upper(), ChecksumType=kind)

@@ -80,7 +80,7 @@ impl Encoder {
         pieces
     }
 
-    /// Returns the bytes that end the body, given the checksum in [`Step::Done`](super::Step::Done).
+    /// Returns the end of the body, given the checksum in [`Step::Done`](super::Step::Done).
     pub fn finish(&self, checksum: Option<&Checksum>) -> Option<Bytes> {
         let Checksum { algorithm, value } = checksum.filter(|_| self.is_chunked)?;
         Some(trailer(*algorithm, value).into())

@@ -13,7 +13,7 @@ use crate::{
     upstream::Upstream,
 };
 
-/// Checks a part or a completion before it is forwarded. `algorithm` is that of the body's checksum.
+/// Checks a part or a completion before it is forwarded. `algorithm` is the one its body declares.
 pub(super) async fn check(
     gateway: &Gateway,
     forward: &mut Forward,
