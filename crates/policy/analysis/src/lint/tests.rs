@@ -356,7 +356,7 @@ const MANAGED_POLICY_COUNTS: &[(LintCode, usize)] = &[
     (LintCode::InvalidArnResource, 13),
     (LintCode::MissingArnAccount, 2),
     (LintCode::UnknownConditionKey, 13),
-    (LintCode::ResourceMismatch, 651),
+    (LintCode::ResourceMismatch, 652),
     (LintCode::IrrelevantConditionKey, 6),
     (LintCode::UnsupportedActionForConditionKey, 85),
     (LintCode::CreateSlrWithStarInResource, 3),
@@ -366,7 +366,7 @@ const MANAGED_POLICY_COUNTS: &[(LintCode, usize)] = &[
     (LintCode::TypeMismatch, 2),
     (LintCode::PolicySizeExceedsIdentityPolicyQuota, 84),
     (LintCode::EquivalentToNullFalse, 118),
-    (LintCode::ResourceWithoutAction, 152),
+    (LintCode::ResourceWithoutAction, 143),
     (LintCode::RedundantAction, 48),
     (LintCode::RedundantResource, 179),
 ];
