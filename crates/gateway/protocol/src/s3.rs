@@ -21,6 +21,7 @@
 //! - Pass the response of `GetObject` and `HeadObject` to [`Forward::hide_directory`] and
 //!   [`Forward::correct_checksum`].
 //! - Send a streamed body through [`Forward::encoder`], and make the checks in [`multipart`].
+//! - If a buffered response has a [`Forward::upload_listing`], confirm its uploads.
 //!
 //! # Differences from AWS
 //!
@@ -57,12 +58,13 @@ pub mod store;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod uri;
 pub mod versions;
 mod xml;
 
 pub use copy::StreamedCopy;
-pub use error::{ErrorResponse, encode_error};
+pub use error::{ErrorResponse, encode_error, with_request_id};
 pub use forward::{Forward, UploadCheck};
 pub use head::{BucketRef, Head};
 pub use operation::{BodyKind, Handling, Operation};
@@ -70,3 +72,4 @@ pub(crate) use permissions::determined_keys;
 pub use profile::Profile;
 pub use request::{Outcome, Request};
 pub(crate) use tags::tagging_target;
+pub use uploads::UploadListing;

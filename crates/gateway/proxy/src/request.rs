@@ -68,6 +68,12 @@ pub(crate) async fn handle(
     let result = serve.instrument(span.clone()).await;
     let RequestContext { gateway, peer, mut record, .. } = cx;
     let result = match result {
+        Ok(response) if record.service == S3 && response.status().as_u16() >= 400 => {
+            gateway.upstream.identify_error(response, &record.request_id).await
+        }
+        result => result,
+    };
+    let result = match result {
         Ok(response) if record.service == S3 => {
             body::charge(response, gateway.body_budget.reservation(peer.address)).await
         }

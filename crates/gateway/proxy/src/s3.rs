@@ -273,7 +273,15 @@ async fn filter(
     if !forward.must_filter(response.status()) {
         return Ok(response);
     }
-    let (head, body) = gateway.upstream.collect(response).await?.into_parts();
+    let upstream = &gateway.upstream;
+    let mut response = upstream.collect(response).await?;
+    if let Some(mut listing) = forward.upload_listing(&response)? {
+        for request in listing.requests()? {
+            listing.confirm(&upstream.fetch(request, upstream.s3()).await?)?;
+        }
+        *response.body_mut() = listing.finish();
+    }
+    let (head, body) = response.into_parts();
     let owner = buckets::listed_owner(gateway, forward).await?;
     // The predicate applies only to `ListBuckets`.
     let body = forward.filter_response(head.status, body, &owner, |_| false)?;

@@ -1,6 +1,7 @@
 //! The headers that describe a body, in the client's request and in the upstream's.
 
 use aws_lc_rs::digest::{self, SHA256};
+use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, request::Parts};
 use md5::Md5;
 use tidegate_authn::{UNSIGNED_PAYLOAD, sigv4::parse_hex};
@@ -85,7 +86,7 @@ impl Declared {
         };
         let verifier = Verifier {
             sha256: hash.map(|hash| (digest::Context::new(&SHA256), hash)),
-            md5: single(headers, "content-md5")?.map(|value| (Md5::default(), value.to_owned())),
+            md5: content_md5(headers)?.map(|value| (Md5::default(), value.to_owned())),
             checksum,
         };
         Ok(Self { framing, chunked: is_chunked.then(|| Chunked::new(batch, trailer)), verifier })
@@ -109,6 +110,15 @@ fn checksum(head: &Parts, trailer: Option<&str>) -> Result<Option<Expected>, Err
     let algorithm = Algorithm::for_header(name)?;
     let value = if trailer.is_some() { None } else { single(&head.headers, name)? };
     Ok(Some(Expected { algorithm, hasher: algorithm.hasher(), value: value.map(str::to_owned) }))
+}
+
+fn content_md5(headers: &HeaderMap) -> Result<Option<&str>, Error> {
+    let value = single(headers, "content-md5")?;
+    if value.is_some_and(|value| !STANDARD.decode(value).is_ok_and(|digest| digest.len() == 16)) {
+        let message = "`content-md5` is not an MD5 digest in Base64";
+        return Err(Error::new(ErrorKind::Service(400, "InvalidDigest"), message));
+    }
+    Ok(value)
 }
 
 fn content_length(headers: &HeaderMap, is_chunked: bool) -> Result<u64, Error> {

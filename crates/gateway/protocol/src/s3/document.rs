@@ -10,7 +10,7 @@ use super::{
     fields::{check_tags, is_timestamp},
     head::Head,
     operation::{BodyKind, Operation},
-    uri::{Fields, insert_once},
+    uri::Fields,
     xml::Element,
 };
 use crate::{Error, ErrorKind};
@@ -207,7 +207,12 @@ pub(super) fn tags(root: &Element) -> Result<Fields, Error> {
     for tag in &set.children {
         require(tag.name == "Tag" && tag.has_only_fields(&["Key", "Value"]))?;
         let (key, value) = tag.field("Key").zip(tag.field("Value")).ok_or_else(malformed_xml)?;
-        insert_once(&mut tags, key, value.into())?;
+        if tags.insert(key.into(), value.into()).is_some() {
+            return Err(bad_request(
+                "InvalidTag",
+                "Cannot provide multiple Tags with the same key",
+            ));
+        }
     }
     check_tags(&tags).map(|()| tags)
 }

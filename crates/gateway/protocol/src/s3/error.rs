@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use tidegate_authn::SignatureDetails;
 
-use super::xml::Element;
+use super::{forward::replace_elements, xml::Element};
 use crate::{Error, ErrorKind};
 
 /// Maximum length of a message in characters. Messages can quote the request.
@@ -68,6 +68,13 @@ fn signature_fields(details: &SignatureDetails) -> [(&'static str, String); 6] {
         ("CanonicalRequest", String::from_utf8_lossy(canonical_request).into_owned()),
         ("CanonicalRequestBytes", spaced_hex(canonical_request)),
     ]
+}
+
+/// Replaces the IDs in an upstream's error with the one that the gateway logs.
+pub fn with_request_id(body: &[u8], request_id: &str) -> Option<Bytes> {
+    let element = format!("<RequestId>{request_id}</RequestId>");
+    let text = replace_elements(str::from_utf8(body).ok()?, "RequestId", &element)?;
+    replace_elements(&text, "HostId", "").map(Bytes::from)
 }
 
 pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> Error {

@@ -102,6 +102,12 @@ pub(super) fn accepts_parameter(op: Operation, name: &str) -> bool {
     }
 }
 
+/// Returns whether an empty value of the parameter means the same as omitting it.
+pub(super) fn has_default(name: &str) -> bool {
+    name.starts_with("max-")
+        || matches!(name, "encoding-type" | "fetch-owner" | "part-number-marker")
+}
+
 fn invalid_value(name: &str, value: &str) -> Error {
     invalid_argument(format!("{value:?} is not a valid value for {name}"))
 }
@@ -178,7 +184,28 @@ pub(super) fn header_treatment(op: Operation, name: &str) -> Treatment {
         }
         "checksum-mode" if !reads => Treatment::Ignore,
         _ if forwards_amz_header(op, name, creates) => Treatment::Forward,
+        _ if has_no_effect(op, name) => Treatment::Ignore,
         _ => Treatment::Reject,
+    }
+}
+
+/// Returns whether a store would ignore the header `x-amz-{name}`, which `op` does not have. Many
+/// clients send one set of headers with all their requests, or with all requests of an upload.
+///
+/// Any other header can ask for something that the gateway would not do, such as an append, a
+/// conditional deletion or encryption.
+fn has_no_effect(op: Operation, name: &str) -> bool {
+    let is_directive = matches!(name, "metadata-directive" | "tagging-directive");
+    let describes_object = name.starts_with("meta-")
+        || matches!(name, "acl" | "checksum-algorithm" | "checksum-type" | "storage-class")
+        || matches!(name, "tagging" | "website-redirect-location");
+    match op {
+        // That header addresses another service.
+        _ if op.is_read() => name != "target",
+        Op::PutObject => is_directive || name == "checksum-type",
+        Op::CreateMultipartUpload => is_directive,
+        Op::DeleteObject | Op::DeleteObjects => is_directive || describes_object,
+        _ => op.definition().selector == "uploadId" && (is_directive || describes_object),
     }
 }
 

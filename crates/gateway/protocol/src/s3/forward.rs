@@ -43,7 +43,7 @@ pub(super) fn unexpected_response() -> Error {
 }
 
 /// Replaces all elements with this name. Text cannot contain a tag, because `<` is escaped.
-fn replace_elements(document: &str, name: &str, replacement: &str) -> Option<String> {
+pub(super) fn replace_elements(document: &str, name: &str, replacement: &str) -> Option<String> {
     let (start, end) = (format!("<{name}>"), format!("</{name}>"));
     let mut pieces = document.split(&start);
     let mut result = pieces.next()?.to_owned();

@@ -198,12 +198,17 @@ impl Head {
                 if ignored::is_ignored(operation, &name) {
                     continue;
                 }
-                let is_known = Operation::ALL.iter().any(|o| fields::accepts_parameter(*o, &name));
+                let is_known = Operation::ALL
+                    .iter()
+                    .any(|o| !o.reads_fixed_setting() && fields::accepts_parameter(*o, &name));
                 return Err(if is_known {
                     invalid_argument(format!("{} has no parameter {name:?}", operation.name()))
                 } else {
                     not_implemented(format!("The gateway does not support {name:?} in the query"))
                 });
+            }
+            if value.is_empty() && fields::has_default(&name) {
+                continue;
             }
             let mut value = fields::parameter_value(self.profile, &name, &value)?;
             if name == selector && !matches!(selector, "list-type" | "uploadId") {

@@ -31,7 +31,8 @@ pub(super) fn listing(body: &[u8]) -> Option<Bytes> {
     let marker = listing.field("Marker").unwrap_or_default().to_owned();
     listing.children.retain(|child| match child.name.as_str() {
         "CommonPrefixes" => child.field("Prefix").is_some_and(|prefix| !marker.starts_with(prefix)),
-        name => name != "NextMarker",
+        // The Go SDK of MinIO rejects an element that a listing of versions does not have.
+        name => !matches!(name, "KeyCount" | "NextMarker"),
     });
     for child in &mut listing.children {
         if child.name == "Marker" {

@@ -36,7 +36,11 @@ pub(super) enum Feature {
     Lock,
     Notifications,
     PartCopy,
+    ReadNotifications,
+    ReadPayment,
     ReadRetention,
+    /// Reading the acceleration, logging, replication and website settings.
+    ReadSettings,
     Restore,
     Tagging,
     VersionListing,
@@ -156,9 +160,15 @@ operations! {
     PutBucketEncryption: PUT Bucket "encryption" => PutEncryptionConfiguration, Encryption;
     DeleteBucketEncryption: DELETE Bucket "encryption" => PutEncryptionConfiguration, Encryption;
     GetBucketNotificationConfiguration: GET Bucket "notification"
-        => GetBucketNotification, Notifications;
+        => GetBucketNotification, ReadNotifications;
     PutBucketNotificationConfiguration: PUT Bucket "notification"
         => PutBucketNotification, Notifications;
+    GetBucketAccelerateConfiguration: GET Bucket "accelerate"
+        => GetAccelerateConfiguration, ReadSettings;
+    GetBucketLogging: GET Bucket "logging" => GetBucketLogging, ReadSettings;
+    GetBucketReplication: GET Bucket "replication" => GetReplicationConfiguration, ReadSettings;
+    GetBucketWebsite: GET Bucket "website" => GetBucketWebsite, ReadSettings;
+    GetBucketRequestPayment: GET Bucket "requestPayment" => GetBucketRequestPayment, ReadPayment;
     GetBucketPolicy: GET Bucket "policy" => GetBucketPolicy, Local;
     PutBucketPolicy: PUT Bucket "policy" => PutBucketPolicy, Local;
     DeleteBucketPolicy: DELETE Bucket "policy" => DeleteBucketPolicy, Local;
@@ -271,6 +281,11 @@ impl Operation {
     /// Returns whether the operation's only purpose is to replace an ACL.
     pub(super) fn sets_acl(self) -> bool {
         matches!(self, Self::PutBucketAcl | Self::PutObjectAcl)
+    }
+
+    /// Returns whether the operation reads a setting that the gateway has no operation to change.
+    pub(super) fn reads_fixed_setting(self) -> bool {
+        matches!(self.definition().feature, Feature::ReadPayment | Feature::ReadSettings)
     }
 
     /// Returns whether the operation lists objects, with the `s3:prefix` condition key.

@@ -73,6 +73,10 @@ impl Profile {
             Feature::Expiry => matches!(self, Moto | Garage | Minio),
             Feature::Encryption => matches!(self, Moto | SeaweedFs | Minio),
             Feature::Notifications => self == Moto,
+            Feature::ReadNotifications => matches!(self, Moto | Minio),
+            Feature::ReadPayment => matches!(self, SeaweedFs | Minio),
+            // SeaweedFS returns a listing of the bucket instead.
+            Feature::ReadSettings => self == Minio,
             // moto returns the object's content instead.
             Feature::ReadRetention => matches!(self, SeaweedFs | Minio),
             Feature::Restore => self == Minio,

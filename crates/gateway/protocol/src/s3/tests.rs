@@ -113,8 +113,12 @@ fn recorded_requests_map_to_their_operation_and_actions() {
         text.extend(recorded.headers.iter().flat_map(|(name, value)| ["|", name, ": ", value]));
         let needs_moto =
             ["Notification", "Lifecycle"].iter().any(|n| recorded.operation.contains(n));
-        let profile = if needs_moto { Profile::Moto } else { Profile::SeaweedFs };
-        let profile = if recorded.operation == "RestoreObject" { Profile::Minio } else { profile };
+        let needs_minio = ["Accelerate", "Logging", "Replication", "Restore", "Website"];
+        let profile = match needs_minio.iter().any(|n| recorded.operation.contains(n)) {
+            true => Profile::Minio,
+            false if needs_moto => Profile::Moto,
+            false => Profile::SeaweedFs,
+        };
         let request = parse(profile, &format!("{text}||{}", recorded.body));
         let request = request.unwrap_or_else(|error| panic!("{error}: {line}"));
         let name = request.head().operation().name();

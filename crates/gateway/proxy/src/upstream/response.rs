@@ -2,7 +2,10 @@
 
 use http::{HeaderName, Request, StatusCode, header};
 use hyper::body::Incoming;
-use tidegate_gateway_protocol::{Error, ErrorKind, UpstreamBody, s3::Profile};
+use tidegate_gateway_protocol::{
+    Error, ErrorKind, UpstreamBody,
+    s3::{Profile, with_request_id},
+};
 
 use super::Upstream;
 use crate::body::{self, Response};
@@ -110,6 +113,16 @@ impl Upstream {
             return Err(self.misconfigured(status, "AccessDenied"));
         }
         Ok(body::buffered(response))
+    }
+
+    /// Gives an S3 error the request ID that is in the access log.
+    pub(crate) async fn identify_error(
+        &self,
+        response: Response,
+        request_id: &str,
+    ) -> Result<Response, Error> {
+        let response = self.collect(response).await?;
+        Ok(body::buffered(response.map(|body| with_request_id(&body, request_id).unwrap_or(body))))
     }
 
     /// Logs a response that only an operator can fix, and returns an error that says so.
