@@ -75,11 +75,9 @@ impl Profile {
             Feature::Notifications => self == Moto,
             Feature::ReadNotifications => matches!(self, Moto | Minio),
             Feature::ReadPayment => matches!(self, SeaweedFs | Minio),
-            // SeaweedFS returns a listing of the bucket instead.
-            Feature::ReadSettings => self == Minio,
             // moto returns the object's content instead.
             Feature::ReadRetention => matches!(self, SeaweedFs | Minio),
-            Feature::Restore => self == Minio,
+            Feature::ReadSettings | Feature::Restore => self == Minio,
         }
     }
 
