@@ -1,4 +1,4 @@
-"""Signatures, presigned URLs and forms: the checks that S3 emulators have been known to omit."""
+"""Signatures and presigned URLs: the checks that S3 emulators have been known to omit."""
 
 import dataclasses
 import datetime
@@ -99,19 +99,9 @@ def test_signature_version_2_is_rejected(gateway, team):
     name = {"Bucket": team.bucket, "Key": "team/a"}
     with pytest.raises(s3.exceptions.ClientError, match="AWS4-HMAC-SHA256"):
         s3.put_object(**name)
-    assert gateway.request(None, "PUT", s3.generate_presigned_url("put_object", name)).status == 400
+    response = gateway.request(None, "PUT", s3.generate_presigned_url("put_object", name))
+    assert response.status == 400 and b"--allow-signature-v2" in response.body
     team.assert_stored({})
-
-
-def test_a_browser_form_is_rejected(gateway, team):
-    form = gateway.client("s3", team.session).generate_presigned_post(team.bucket, "other/form")
-    parts = [f'name="{name}"\r\n\r\n{value}' for name, value in form["fields"].items()]
-    parts.append('name="file"; filename="a"\r\n\r\ncontent')
-    body = "".join(f"--X\r\nContent-Disposition: form-data; {part}\r\n" for part in parts) + "--X--"
-    request = "POST", f"/{team.bucket}", {"content-type": "multipart/form-data; boundary=X"}
-    assert gateway.request(None, *request, body.encode()).code == "NotImplemented"
-    team.assert_stored({})
-    assert gateway.store.request(None, *request, body.encode()).status < 300
 
 
 def test_a_multipart_upload_needs_only_put_object(gateway, team):

@@ -9,7 +9,7 @@ import secrets
 import types
 
 import pytest
-from botocore.auth import S3SigV4Auth
+from botocore.auth import HmacV1Auth, S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
@@ -172,6 +172,50 @@ def test_signature_is_bound_to_the_credential(world):
     for signed in forgeries:
         fields = signature.fields() | {"signed": signed}
         assert outcome(world.gateway, fields) == "SIGNATURE_DOES_NOT_MATCH", signed
+
+
+def signed_as(caller, kind: str, seconds=600) -> dict:
+    """Returns the fields for a signature of this kind, whose text expires in `seconds`."""
+    signature = Signature(caller, expires=3600)
+    end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
+    policy = {"expiration": end.strftime("%Y-%m-%dT%H:%M:%SZ"), "conditions": []}
+    text = {
+        "UNSPECIFIED": signature.text,
+        "URL_V2": f"PUT\n\n\n{int(end.timestamp())}\n/private/a",
+    }.get(kind, base64.b64encode(json.dumps(policy).encode()).decode())
+    signed = signature.sign(text)
+    if kind.endswith("V2"):
+        signed["signature"] = HmacV1Auth(signature.auth.credentials).sign_string(text)
+    credential = signature.credential | {"kind": f"SIGNATURE_KIND_{kind}"}
+    return {"credential": credential, "signed": signed}
+
+
+@pytest.mark.parametrize("node", ["n1", "n5"], ids=["voter", "read-replica"])
+def test_a_signature_is_valid_only_as_its_own_kind(world, node):
+    gateway = world.env.connection.at(node).caller(world.gateway.key)
+    kinds, put = ("UNSPECIFIED", "FORM", "URL_V2", "FORM_V2"), "s3:PutObject"
+    arn = "arn:aws:s3:::private/a"
+    wait_until(lambda: outcome(gateway, world.ada, put, arn) == "ALLOW", "the user to propagate")
+    for kind in kinds:
+        fields = signed_as(world.ada, kind)
+        for claimed in kinds:
+            fields["credential"]["kind"] = f"SIGNATURE_KIND_{claimed}"
+            expected = "ALLOW" if claimed == kind else "SIGNATURE_DOES_NOT_MATCH"
+            assert outcome(gateway, fields, put, arn) == expected, (kind, claimed)
+            chunks = gateway.call_ok(VERIFY, **fields | {"signed": [fields["signed"]]})
+            assert not chunks.get("valid")
+    for kind in kinds[1:]:
+        fields = signed_as(world.ada, kind)
+        assert outcome(gateway, fields, "sqs:SendMessage") == "INCOMPLETE_SIGNATURE"
+        expected = "ALLOW" if kind == "URL_V2" else "INCOMPLETE_SIGNATURE"
+        assert outcome(gateway, fields, GET, arn) == expected
+        # The signed time counts, but an upload in progress can still be checked.
+        expired = signed_as(world.ada, kind, -60)
+        assert outcome(gateway, expired, put, arn) == "ACCESS_DENIED"
+        assert outcome(gateway, expired) == outcome(gateway, fields)
+    for kind in kinds[2:]:
+        distant = signed_as(world.ada, kind, 8 * 86_400)
+        assert outcome(gateway, distant, put, arn) != "ALLOW"
 
 
 @pytest.mark.parametrize("node", ["n1", "n5"], ids=["voter", "read-replica"])

@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use tidegate_authn::sigv4::SignatureKind;
 use tidegate_base::UnixMillis;
 use tidegate_policy::catalog;
 
@@ -190,14 +191,21 @@ impl ConditionKeys {
             set("s3:TlsVersion", version);
         }
         if let Some(Signature { credential, .. }) = request.signature {
-            set("s3:signatureversion", "AWS4-HMAC-SHA256");
+            let is_version_2 = credential.kind.is_version_2();
+            set("s3:signatureversion", if is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" });
             set("s3:x-amz-content-sha256", &credential.content_sha256);
-            if credential.expires_at.is_some() {
+            let auth_type = match (credential.kind, credential.expires_at) {
+                (SignatureKind::Form | SignatureKind::FormV2, _) => "POST",
+                (_, Some(_)) => "REST-QUERY-STRING",
+                (_, None) => "REST-HEADER",
+            };
+            set("s3:authType", auth_type);
+            if is_version_2 {
+                // It has no signing time, and must not evade a limit on the age.
+                keys.unknown.push("s3:signatureage".to_owned());
+            } else if credential.expires_at.is_some() {
                 let age = request.now.0.saturating_sub(credential.signed_at.0);
-                set("s3:authType", "REST-QUERY-STRING");
                 set("s3:signatureAge", &age.to_string());
-            } else {
-                set("s3:authType", "REST-HEADER");
             }
         }
         if request.is_secure && request.tls_version.is_none() {

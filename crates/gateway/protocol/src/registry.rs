@@ -6,7 +6,7 @@
 
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
-use tidegate_authn::sigv4::SKEW_MAX_MILLIS;
+use tidegate_authn::sigv4::{SKEW_MAX_MILLIS, SignatureKind};
 use tidegate_base::UnixMillis;
 
 use crate::{
@@ -85,6 +85,9 @@ pub fn domain_arn(domain: &str) -> String {
 pub fn check_signature(signature: Option<&Signature>, now: UnixMillis) -> Result<(), Error> {
     match signature {
         None => Err(denied("An anonymous request cannot make this change")),
+        Some(found) if found.credential.kind != SignatureKind::Request => {
+            Err(denied("A request for this change must have Signature Version 4"))
+        }
         Some(found) if now.0 > found.credential.signed_at.0 + SKEW_MAX_MILLIS => {
             Err(denied("A request for this change is valid for only 15 minutes after it is signed"))
         }

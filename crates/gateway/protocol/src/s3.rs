@@ -28,10 +28,10 @@
 //! - Keys with control characters are rejected, as are keys that the upstream's [`Profile`] does
 //!   not store under their own name.
 //! - The gateway verifies checksums itself, because only some stores do. See [`multipart`].
-//! - Browser uploads and operations that [`Operation`] does not list are rejected with
-//!   `NotImplemented`.
+//! - Operations that [`Operation`] does not list are rejected with `NotImplemented`.
 
 pub mod acl;
+mod addressing;
 pub mod bucket;
 mod checksums;
 mod copy;
@@ -40,6 +40,7 @@ mod document;
 mod encryption;
 mod error;
 mod fields;
+pub mod form;
 mod forward;
 mod garage;
 mod head;
@@ -63,6 +64,7 @@ mod uri;
 pub mod versions;
 mod xml;
 
+pub use addressing::parse_version_2;
 pub use copy::StreamedCopy;
 pub use error::{ErrorResponse, encode_error, with_request_id};
 pub use forward::{Forward, UploadCheck};

@@ -17,9 +17,11 @@
 //! - `host` is set, also for HTTP/2.
 //! - For services other than S3, the path has no `.`, `..` or empty segments.
 
+mod form;
 mod normalize;
 mod params;
 mod upstream;
+mod version_2;
 
 use http::{HeaderMap, HeaderValue, header::HOST, request::Parts};
 use tidegate_authn::{
@@ -33,7 +35,10 @@ use crate::{
     syntax::{CONTENT_SHA256, invalid, single},
 };
 
+pub(crate) use form::parse_form;
 pub use upstream::{Destination, UpstreamKey};
+pub use version_2::is_version_2;
+pub(crate) use version_2::parse_url;
 
 const S3: &str = "s3";
 const DATE: &str = "x-amz-date";
@@ -112,7 +117,7 @@ impl PendingSignature {
         let Self { mut credential, canonical } = self;
         credential.content_sha256 = hash;
         let (string_to_sign, signature) =
-            (credential.string_to_sign(canonical.clone()), credential.signature);
+            (credential.string_to_sign(canonical.clone()), credential.signature.to_vec());
         let signed = SignedString { string_to_sign, signature };
         Signature { credential, signed, canonical: Some(canonical) }
     }
@@ -141,10 +146,7 @@ fn check_time(credential: &RequestSignature, now: UnixMillis) -> Result<(), Erro
 /// Fails if the signature is malformed, ambiguous, unsupported or not current, or if it does not
 /// cover `host` and every `x-amz-*` header. A request with part of a signature is never anonymous.
 pub fn parse(head: &Parts, now: UnixMillis) -> Result<Parsed, Error> {
-    let size: usize = head.headers.iter().map(|(n, v)| n.as_str().len() + v.len()).sum();
-    if head.headers.len() > FIELDS_MAX || size > HEADER_BYTES_MAX {
-        return Err(Error::new(ErrorKind::TooLarge, "the request's headers are too large"));
-    }
+    check_size(head)?;
     let query = query(head)?;
     let mut normalized = head.clone();
     normalized.headers.insert(HOST, host(head)?);
@@ -175,6 +177,14 @@ pub fn parse(head: &Parts, now: UnixMillis) -> Result<Parsed, Error> {
     };
     let authentication = Authentication::S3(pending.with_hash(hash.to_owned()));
     Ok(Parsed { authentication, head: normalized })
+}
+
+fn check_size(head: &Parts) -> Result<(), Error> {
+    let size: usize = head.headers.iter().map(|(n, v)| n.as_str().len() + v.len()).sum();
+    if head.headers.len() > FIELDS_MAX || size > HEADER_BYTES_MAX {
+        return Err(Error::new(ErrorKind::TooLarge, "the request's headers are too large"));
+    }
+    Ok(())
 }
 
 fn query(head: &Parts) -> Result<Query, Error> {

@@ -2,15 +2,15 @@
 
 use core::fmt;
 
-/// A Signature Version 4 string to sign and the signature that the client presented for it.
+/// A string to sign and the signature that the client presented for it.
 ///
-/// It is valid if `signature` is the HMAC-SHA256 of `string_to_sign` under the signing key.
+/// It is valid if `signature` is the HMAC of `string_to_sign` under the signing key.
 #[derive(Clone)]
 pub struct SignedString {
-    /// The algorithm, time, credential scope and one or more hashes, separated by newlines.
+    /// The text that was signed. Its format depends on the kind of the signature.
     pub string_to_sign: String,
     /// The unverified signature.
-    pub signature: [u8; 32],
+    pub signature: Vec<u8>,
 }
 
 impl fmt::Debug for SignedString {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use tidegate_authn::RequestSignature;
+use tidegate_authn::{RequestSignature, sigv4::SignatureKind};
 use tidegate_base::UnixMillis;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, SignedString,
@@ -441,7 +441,14 @@ fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
         seconds: i64::try_from(time.0 / 1000).unwrap_or(i64::MAX),
         nanos: 0,
     };
+    let kind = match credential.kind {
+        SignatureKind::Request => pb::SignatureKind::Unspecified,
+        SignatureKind::Form => pb::SignatureKind::Form,
+        SignatureKind::UrlV2 => pb::SignatureKind::UrlV2,
+        SignatureKind::FormV2 => pb::SignatureKind::FormV2,
+    };
     pb::Credential {
+        kind: kind.into(),
         access_key_id: credential.access_key_id.clone(),
         session_token: credential.session_token.clone().unwrap_or_default(),
         region: credential.region.clone(),
@@ -452,10 +459,7 @@ fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
 }
 
 fn to_wire_signed(signed: SignedString) -> pb::SignedString {
-    pb::SignedString {
-        string_to_sign: signed.string_to_sign,
-        signature: signed.signature.to_vec().into(),
-    }
+    pb::SignedString { string_to_sign: signed.string_to_sign, signature: signed.signature.into() }
 }
 
 fn to_wire_permission(

@@ -15,11 +15,11 @@ use crate::quota::{Reservation, overloaded};
 /// [`UNBUDGETED_BYTES`] of each.
 pub(crate) const BUFFERED_BYTES_MAX: u32 = 256 << 20;
 /// Small bodies are exempt from the budget, so that large ones cannot starve ordinary requests.
-const UNBUDGETED_BYTES: usize = 64 << 10;
+pub(crate) const UNBUDGETED_BYTES: usize = 64 << 10;
 /// Maximum time in which a body or a connection makes no progress.
 pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to receive a body that is buffered.
-const BUFFERING_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const BUFFERING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The body of a response, or of a request to the upstream.
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -82,6 +82,13 @@ pub(crate) fn streamed(mut incoming: Incoming) -> Body {
     StreamBody::new(frames).boxed_unsync()
 }
 
+/// Returns the error for a client that sends its body too slowly.
+pub(crate) fn timed_out(_: tokio::time::error::Elapsed) -> Error {
+    let message = "Your socket connection to the server was not read from or written to within the \
+                   timeout period.";
+    Error::new(ErrorKind::Service(400, "RequestTimeout"), message)
+}
+
 /// The body of a client's request. The first read answers `Expect: 100-continue`.
 pub(crate) struct ClientBody {
     incoming: Incoming,
@@ -107,11 +114,7 @@ impl ClientBody {
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         while !self.is_finished {
             let deadline = self.deadline.unwrap_or_else(|| Instant::now() + PROGRESS_TIMEOUT);
-            let frame = timeout_at(deadline, self.incoming.frame()).await.map_err(|_| {
-                let message = "Your socket connection to the server was not read from or written \
-                               to within the timeout period.";
-                Error::new(ErrorKind::Service(400, "RequestTimeout"), message)
-            })?;
+            let frame = timeout_at(deadline, self.incoming.frame()).await.map_err(timed_out)?;
             let frame = frame.transpose().map_err(|_| {
                 Error::new(ErrorKind::IncompleteBody, "The request body terminated unexpectedly")
             })?;

@@ -88,6 +88,8 @@ pub struct Config {
     pub services: Services,
     /// Forward requests that only a policy denies.
     pub audit_only: bool,
+    /// Accept Signature Version 2 in presigned S3 URLs and browser uploads.
+    pub allow_signature_v2: bool,
     /// The maximum age of the state that a decision is based on.
     pub max_staleness: Option<Duration>,
     /// The destination of the access log.
@@ -117,6 +119,7 @@ impl Config {
             ignore_acls: false,
             services: Services::default(),
             audit_only: false,
+            allow_signature_v2: false,
             max_staleness: None,
             access_log: AccessLogTarget::Stdout,
             admin_listen: None,

@@ -6,8 +6,8 @@
 //! | area | modules |
 //! |--|--|
 //! | lifecycle | `config`, `server`, `state` |
-//! | clients | `listener`, `request`, `body` |
-//! | protocols | `s3`, `buckets`, `s3_replies`, `services`, `relay` |
+//! | clients | `listener`, `request`, `body`, `spool` |
+//! | protocols | `s3`, `form`, `buckets`, `s3_replies`, `services`, `relay` |
 //! | backends | `authorize`, `tags`, `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
 //! | observability | `telemetry` |
 //!
@@ -26,6 +26,7 @@ mod clock;
 mod config;
 mod cors;
 mod cors_lookups;
+mod form;
 mod listener;
 mod locks;
 mod moto;
@@ -39,6 +40,7 @@ mod s3;
 mod s3_replies;
 mod server;
 mod services;
+mod spool;
 mod state;
 mod store;
 mod tags;

@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use tidegate_gateway_protocol::{
     Error, ErrorKind,
     access_log::{Outcome, Record},
-    s3::{self as protocol, encode_error},
+    s3::{self as protocol, encode_error, form::Reader},
     services::ErrorFormat,
     signature::{self, Authentication, Parsed},
 };
@@ -20,8 +20,10 @@ use tracing::{Instrument, field::Empty};
 
 use crate::{
     body::{self, ClientBody, Response},
-    cors, relay, s3, services,
-    state::{Gateway, RequestContext, now},
+    cors, form, relay, s3,
+    s3_replies::version_2_region,
+    services,
+    state::{Gateway, RequestContext, is_access_key_id, now},
 };
 
 /// Requests in progress, including those whose client has disconnected. It is twice the
@@ -151,21 +153,36 @@ async fn route(
     if raw.method == Method::OPTIONS && service.is_none_or(|service| service == S3) {
         return Box::pin(cors::preflight(cx, raw)).await;
     }
-    let Parsed { authentication, head } = signature::parse(raw, now())?;
+    let Parsed { authentication, head } = parse_signature(cx, raw)?;
     match authentication {
         Authentication::Anonymous if is_rpc(&head) => {
             Err(Error::new(ErrorKind::MissingAuthentication, "Missing Authentication Token"))
         }
-        Authentication::Anonymous => Box::pin(s3::handle(cx, raw, &head, None, body)).await,
+        Authentication::Anonymous => match Reader::new(&head, &cx.gateway.config.domains)? {
+            Some(reader) => Box::pin(form::handle(cx, raw, reader, body)).await,
+            None => Box::pin(s3::handle(cx, raw, &head, None, body, None)).await,
+        },
         Authentication::S3(signature) => {
             S3.clone_into(&mut cx.record.service);
-            Box::pin(s3::handle(cx, raw, &head, Some(&signature), body)).await
+            Box::pin(s3::handle(cx, raw, &head, Some(&signature), body, None)).await
         }
         Authentication::NeedsBody(signature) => {
             cx.record.service = format!("{:.64}", signature.credential().service);
             Box::pin(services::handle(cx, raw, &head, signature, body)).await
         }
     }
+}
+
+fn parse_signature(cx: &mut RequestContext, raw: &Parts) -> Result<Parsed, Error> {
+    let region = version_2_region(&cx.gateway);
+    let Some(region) = region.filter(|_| signature::is_version_2(raw) && !is_rpc(raw)) else {
+        return signature::parse(raw, now());
+    };
+    let parsed = protocol::parse_version_2(raw, &cx.gateway.config.domains, region, now())?;
+    if let Authentication::S3(signature) = &parsed.authentication {
+        cx.note_access_key(Some(signature));
+    }
+    Ok(parsed)
 }
 
 /// Returns whether a request has the form of the JSON or Query protocol, and so is not for S3.
@@ -216,10 +233,8 @@ impl Claim {
             value.replace("%2F", "/").replace("%2f", "/")
         };
         let (id, service) = (credential.split('/').next()?, credential.rsplit('/').nth(1)?);
-        let is_id = (16..=32).contains(&id.len())
-            && id.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
         Some(Self {
-            access_key_id: is_id.then(|| id.to_owned()),
+            access_key_id: is_access_key_id(id).then(|| id.to_owned()),
             service: format!("{service:.64}"),
         })
     }

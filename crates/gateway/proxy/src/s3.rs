@@ -23,6 +23,7 @@ use crate::{
     config::{PARTITION, s3_arn},
     moto,
     s3_replies::{access_denied, denial, region},
+    spool::Spool,
     state::{Gateway, RequestContext, now},
     tags,
     upstream::{Upstream, WRITE_TIMEOUT},
@@ -30,25 +31,23 @@ use crate::{
 pub(crate) use payload::Payload;
 
 /// Serves a request. `parts` is the normalized form of the head `raw`, and `signature` is `None` if
-/// the client is anonymous.
+/// the client is anonymous. For a browser upload, `parts` is the equivalent `PutObject` request,
+/// and `file` has its content.
 pub(crate) async fn handle(
     cx: &mut RequestContext,
     raw: &Parts,
     parts: &Parts,
     signature: Option<&Signature>,
     body: &mut ClientBody,
+    file: Option<Box<Spool>>,
 ) -> Result<Response, Error> {
     let gateway = cx.gateway.clone();
     check_region(&gateway, signature)?;
     if buckets::is_control(parts) {
         return Ok(buckets::control(cx));
     }
-    let head = Head::parse(parts, &gateway.config.domains, gateway.upstream.profile)?;
-    head.operation().name().clone_into(&mut cx.record.operation);
-    if signature.is_none() {
-        head.check_anonymous()?;
-    }
-    let mut payload = Payload::new(&gateway, parts, signature, body)?;
+    let head = read_head(cx, parts, signature)?;
+    let mut payload = Payload::new(&gateway, parts, signature, body, file)?;
     let expected_owners = expected_owners(&head);
     let mut request = read_request(cx, raw, head, &mut payload).await?;
     let store_region = gateway.config.s3_region.as_ref().unwrap_or(&gateway.upstream.region);
@@ -104,6 +103,22 @@ pub(crate) async fn handle(
         Some(permission) => report_missing_key(cx, &decisions, &permission, result),
         None => result,
     }
+}
+
+/// Parses the head, and records its operation unless the request is a form, which has its own name.
+fn read_head(
+    cx: &mut RequestContext,
+    parts: &Parts,
+    signature: Option<&Signature>,
+) -> Result<Head, Error> {
+    let head = Head::parse(parts, &cx.gateway.config.domains, cx.gateway.upstream.profile)?;
+    if cx.record.operation.is_empty() {
+        head.operation().name().clone_into(&mut cx.record.operation);
+    }
+    if signature.is_none() {
+        head.check_anonymous()?;
+    }
+    Ok(head)
 }
 
 /// Reads the request's document, if it has one, and keeps what a node needs to record a change.

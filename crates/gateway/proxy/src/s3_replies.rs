@@ -10,6 +10,11 @@ pub(crate) fn region<'a>(gateway: &'a Gateway, signature: Option<&'a Signature>)
     gateway.config.s3_region.as_ref().or(signed).unwrap_or(&gateway.upstream.region)
 }
 
+/// Returns the region of requests with Signature Version 2, or `None` if they are not accepted.
+pub(crate) fn version_2_region(gateway: &Gateway) -> Option<&str> {
+    gateway.config.allow_signature_v2.then(|| region(gateway, None))
+}
+
 /// Returns S3's error for a permission that is not permitted.
 pub(crate) fn denial(decisions: &Decisions, permission: &Permission) -> Error {
     if decisions.is_missing(permission) {

@@ -109,6 +109,7 @@ impl Server {
                 upstream,
                 metrics,
                 body_budget: Quota::new(BUFFERED_BYTES_MAX),
+                spool_budget: Quota::new(crate::spool::SPOOLED_MIB_MAX),
                 requests: Quota::new(REQUESTS_MAX),
                 config,
             });

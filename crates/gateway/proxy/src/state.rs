@@ -7,6 +7,7 @@ use http::{Uri, request::Parts, uri::Authority};
 use parking_lot::Mutex;
 use tidegate_gateway_protocol::{
     Error, access_log::Record, condition_keys::ConditionKeys, s3::multipart::VerifiedParts,
+    signature::Signature,
 };
 use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::{
@@ -49,6 +50,8 @@ pub(crate) struct Gateway {
     pub(crate) access_log: AccessLog,
     /// One unit for each byte of a large body that may be buffered.
     pub(crate) body_budget: Arc<Quota>,
+    /// One unit for each MiB of a browser upload that may be in a temporary file.
+    pub(crate) spool_budget: Arc<Quota>,
     /// One unit for each request that may be in progress.
     pub(crate) requests: Arc<Quota>,
 }
@@ -79,6 +82,12 @@ impl Gateway {
     }
 }
 
+/// Returns whether `text` has the form of an ID, so that a misplaced secret is not logged.
+pub(crate) fn is_access_key_id(text: &str) -> bool {
+    (16..=32).contains(&text.len())
+        && text.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit())
+}
+
 /// The state of one request.
 pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
@@ -98,6 +107,12 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
+    /// Logs the access key of a form or a Version 2 URL.
+    pub(crate) fn note_access_key(&mut self, signature: Option<&Signature>) {
+        let id = signature.map(|signature| signature.credential.access_key_id.as_str());
+        self.record.access_key_id = id.filter(|id| is_access_key_id(id)).map(str::to_owned);
+    }
+
     /// Keeps the request, which a node needs before it changes the registry. Call it before the
     /// request is decided.
     pub(crate) fn keep(&mut self, raw: &Parts, body: Bytes) {

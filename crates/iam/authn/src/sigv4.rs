@@ -11,12 +11,14 @@
 //! | payload hash | declared | computed | declared for S3, otherwise computed |
 //! | malformed escapes | signed as they are | signed as they are | rejected |
 //!
-//! A gateway has no secrets, so it sends the string to sign to a node (`relayed.rs`).
+//! A gateway has no secrets, so it sends the string to sign to a node (`relayed.rs`). Only on
+//! that path can a signature be of another [`SignatureKind`].
 
 mod canonical;
 mod details;
 mod grpc;
 mod http;
+mod kind;
 mod params;
 mod relay_header;
 mod relayed;
@@ -32,6 +34,7 @@ use crate::{IssuerSignature, Secret, VerifiedSignatures};
 pub use canonical::{CanonicalRequest, Query, remove_dots};
 pub use details::SignatureDetails;
 pub use http::HttpRequest;
+pub use kind::{PostPolicy, SignatureKind};
 pub use params::{Malformed, parse_hex};
 pub use relay_header::{RELAY_HEADER, RELAY_PATH, RelayHeader};
 pub use relayed::{RelayedCredential, is_own_service};
@@ -105,6 +108,8 @@ pub enum NotCurrent {
 /// A request's parsed signature, not yet verified.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RequestSignature {
+    /// What was signed, and with which algorithm.
+    pub kind: SignatureKind,
     /// The access key id.
     pub access_key_id: String,
     /// The session token, if any.
@@ -150,8 +155,12 @@ fn hmac_sha256(key: &[u8], text: &str) -> hmac::Tag {
 }
 
 impl SigningKey {
-    /// Derives the key for a signature's credential scope.
+    /// Derives the key for a signature's credential scope. Version 2 signs with the secret itself.
     pub fn derive(secret: &Secret, request_signature: &RequestSignature) -> Self {
+        if request_signature.kind.is_version_2() {
+            let secret = secret.expose().as_bytes();
+            return Self(hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret));
+        }
         Self::new(
             secret,
             &request_signature.date,
@@ -212,6 +221,10 @@ impl SigningKeyCache {
         version: u64,
         secret: impl FnOnce() -> Result<Secret, E>,
     ) -> Result<CachedKey, E> {
+        if request_signature.kind.is_version_2() {
+            // This key is as powerful as the secret, so it is neither cached nor granted.
+            return Ok(CachedKey::uncached(SigningKey::derive(&secret()?, request_signature)));
+        }
         let name = cache_key(request_signature, &request_signature.date, version);
         if let Some(key) = self.derived_keys.lock().1.get(&name) {
             return Ok(CachedKey { key: key.clone(), cache_key: None });

@@ -96,6 +96,9 @@ pub(crate) struct GatewayArgs {
     /// Allow SNS subscriptions that make the upstream send HTTP requests, even to itself
     #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_HTTP_SUBSCRIPTIONS")]
     allow_http_subscriptions: bool,
+    /// Accept presigned S3 URLs and browser uploads with Signature Version 2
+    #[arg(long, env = "TIDEGATE_GATEWAY_ALLOW_SIGNATURE_V2")]
+    allow_signature_v2: bool,
     /// Log policy denials, but forward the requests anyway
     #[arg(long, env = "TIDEGATE_GATEWAY_AUDIT_ONLY")]
     audit_only: bool,
@@ -269,6 +272,7 @@ fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxErro
         s3_region: args.s3_region.clone(),
         ignore_acls: args.ignore_acls,
         audit_only: args.audit_only,
+        allow_signature_v2: args.allow_signature_v2,
         max_staleness: args.max_staleness.map(Into::into),
         admin_listen: args.admin_listen,
         ..config

@@ -52,17 +52,18 @@ impl Batch {
             } else {
                 format!("AWS4-HMAC-SHA256-PAYLOAD\n{scope}\n{before}\n{EMPTY_SHA256}\n{hash}")
             };
-            SignedString { string_to_sign, signature: link.signature }
+            SignedString { string_to_sign, signature: link.signature.to_vec() }
         })
     }
 
     /// Starts a chain at the request's own signature.
     pub(super) fn first(seed: Option<&SignedString>) -> Result<Self, Error> {
-        let unsigned = || invalid("a body with signed chunks requires a signed request");
+        let unsigned = || invalid("a body with signed chunks requires Signature Version 4");
         let seed = seed.ok_or_else(unsigned)?;
         let (_algorithm, rest) = seed.string_to_sign.split_once('\n').ok_or_else(unsigned)?;
         let (time_and_scope, _hash) = rest.rsplit_once('\n').ok_or_else(unsigned)?;
-        Ok(Self::after(time_and_scope, seed.signature))
+        let signature = seed.signature.as_slice().try_into().map_err(|_| unsigned())?;
+        Ok(Self::after(time_and_scope, signature))
     }
 
     fn after(time_and_scope: &str, previous: [u8; 32]) -> Self {

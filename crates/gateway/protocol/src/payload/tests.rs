@@ -125,7 +125,7 @@ fn does_not_start_an_unverified_empty_body() {
 fn signed_upload(sizes: &[usize]) -> ((Parts, Option<SignedString>), Vec<u8>) {
     let (mut head, seed) = prepare(&published_uploads()[0]);
     head.headers.insert("x-amz-decoded-content-length", sizes.iter().sum::<usize>().into());
-    let (mut previous, mut body) = (hex::encode(seed.as_ref().unwrap().signature), Vec::new());
+    let (mut previous, mut body) = (hex::encode(&seed.as_ref().unwrap().signature), Vec::new());
     for size in sizes.iter().chain(&[0]) {
         let data = vec![b'x'; *size];
         let text = format!(

@@ -295,5 +295,8 @@ impl Operation {
 }
 
 pub(super) fn browser_upload() -> Error {
-    not_implemented("Browser-based POST uploads are not supported. Use a presigned PUT URL.")
+    not_implemented(
+        "A POST upload must be multipart/form-data, address a bucket without a query, and have its \
+         signature in the form",
+    )
 }

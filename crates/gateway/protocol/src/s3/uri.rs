@@ -118,7 +118,7 @@ pub(super) fn split_target<'a>(
 }
 
 /// Returns the lowercase host name, without a port or a final dot.
-fn host(parts: &Parts) -> Result<String, Error> {
+pub(super) fn host(parts: &Parts) -> Result<String, Error> {
     let invalid = || invalid_argument("The request must specify exactly one valid host");
     let mut authority = parts.uri.authority().cloned();
     for (index, value) in parts.headers.get_all(HOST).iter().enumerate() {
@@ -132,7 +132,7 @@ fn host(parts: &Parts) -> Result<String, Error> {
 }
 
 /// Returns the labels that precede the longest matching domain.
-fn virtual_bucket<'a>(host: &'a str, domains: &[String]) -> Option<&'a str> {
+pub(super) fn virtual_bucket<'a>(host: &'a str, domains: &[String]) -> Option<&'a str> {
     let labels = domains.iter().filter_map(|domain| {
         let rest = host.strip_suffix(&domain.to_ascii_lowercase())?;
         if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }

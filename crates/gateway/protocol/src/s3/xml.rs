@@ -106,7 +106,8 @@ impl Element {
     pub(super) fn to_document(&self) -> Bytes {
         let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
         // S3's errors have no namespace, and botocore does not recognize one that has.
-        self.write(&mut out, self.name != "Error");
+        // Browser libraries read `PostResponse`, which has none either.
+        self.write(&mut out, !matches!(self.name.as_str(), "Error" | "PostResponse"));
         out.into()
     }
 

@@ -24,8 +24,9 @@ const PRESIGNED: [&str; 7] = [
 ];
 /// Maximum length of an access key ID, region or service.
 const NAME_MAX: usize = 128;
-const VERSION_2: &str = "Signature Version 2 is not supported; use AWS4-HMAC-SHA256 (in boto3, \
-                         set signature_version to s3v4)";
+pub(super) const VERSION_2: &str = "Signature Version 2 is accepted only in presigned S3 URLs and \
+    forms, and only if the gateway runs with --allow-signature-v2; use AWS4-HMAC-SHA256 (in boto3, \
+    set signature_version to s3v4)";
 
 /// Returns true if `name` is a query parameter of a presigned request, in any case.
 pub(super) fn is_presigned_param(name: &str) -> bool {
@@ -36,7 +37,7 @@ pub(super) fn is_presigned_param(name: &str) -> bool {
 pub(super) fn parse(headers: &HeaderMap, query: &Query) -> Result<Option<RequestSignature>, Error> {
     let in_query = presigned_params(query)?;
     let token = single(headers, SECURITY_TOKEN)?;
-    let mut parsed = match (single(headers, "authorization")?, in_query.is_empty()) {
+    let parsed = match (single(headers, "authorization")?, in_query.is_empty()) {
         (Some(_), false) => {
             return Err(incomplete(
                 "the signature must be in either the `authorization` header or the query, not both",
@@ -50,6 +51,11 @@ pub(super) fn parse(headers: &HeaderMap, query: &Query) -> Result<Option<Request
         }
         (None, true) => return Ok(None),
     };
+    validate(parsed).map(Some)
+}
+
+/// Checks the names in a credential.
+pub(super) fn validate(mut parsed: RequestSignature) -> Result<RequestSignature, Error> {
     // The region and the service become parts of ARNs, and all three are logged.
     let is_name = |name: &String, symbols: &[u8]| {
         (1..=NAME_MAX).contains(&name.len())
@@ -61,7 +67,7 @@ pub(super) fn parse(headers: &HeaderMap, query: &Query) -> Result<Option<Request
     }
     // Some clients send an empty token with long-term credentials.
     parsed.session_token.take_if(|token| token.is_empty());
-    Ok(Some(parsed))
+    Ok(parsed)
 }
 
 /// Parses the signature in a query. `token` is the session token in the headers.
@@ -97,7 +103,7 @@ fn invalid_param(name: &str, problem: &str) -> Error {
     incomplete(format!("the query parameter `{name}` {problem}"))
 }
 
-fn malformed(error: Malformed<'_>) -> Error {
+pub(super) fn malformed(error: Malformed<'_>) -> Error {
     incomplete(match error {
         Malformed::Algorithm("AWS") => VERSION_2,
         Malformed::Algorithm("AWS4-ECDSA-P256-SHA256") => {

@@ -173,7 +173,7 @@ fn debug_output_has_no_secrets() {
         let (head, now) = (head(&sample.head), sample.time());
         let signature = signature(&head, &sample.body, now).unwrap();
         let debug = format!("{:?} {signature:?}", parse(&head, now).unwrap());
-        let bytes = signature.signed.signature;
+        let bytes = &signature.signed.signature;
         for secret in
             ["session/".into(), "session%".into(), hex::encode(bytes), format!("{bytes:?}")]
         {

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, StreamBody};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, UpstreamBody,
     payload::{Algorithm, Checksum, Decoder, Encoder, Step},
-    s3::{Forward, Operation},
+    s3::{Forward, Operation, form::FILE_BYTES_MAX},
     signature::Signature,
 };
 use tokio::{sync::mpsc, time::timeout};
@@ -18,6 +18,7 @@ use crate::{
     authorize,
     body::{ClientBody, PROGRESS_TIMEOUT, Response},
     buckets::UploadTarget,
+    spool::Spool,
     state::Gateway,
     upstream::WRITE_TIMEOUT,
 };
@@ -32,6 +33,8 @@ pub(crate) struct Payload<'a> {
     gateway: &'a Gateway,
     signature: Option<&'a Signature>,
     body: &'a mut ClientBody,
+    /// The file in `body`, if that is a form.
+    file: Option<Box<Spool>>,
     decoder: Decoder,
     input: Bytes,
 }
@@ -43,14 +46,24 @@ impl<'a> Payload<'a> {
         head: &Parts,
         signature: Option<&'a Signature>,
         body: &'a mut ClientBody,
+        file: Option<Box<Spool>>,
     ) -> Result<Self, Error> {
         let decoder = Decoder::new(head, signature.map(|signature| &signature.signed))?;
-        Ok(Self { gateway, signature, body, decoder, input: Bytes::new() })
+        Ok(Self { gateway, signature, body, file, decoder, input: Bytes::new() })
+    }
+
+    /// If the body is a form, receives its file, which is decoded from then on.
+    async fn receive_file(&mut self, limit: u64) -> Result<(), Error> {
+        if let Some(file) = &mut self.file {
+            self.decoder = Decoder::new(Box::pin(file.fill(self.body, limit)).await?, None)?;
+        }
+        Ok(())
     }
 
     /// Returns the decoded and verified body, which may have at most `limit` bytes, and the body as
     /// it was received.
     pub(crate) async fn collect(&mut self, limit: usize) -> Result<(Bytes, Bytes), Error> {
+        self.receive_file(limit as u64).await?;
         let received = self.body.read_all(limit + FRAMING_BYTES).await?;
         self.input = received.clone();
         let mut decoded = BytesMut::new();
@@ -80,6 +93,7 @@ impl<'a> Payload<'a> {
         mut request: Request<UpstreamBody>,
         target: UploadTarget<'_>,
     ) -> Result<Response, Error> {
+        self.receive_file(FILE_BYTES_MAX).await?;
         let upstream = &self.gateway.upstream;
         let Step::Start(framing) = self.next().await? else {
             return Err(Error::new(ErrorKind::IncompleteBody, "The request body is malformed"));
@@ -165,8 +179,14 @@ impl<'a> Payload<'a> {
     /// Returns the next `Start`, `Data` or `Done` step.
     async fn next(&mut self) -> Result<Step, Error> {
         loop {
-            match (self.decoder.step(&mut self.input, self.body.is_finished())?, self.signature) {
-                (Step::NeedInput, _) => self.input = self.body.next().await?.unwrap_or_default(),
+            let is_end = self.file.as_deref().map_or(self.body.is_finished(), Spool::is_finished);
+            match (self.decoder.step(&mut self.input, is_end)?, self.signature) {
+                (Step::NeedInput, _) => {
+                    self.input = match &mut self.file {
+                        Some(file) => file.next().await?,
+                        None => self.body.next().await?.unwrap_or_default(),
+                    };
+                }
                 (Step::Verify(batch), Some(signature)) => {
                     authorize::verify_chunks(self.gateway, &signature.credential, &batch).await?;
                     self.decoder.confirm(batch);

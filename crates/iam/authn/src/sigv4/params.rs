@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 use tidegate_base::UnixMillis;
 use time::{UtcDateTime, macros::format_description};
 
-use super::{ALGORITHM, Query, RequestSignature};
+use super::{ALGORITHM, Query, RequestSignature, SignatureKind};
 
 /// Validity of a presigned request. `X-Amz-Expires` is ignored, as in AWS STS:
 /// <https://github.com/aws/aws-sdk-go/issues/2167>.
@@ -117,6 +117,49 @@ impl RequestSignature {
         Ok(Self { expires_at, ..parsed })
     }
 
+    /// Parses the fields of a browser upload with Signature Version 4, which `field` looks up by
+    /// their lowercase names. The caller must set `expires_at`.
+    pub fn from_form<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Result<Self, Malformed<'a>> {
+        let required = |name: &'static str| field(name).ok_or(Malformed::Missing(name));
+        let algorithm = required("x-amz-algorithm")?;
+        if algorithm != ALGORITHM {
+            return Err(Malformed::Algorithm(algorithm));
+        }
+        let parsed = Self::from_params(
+            required("x-amz-credential")?,
+            "",
+            required("x-amz-signature")?,
+            required("x-amz-date")?,
+            field("x-amz-security-token"),
+        )?;
+        Ok(Self { kind: SignatureKind::Form, ..parsed })
+    }
+
+    /// Returns a credential without a signature or an expiration time.
+    pub fn for_scope(
+        kind: SignatureKind,
+        access_key_id: String,
+        session_token: Option<String>,
+        (region, service): (String, String),
+        signed_at: UnixMillis,
+    ) -> Self {
+        let amz_date = super::amz_date(signed_at);
+        Self {
+            kind,
+            access_key_id,
+            date: amz_date.chars().take(8).collect(),
+            region,
+            service,
+            amz_date,
+            content_sha256: String::new(),
+            session_token,
+            signed_headers: String::new(),
+            signature: [0; 32],
+            signed_at,
+            expires_at: None,
+        }
+    }
+
     fn from_params(
         credential: &str,
         signed_headers: &str,
@@ -134,6 +177,7 @@ impl RequestSignature {
             return Err(Malformed::Date);
         }
         Ok(Self {
+            kind: SignatureKind::Request,
             access_key_id: id.to_owned(),
             session_token: token.map(str::to_owned),
             date: date.to_owned(),

@@ -7,7 +7,7 @@ use tidegate_base::UnixMillis;
 
 use super::{
     ALGORITHM, AuthnError, NotCurrent, PRESIGNED_MILLIS_MAX, RequestSignature, SKEW_MAX_MILLIS,
-    STATUS_SERVICE, SigningKey, amz_date,
+    STATUS_SERVICE, SignatureKind, SigningKey,
 };
 
 /// How long after a request was signed the chunks of its body are accepted.
@@ -75,21 +75,23 @@ impl RelayedCredential {
         if expires_at.is_some_and(|expires_at| !validity.contains(&expires_at.0)) {
             return Err(incomplete("a presigned URL must expire within 604800 seconds"));
         }
-        let amz_date = amz_date(UnixMillis(signed_at));
-        let scope = RequestSignature {
-            access_key_id,
-            date: amz_date.chars().take(8).collect(),
-            region,
-            service,
-            amz_date,
-            content_sha256: String::new(),
-            session_token,
-            signed_headers: String::new(),
-            signature: [0; 32],
-            signed_at: UnixMillis(signed_at),
-            expires_at,
-        };
-        Ok(Self { scope })
+        let (kind, signed_at) = (SignatureKind::Request, UnixMillis(signed_at));
+        let scope = (region, service);
+        let scope =
+            RequestSignature::for_scope(kind, access_key_id, session_token, scope, signed_at);
+        Ok(Self { scope: RequestSignature { expires_at, ..scope } })
+    }
+
+    /// Sets the kind of the signature.
+    ///
+    /// # Errors
+    /// The kind exists only in S3, and the scope names another service.
+    pub fn with_kind(mut self, kind: SignatureKind) -> Result<Self, AuthnError> {
+        if kind != SignatureKind::Request && self.scope.service != "s3" {
+            return Err(AuthnError::WrongScope("s3".to_owned()));
+        }
+        self.scope.kind = kind;
+        Ok(self)
     }
 
     /// Returns the access key and scope, for looking up the signing key.
@@ -108,11 +110,51 @@ impl RelayedCredential {
         signature: &[u8],
         now: UnixMillis,
     ) -> Result<(), AuthnError> {
+        self.verify_with_grace(key, string_to_sign, signature, now, 0)
+    }
+
+    /// Like [`Self::verify_request`], for an upload that is in progress. Its form or URL may have
+    /// expired since it started, so nothing may be decided on the result.
+    ///
+    /// # Errors
+    /// The upload started too long ago, or the signature does not match.
+    pub fn verify_in_progress(
+        &self,
+        key: &SigningKey,
+        string_to_sign: &str,
+        signature: &[u8],
+        now: UnixMillis,
+    ) -> Result<(), AuthnError> {
+        self.verify_with_grace(key, string_to_sign, signature, now, UPLOAD_MILLIS_MAX)
+    }
+
+    fn verify_with_grace(
+        &self,
+        key: &SigningKey,
+        string_to_sign: &str,
+        signature: &[u8],
+        now: UnixMillis,
+        grace_millis: u64,
+    ) -> Result<(), AuthnError> {
         self.scope.check_time(SKEW_MAX_MILLIS, now).map_err(|problem| match problem {
             NotCurrent::Expired(_) => AuthnError::RequestExpired,
             NotCurrent::Future | NotCurrent::Past => not_current(),
         })?;
-        self.verify(key, &[(ALGORITHM, 1)], string_to_sign, signature)
+        let kind = self.scope.kind;
+        if kind == SignatureKind::Request {
+            return self.verify(key, &[(ALGORITHM, 1)], string_to_sign, signature);
+        }
+        // The credential's times are only the gateway's claim. The signed one is in the string.
+        key.verify(string_to_sign, signature)?;
+        let expires_at = kind.signed_expiration(string_to_sign);
+        let expires_at = expires_at.ok_or(AuthnError::SignatureDoesNotMatch)?.0;
+        if now.0 > expires_at.saturating_add(grace_millis) {
+            return Err(AuthnError::RequestExpired);
+        }
+        if kind.is_version_2() && expires_at > now.0 + PRESIGNED_MILLIS_MAX + SKEW_MAX_MILLIS {
+            return Err(not_current());
+        }
+        Ok(())
     }
 
     /// Verifies the signature of a chunk or trailer. A request's own signature is not accepted,
@@ -148,7 +190,7 @@ impl RelayedCredential {
                 hashes.split('\n').all(is_hash)
                     && algorithms.contains(&(algorithm, hashes.split('\n').count()))
             });
-        if !is_well_formed {
+        if !is_well_formed || self.scope.kind != SignatureKind::Request {
             return Err(AuthnError::SignatureDoesNotMatch);
         }
         key.verify(string_to_sign, signature)

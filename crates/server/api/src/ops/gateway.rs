@@ -4,7 +4,8 @@ pub(super) mod signed_request;
 
 use std::{net::IpAddr, sync::Arc};
 
-use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
+use tidegate_authn::{AuthnError, RelayedCredential, SigningKey, sigv4::SignatureKind};
+use tidegate_base::UnixMillis;
 use tidegate_decision_protocol::{failed_decision, policy_decision, to_wire_error};
 use tidegate_policy::UnknownKeys;
 use tidegate_proto::{decision::v1::DecisionError, gateway::v1 as pb};
@@ -50,7 +51,7 @@ pub(crate) async fn authorize_signed_request(
         (false, Some(credential), Some(signed)) => {
             let now = cluster.platform.real_wall();
             let verify = |credential: &RelayedCredential, key: &SigningKey| {
-                credential.verify_request(key, &signed.string_to_sign, &signed.signature, now)
+                verify_for(&requests, credential, key, &signed, now)
             };
             authenticate(cx, credential, origin.address.parse().ok(), &consistency, verify).await
         }
@@ -89,6 +90,32 @@ pub(crate) async fn authorize_signed_request(
         missing_keys,
         buckets,
     })
+}
+
+/// Verifies the signature of a request that needs `permissions`.
+fn verify_for(
+    permissions: &[Permission],
+    credential: &RelayedCredential,
+    key: &SigningKey,
+    signed: &pb::SignedString,
+    now: UnixMillis,
+) -> Result<(), AuthnError> {
+    let pb::SignedString { string_to_sign, signature } = signed;
+    if permissions.is_empty() {
+        return credential.verify_in_progress(key, string_to_sign, signature, now);
+    }
+    let is_in_scope = |Permission { request, .. }: &Permission| match credential.scope().kind {
+        SignatureKind::Request => true,
+        SignatureKind::UrlV2 => request.action.starts_with("s3:"),
+        // An upload can also need permissions for its tags, its lock and the versions it replaces.
+        SignatureKind::Form | SignatureKind::FormV2 => {
+            ["s3:PutObject", "s3:DeleteObjectVersion"].iter().any(|a| request.action.starts_with(a))
+        }
+    };
+    if !permissions.iter().all(is_in_scope) {
+        return Err(AuthnError::IncompleteSignature("its kind cannot authorize this action"));
+    }
+    credential.verify_request(key, string_to_sign, signature, now)
 }
 
 fn reject(failure: Failure) -> Result<pb::AuthorizeSignedRequestResponse, ApiError> {
@@ -130,8 +157,16 @@ async fn authenticate(
 }
 
 fn to_credential(credential: pb::Credential) -> Result<RelayedCredential, AuthnError> {
-    let pb::Credential { access_key_id, session_token, region, service, signed_at, expires_at } =
-        credential;
+    let kind = match pb::SignatureKind::try_from(credential.kind) {
+        Ok(pb::SignatureKind::Unspecified) => SignatureKind::Request,
+        Ok(pb::SignatureKind::Form) => SignatureKind::Form,
+        Ok(pb::SignatureKind::UrlV2) => SignatureKind::UrlV2,
+        Ok(pb::SignatureKind::FormV2) => SignatureKind::FormV2,
+        Err(_) => return Err(AuthnError::IncompleteSignature("its kind is unknown")),
+    };
+    let pb::Credential {
+        access_key_id, session_token, region, service, signed_at, expires_at, ..
+    } = credential;
     let time = |time: Option<prost_types::Timestamp>| {
         let parsed = time.and_then(|time| wire::parse_timestamp(&time).ok());
         parsed.ok_or(AuthnError::IncompleteSignature("a time is missing or before 1970"))
@@ -142,7 +177,8 @@ fn to_credential(credential: pb::Credential) -> Result<RelayedCredential, AuthnE
         (region, service),
         time(signed_at)?,
         expires_at.is_some().then(|| time(expires_at)).transpose()?,
-    )
+    )?
+    .with_kind(kind)
 }
 
 fn to_client_request(request: pb::ClientRequest, region: &str) -> Result<ClientRequest, ApiError> {
