@@ -120,13 +120,8 @@ impl Server {
             let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
             for (socket, tls) in sockets {
                 let (gateway, limiter) = (Arc::clone(&gateway), Arc::clone(&limiter));
-                listeners.spawn(listener::serve(
-                    gateway,
-                    socket,
-                    tls,
-                    limiter,
-                    draining.subscribe(),
-                ));
+                let serve = listener::serve(gateway, socket, tls, limiter, draining.subscribe());
+                listeners.spawn(serve);
             }
             let (sender, startup) = watch::channel(Startup::Waiting);
             let mut health = JoinSet::new();
