@@ -57,6 +57,7 @@ RELEASE_PAGES = {
     "docs/guides/federation.md",
     "docs/guides/followers.md",
     "docs/guides/gateway.md",
+    "docs/guides/import.md",
     "docs/guides/key-rotation.md",
     "docs/guides/kubernetes-authentication.md",
     "docs/guides/testing.md",

@@ -1,6 +1,7 @@
 //! The S3 operations that involve the resource registry.
 
 mod adopt;
+mod carry_over;
 mod lifecycle;
 mod registry;
 mod reservation;
@@ -20,9 +21,16 @@ use tidegate_gateway_protocol::{
 };
 use tidegate_proto::resource::v1::Resource;
 
-pub use self::adopt::{AdoptError, AdoptOutcome, Adopter};
 use self::registry::{Claim, is_active, is_deleted};
-pub(crate) use self::{adopt::describe_unregistered, upload::UploadTarget};
+pub use self::{
+    adopt::{AdoptError, AdoptOutcome, Adopter},
+    carry_over::{PolicyOutcome, StoreAccess},
+};
+pub(crate) use self::{
+    adopt::{STRONG, describe_unregistered},
+    carry_over::rejection,
+    upload::UploadTarget,
+};
 use crate::{
     authorize::{self, Decisions, Signer},
     body::{self, Response},

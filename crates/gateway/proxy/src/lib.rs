@@ -9,6 +9,7 @@
 //! | clients | `listener`, `request`, `body`, `spool` |
 //! | protocols | `s3`, `form`, `buckets`, `s3_replies`, `services`, `relay` |
 //! | backends | `authorize`, `tags`, `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
+//! | operator commands | `import` |
 //! | observability | `telemetry` |
 //!
 //! # Invariants
@@ -27,6 +28,7 @@ mod config;
 mod cors;
 mod cors_lookups;
 mod form;
+mod import;
 mod listener;
 mod locks;
 mod moto;
@@ -47,9 +49,11 @@ mod tags;
 mod telemetry;
 mod upstream;
 
-pub use buckets::{AdoptError, AdoptOutcome, Adopter};
+pub use buckets::{AdoptError, AdoptOutcome, Adopter, PolicyOutcome, StoreAccess};
 pub use config::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, StartError, TlsIdentity,
     UpstreamConfig, required_policy,
 };
+pub use import::{ImportError, ImportOutcome, Importer};
 pub use server::Server;
+pub use tidegate_import::RemarkKind;

@@ -136,6 +136,26 @@ impl Upstream {
         Destination { host: self.authority.as_str(), region: &self.region, service: "s3" }
     }
 
+    /// Returns the ID of the key that signs requests.
+    pub(crate) fn key_id(&self) -> &str {
+        &self.key.access_key_id
+    }
+
+    /// Returns whether the upstream lets an unsigned request list or read a bucket.
+    pub(crate) async fn allows_anonymous_reads(&self, bucket: &str) -> Result<bool, Error> {
+        for target in [format!("/{bucket}?max-keys=1"), format!("/{bucket}/.tidegate-probe")] {
+            let mut request = Request::new(body::full(Bytes::new()));
+            *request.uri_mut() = self.uri(&target).map_err(|error| self.failed(&error))?;
+            let response = tokio::time::timeout(READ_TIMEOUT, self.exchange(request)).await;
+            let response = response.map_err(|error| self.failed(&error))?;
+            let status = response.map_err(|error| self.failed(&error))?.status();
+            if matches!(status.as_u16(), 200 | 404) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Signs and sends a request whose body is in memory. The response is streamed, and has only
     /// headers that a client may see.
     ///

@@ -1,6 +1,7 @@
 //! `tidegate gateway`: enforces policies in front of an S3 store or an AWS mock.
 
 mod adopt;
+mod import;
 
 use std::{
     net::SocketAddr,
@@ -183,6 +184,9 @@ enum GatewayCommand {
     },
     /// Assign buckets that already exist in the upstream to an account
     Adopt(Box<adopt::AdoptArgs>),
+    /// Import the users, keys, policies and buckets of MinIO or Garage into an account
+    #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
+    Import(Box<import::ImportArgs>),
 }
 
 /// Runs `tidegate gateway` or one of its subcommands.
@@ -194,6 +198,7 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
             Ok(ExitCode::SUCCESS)
         }
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,
+        Some(GatewayCommand::Import(ref args)) => Box::pin(import::run(args, globals)).await,
         None => Box::pin(serve(&args, globals)).await,
     }
 }

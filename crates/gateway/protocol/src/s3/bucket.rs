@@ -65,6 +65,11 @@ pub fn names(response: &Response<Bytes>) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
+/// Returns the request that reads a bucket's setting, such as `policy`.
+pub fn setting_request(bucket: &str, selector: &str) -> Result<Request<Bytes>, Error> {
+    request(Method::GET, Some(bucket), None, &[(selector, "")])
+}
+
 /// Returns the request for [`exists`].
 pub fn head_request(bucket: &str) -> Result<Request<Bytes>, Error> {
     request(Method::HEAD, Some(bucket), None, &[])

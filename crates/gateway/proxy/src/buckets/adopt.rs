@@ -26,7 +26,7 @@ use crate::{
 
 /// Time that counting the unregistered buckets may delay the startup.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
-const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(true)) };
+pub(crate) const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(true)) };
 
 /// The result of adopting one bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +68,8 @@ pub enum AdoptError {
 
 /// Assigns the upstream's existing buckets to accounts.
 pub struct Adopter {
-    nodes: Nodes,
-    upstream: Upstream,
+    pub(crate) nodes: Nodes,
+    pub(crate) upstream: Upstream,
     store: Store,
     is_confirming: bool,
 }

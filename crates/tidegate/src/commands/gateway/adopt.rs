@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use tidegate_base::AccountId;
-use tidegate_gateway::{AdoptOutcome, Adopter};
+use tidegate_gateway::{AdoptOutcome, Adopter, StoreAccess};
 
 use super::{BoxError, GlobalOptions, UpstreamArgs, cluster_config, output};
 
@@ -42,26 +42,13 @@ pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<Exi
         let outcome = adopter.adopt(name, args.account.as_str(), args.dry_run).await?;
         adopted += usize::from(outcome == AdoptOutcome::Adopted);
         owned += usize::from(outcome == AdoptOutcome::AlreadyOwned);
-        let text = match outcome {
-            AdoptOutcome::Adopted => adopted_label.to_owned(),
-            AdoptOutcome::AlreadyOwned => "already owned".to_owned(),
-            AdoptOutcome::OwnedBy(owner) => format!("skipped, owned by account {owner}"),
-            AdoptOutcome::ClaimedBy(owner) => format!(
-                "skipped, account {owner} has an unfinished claim (see `tidegate resource release`)"
-            ),
-            AdoptOutcome::InOtherStore => {
-                "skipped, registered for another store (if it has moved here, pass --confirm)"
-                    .into()
+        let mut text = describe(&outcome, adopted_label);
+        if outcome == AdoptOutcome::Adopted {
+            let cors = copy_cors(&adopter, name, args.dry_run).await;
+            for warning in lost_access(&adopter, name).await.into_iter().chain(cors.as_deref()) {
+                text = format!("{text}; {warning}");
             }
-            AdoptOutcome::Unconfirmed => {
-                "skipped, may have changed hands since the restored backup \
-                (if its data is this account's, pass --confirm; otherwise see `tidegate resource \
-                release`)"
-                    .into()
-            }
-            AdoptOutcome::NotFound => "skipped, not found in the upstream".to_owned(),
-            AdoptOutcome::InvalidName => "skipped, not a valid bucket name".to_owned(),
-        };
+        }
         output::print(&format!("{}: {text}\n", name.escape_debug()))?;
     }
     let skipped = names.len() - adopted - owned;
@@ -69,4 +56,46 @@ pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<Exi
         "{adopted} {adopted_label}, {owned} already owned, {skipped} skipped\n"
     ))?;
     Ok(if skipped == 0 || args.all { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the text for an outcome.
+pub(super) fn describe(outcome: &AdoptOutcome, adopted_label: &str) -> String {
+    match outcome {
+        AdoptOutcome::Adopted => adopted_label.to_owned(),
+        AdoptOutcome::AlreadyOwned => "already owned".to_owned(),
+        AdoptOutcome::OwnedBy(owner) => format!("skipped, owned by account {owner}"),
+        AdoptOutcome::ClaimedBy(owner) => format!(
+            "skipped, account {owner} has an unfinished claim (see `tidegate resource release`)"
+        ),
+        AdoptOutcome::InOtherStore => {
+            "skipped, registered for another store (if it has moved here, pass --confirm)".into()
+        }
+        AdoptOutcome::Unconfirmed => "skipped, may have changed hands since the restored backup \
+                (if its data is this account's, pass --confirm; otherwise see `tidegate resource \
+                release`)"
+            .into(),
+        AdoptOutcome::NotFound => "skipped, not found in the upstream".to_owned(),
+        AdoptOutcome::InvalidName => "skipped, not a valid bucket name".to_owned(),
+    }
+}
+
+/// Copies the CORS rules of a bucket that was just adopted. Returns a warning if that fails.
+pub(super) async fn copy_cors(adopter: &Adopter, name: &str, is_dry_run: bool) -> Option<String> {
+    if is_dry_run {
+        return None;
+    }
+    let error = adopter.copy_cors(name).await.err()?;
+    Some(format!("its CORS rules were not copied ({error})"))
+}
+
+/// Returns a warning if the store grants access to a bucket that a gateway does not.
+async fn lost_access(adopter: &Adopter, name: &str) -> Option<&'static str> {
+    match adopter.store_access(name).await {
+        Ok(StoreAccess::Private) => None,
+        Ok(StoreAccess::Policy) => Some("its policy in the store does not apply through a gateway"),
+        Ok(StoreAccess::Public) => {
+            Some("public in the store, but private through a gateway until a policy allows access")
+        }
+        Err(_) => Some("failed to check whether it is public in the store"),
+    }
 }

@@ -1,0 +1,70 @@
+//! Translates the conditions and policy variables that mean the same in MinIO and at a gateway.
+
+use serde_json::Value;
+
+/// The tag with the name of the MinIO user. A service account has its parent's name, as it does in
+/// MinIO's `aws:username`.
+pub(super) const USER_TAG: &str = "minio-user";
+
+const STRING_OPERATORS: [&str; 6] = [
+    "StringEquals",
+    "StringEqualsIgnoreCase",
+    "StringLike",
+    "StringNotEquals",
+    "StringNotEqualsIgnoreCase",
+    "StringNotLike",
+];
+
+/// The actions for which MinIO reads an object's tags.
+const TAGGED_READS: [&str; 4] =
+    ["s3:GetObject", "s3:GetObjectTagging", "s3:GetObjectVersion", "s3:GetObjectVersionTagging"];
+
+/// Translates the policy variables in `text`. Returns `None` if one has no equivalent.
+pub(super) fn variables(text: &str) -> Option<String> {
+    let tag = format!("${{aws:PrincipalTag/{USER_TAG}}}");
+    let text = text.replace("${aws:userid}", "${aws:username}");
+    let is_known = !text.replace("${aws:username}", "").contains("${");
+    is_known.then(|| text.replace("${aws:username}", &tag))
+}
+
+/// Returns the key and values of the equivalent condition, if there is one for these `actions`.
+pub(super) fn translate(
+    operator: &str,
+    key: &str,
+    values: &[Value],
+    actions: &[String],
+) -> Option<(String, Vec<String>)> {
+    let text = |value: &Value| variables(&value.as_str().map_or(value.to_string(), str::to_owned));
+    let values: Vec<String> = values.iter().map(text).collect::<Option<_>>()?;
+    let is_string = STRING_OPERATORS.contains(&operator);
+    // In MinIO, `NumericNotEquals` is false for an absent key.
+    let is_numeric = operator.starts_with("Numeric") && operator != "NumericNotEquals";
+    // MinIO sets some absent keys to an empty string, which these values cannot match.
+    let is_nonempty = is_string && values.iter().all(|value| !value.trim_matches('*').is_empty());
+    let is_equivalent = match key {
+        "aws:username" | "aws:userid" if is_nonempty => {
+            return Some((format!("aws:PrincipalTag/{USER_TAG}"), values));
+        }
+        "aws:SourceIp" => matches!(operator, "IpAddress" | "NotIpAddress"),
+        "aws:SecureTransport" => operator == "Bool",
+        "aws:CurrentTime" => operator.starts_with("Date"),
+        "aws:EpochTime" | "s3:max-keys" | "s3:signatureAge" => is_numeric,
+        "aws:Referer"
+        | "aws:UserAgent"
+        | "s3:authType"
+        | "s3:signatureversion"
+        | "s3:versionid" => is_nonempty,
+        "s3:prefix"
+        | "s3:delimiter"
+        | "s3:x-amz-metadata-directive"
+        | "s3:x-amz-server-side-encryption"
+        | "s3:x-amz-server-side-encryption-aws-kms-key-id"
+        | "s3:x-amz-server-side-encryption-customer-algorithm"
+        | "s3:x-amz-storage-class" => is_string || operator == "Null",
+        _ if key.starts_with("s3:ExistingObjectTag/") => {
+            is_string && actions.iter().all(|action| TAGGED_READS.contains(&action.as_str()))
+        }
+        _ => false,
+    };
+    (is_equivalent && !values.is_empty()).then(|| (key.to_owned(), values))
+}

@@ -1,0 +1,76 @@
+//! Tests of the translation of single statements.
+
+use serde_json::{Value, json};
+
+use super::translate;
+
+/// Asserts the translation of a statement. Both sides omit the prefix of S3's ARNs.
+#[track_caller]
+fn check(statement: &Value, expected: &Value, notes: usize) {
+    let mut statement = statement.clone();
+    for (name, value) in statement.as_object_mut().unwrap() {
+        if name.ends_with("Resource") {
+            *value = json!(format!("arn:aws:s3:::{}", value.as_str().unwrap()));
+        }
+    }
+    let translation = translate(&json!({ "Statement": [statement] }), false).unwrap();
+    let text = json!(translation.statements).to_string().replace("arn:aws:s3:::", "");
+    assert_eq!(&serde_json::from_str::<Value>(&text).unwrap(), expected);
+    assert_eq!(translation.notes.len(), notes, "{:?}", translation.notes);
+}
+
+#[test]
+fn bucket_actions_match_the_name_with_a_slash() {
+    let cases = [("a/*", Some("a")), ("a*", Some("a*")), ("a/b/*", None), ("*-logs", None)];
+    for (pattern, bucket) in cases {
+        let statement =
+            |r| json!({ "Effect": "Allow", "Action": ["s3:DeleteBucket"], "Resource": r });
+        let expected: Vec<Value> = bucket.iter().map(|name| statement(json!([name]))).collect();
+        check(&statement(json!(pattern)), &json!(expected), 0);
+    }
+}
+
+#[test]
+fn a_bucket_pattern_is_not_applied_to_objects() {
+    let actions = ["s3:DeleteBucket", "s3:PutObject"];
+    let expected = json!([
+        { "Effect": "Allow", "Action": ["s3:DeleteBucket"], "Resource": ["*-logs"] },
+        { "Effect": "Allow", "Action": ["s3:PutObject"], "Resource": ["*-logs/*"] },
+    ]);
+    check(&json!({ "Effect": "Allow", "Action": actions, "Resource": "*-logs/*" }), &expected, 0);
+}
+
+#[test]
+fn what_cannot_be_translated_never_allows_more() {
+    let put = ["s3:PutObject"];
+    let condition = json!({ "StringEquals": { "jwt:sub": "a" } });
+    let conditional = |effect: &str| {
+        let mut statement = json!({ "Effect": effect, "Action": put, "Resource": "a/*" });
+        statement["Condition"] = condition.clone();
+        statement
+    };
+    check(&conditional("Allow"), &json!([]), 1);
+    check(
+        &conditional("Deny"),
+        &json!([{ "Effect": "Deny", "Action": put, "Resource": ["a/*"] }]),
+        1,
+    );
+    for (effect, element, expected) in [
+        ("Allow", "Resource", None),
+        ("Allow", "NotResource", Some(("NotResource", "a/b/*"))),
+        ("Deny", "Resource", Some(("Resource", "a/b/*"))),
+        ("Deny", "NotResource", Some(("Resource", "*"))),
+    ] {
+        let translated =
+            |(name, arn): (&str, &str)| json!({ "Effect": effect, "Action": put, name: [arn] });
+        let expected: Vec<Value> = expected.into_iter().map(translated).collect();
+        let statement = json!({ "Effect": effect, "Action": put, element: "a/b/${jwt:sub}/c" });
+        check(&statement, &json!(expected), 1);
+    }
+}
+
+#[test]
+fn an_unknown_element_is_an_error() {
+    let statement = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "*", "Unless": "a" });
+    assert!(translate(&json!({ "Statement": statement }), false).is_err());
+}

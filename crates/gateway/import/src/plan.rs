@@ -1,0 +1,268 @@
+//! The entities to create, and the rules for them that apply to every store.
+
+use std::collections::BTreeSet;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tidegate_authn::Secret;
+use tidegate_base::{UnixMillis, parse_date};
+use tidegate_model::{GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids};
+use tidegate_policy::{PolicyDocument, PolicyKind, aws};
+
+/// The length of the longest user name. Groups and policies could have longer ones.
+const NAME_MAX: usize = 64;
+
+/// An export that cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid export: {0}")]
+pub struct ExportError(pub(crate) String);
+
+impl ExportError {
+    /// Describes a JSON error without its message, which can quote a secret.
+    pub(crate) fn json(file: &str, error: &serde_json::Error) -> Self {
+        let (line, column) = (error.line(), error.column());
+        Self(format!("unexpected content in {file} at line {line}, column {column}"))
+    }
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(file: &str, bytes: &[u8]) -> Result<T, ExportError> {
+    serde_json::from_slice(bytes).map_err(|error| ExportError::json(file, &error))
+}
+
+/// The inputs of a translation other than the export.
+#[derive(Debug)]
+pub struct Settings<'a> {
+    /// The ID of the key that the gateway uses at the store.
+    pub upstream_key_id: &'a str,
+    /// The IDs of further keys to leave out.
+    pub excluded: &'a [String],
+    /// The names of the buckets that the gateway's key can list.
+    pub buckets: &'a [String],
+    /// The current time.
+    pub now: UnixMillis,
+}
+
+impl Settings<'_> {
+    /// Returns the reason why the key with this ID is left out, if it is.
+    pub(crate) fn exclusion(&self, key_id: &str) -> Option<&'static str> {
+        if key_id == self.upstream_key_id {
+            return Some("it is the gateway's key");
+        }
+        self.excluded.iter().any(|id| id == key_id).then_some("it is excluded")
+    }
+}
+
+/// A managed policy.
+#[derive(Debug)]
+pub struct Policy {
+    /// The name.
+    pub name: String,
+    /// The document, as JSON.
+    pub document: String,
+}
+
+/// An IAM group.
+#[derive(Debug)]
+pub struct Group {
+    /// The name.
+    pub name: String,
+    /// The names of the attached policies.
+    pub policies: BTreeSet<String>,
+}
+
+/// An IAM user with one access key.
+#[derive(Clone, Debug)]
+pub struct User {
+    /// The name.
+    pub name: String,
+    /// The access key ID.
+    pub key_id: String,
+    /// The secret access key.
+    pub secret: Secret,
+    /// False if the store rejects the key.
+    pub is_active: bool,
+    /// The time at which the user loses access.
+    pub end_date: Option<UnixMillis>,
+    /// The tags that policies refer to.
+    pub tags: Vec<(String, String)>,
+    /// The names of the attached policies.
+    pub policies: BTreeSet<String>,
+    /// The names of the user's groups.
+    pub groups: BTreeSet<String>,
+    /// The name of the policy that is the permissions boundary.
+    pub boundary: Option<String>,
+}
+
+impl User {
+    pub(crate) fn new(name: String, key_id: &str, secret: &str) -> Self {
+        Self {
+            name,
+            key_id: key_id.to_owned(),
+            secret: Secret::new(secret.to_owned()),
+            is_active: true,
+            end_date: None,
+            tags: Vec::new(),
+            policies: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            boundary: None,
+        }
+    }
+
+    /// Returns the IAM path that the user has until its import is complete. It identifies what is
+    /// being imported, so that an import never continues one from a different export.
+    pub fn pending_path(&self) -> String {
+        let Self { key_id, tags, policies, groups, boundary, .. } = self;
+        let end_date = self.end_date.map(|date| date.0);
+        let content = json!([key_id, self.is_active, end_date, tags, policies, groups, boundary]);
+        format!("/importing/{}/", short_hash(&content.to_string()))
+    }
+}
+
+/// The kind of a [`Remark`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemarkKind {
+    /// The entity is imported, but differs from the original.
+    Changed,
+    /// The entity is not meant to be imported.
+    LeftOut,
+    /// The entity cannot be imported.
+    Skipped,
+}
+
+/// Something that is not translated exactly.
+#[derive(Debug)]
+pub struct Remark {
+    /// The consequence.
+    pub kind: RemarkKind,
+    /// The entity in the store, such as `policy readonly`.
+    pub subject: String,
+    /// The description.
+    pub text: String,
+}
+
+/// The entities that correspond to a store's export.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The IAM path of all entities.
+    pub path: &'static str,
+    /// The policies.
+    pub policies: Vec<Policy>,
+    /// The groups.
+    pub groups: Vec<Group>,
+    /// The users.
+    pub users: Vec<User>,
+    /// Everything that is not translated exactly.
+    pub remarks: Vec<Remark>,
+    /// The kinds and lowercase names of the entities.
+    names: BTreeSet<(&'static str, String)>,
+}
+
+impl Plan {
+    pub(crate) fn new(path: &'static str) -> Self {
+        Self { path, ..Self::default() }
+    }
+
+    pub(crate) fn remark(&mut self, kind: RemarkKind, subject: &str, text: impl Into<String>) {
+        self.remarks.push(Remark { kind, subject: subject.to_owned(), text: text.into() });
+    }
+
+    /// Reserves a name for an entity. A name that is invalid in IAM, or that differs from an
+    /// earlier one only in case, is changed and gets a suffix.
+    pub(crate) fn name(&mut self, kind: &'static str, original: &str) -> String {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
+        let stem = original.replace(|c| !is_valid(c), "-");
+        let mut name = stem.clone();
+        let mut is_usable = stem == original && (1..=NAME_MAX).contains(&stem.len());
+        while !(is_usable && self.names.insert((kind, name.to_ascii_lowercase()))) {
+            let suffix = short_hash(&format!("{original}/{name}"));
+            name = format!("{stem:.width$}-{suffix}", width = NAME_MAX - suffix.len() - 1);
+            is_usable = true;
+        }
+        name
+    }
+
+    /// Adds as many policies as the statements need, and returns their names.
+    pub(crate) fn add_policies(
+        &mut self,
+        name: &str,
+        statements: &[Value],
+    ) -> Result<BTreeSet<String>, String> {
+        let mut documents = Vec::new();
+        let mut rest = statements;
+        while !rest.is_empty() {
+            let fits =
+                |count: &usize| document(rest.split_at(*count).0).len() <= MANAGED_POLICY_MAX;
+            let count = (1..=rest.len()).take_while(fits).last();
+            let (part, others) = rest.split_at(count.ok_or("a statement is too large for IAM")?);
+            documents.push(checked(part)?);
+            rest = others;
+        }
+        let add = |(index, document)| match index {
+            0 => self.add_policy(name, document),
+            _ => self.add_policy(&format!("{name}.{}", index + 1), document),
+        };
+        Ok(documents.into_iter().enumerate().map(add).collect())
+    }
+
+    /// Adds a policy that is to be a permissions boundary, and returns its name.
+    pub(crate) fn add_boundary(
+        &mut self,
+        name: &str,
+        statements: &[Value],
+    ) -> Result<String, String> {
+        let nothing = [json!({ "Effect": "Deny", "Action": "*", "Resource": "*" })];
+        let document = checked(if statements.is_empty() { &nothing } else { statements })?;
+        if document.len() > MANAGED_POLICY_MAX {
+            return Err("its policy is too large for a permissions boundary".to_owned());
+        }
+        Ok(self.add_policy(name, document))
+    }
+
+    fn add_policy(&mut self, name: &str, document: String) -> String {
+        let name = self.name("policy", name);
+        self.policies.push(Policy { name: name.clone(), document });
+        name
+    }
+
+    /// Adds a user, unless the cluster would reject it.
+    pub(crate) fn add_user(&mut self, user: User) -> Result<(), String> {
+        ids::check_custom_key_id(&user.key_id)?;
+        ids::check_imported_secret(user.secret.expose())?;
+        let (count, quota) = (user.policies.len(), Quota::POLICIES_PER_USER);
+        if user.groups.len() > GROUPS_PER_USER_MAX || count > quota.max {
+            let policies = quota.max;
+            return Err(format!("IAM allows {GROUPS_PER_USER_MAX} groups and {policies} policies"));
+        }
+        if count > quota.default {
+            let text = format!("needs a {} quota of {count}", quota.name);
+            self.remark(RemarkKind::Changed, &format!("user {}", user.name), text);
+        }
+        self.users.push(user);
+        Ok(())
+    }
+}
+
+/// Returns a policy document with these statements.
+pub(crate) fn document(statements: &[Value]) -> String {
+    format!(r#"{{"Version":"2012-10-17","Statement":{}}}"#, json!(statements))
+}
+
+fn checked(statements: &[Value]) -> Result<String, String> {
+    let text = document(statements);
+    let parse = || PolicyDocument::parse(&text, PolicyKind::Identity).map(drop);
+    aws::check_managed(&text)
+        .and_then(|()| parse())
+        .map_err(|error| format!("its translation is not a valid policy: {error}"))?;
+    Ok(text)
+}
+
+/// Parses an expiration. MinIO writes the year 1 or 1970 for a key that has none.
+pub(crate) fn end_date(expiration: Option<&str>) -> Result<Option<UnixMillis>, &'static str> {
+    let millis = expiration.map_or(Some(0), parse_date).ok_or("its expiration is not a date")?;
+    Ok(u64::try_from(millis).ok().filter(|millis| *millis > 0).map(UnixMillis))
+}
+
+fn short_hash(text: &str) -> String {
+    hex::encode(digest(&SHA256, text.as_bytes())).chars().take(10).collect()
+}

@@ -1,0 +1,331 @@
+"""`tidegate gateway import`: keys keep working, and nobody can do more than at the store."""
+
+import dataclasses
+import datetime
+import json
+import pathlib
+import subprocess
+import zipfile
+
+import pytest
+
+from support.gateway import Gateway, Identity, Tenant, running_gateway, running_store, unique
+from support.store_import import CORS, is_allowed, object_requests, other_requests
+from support.tools import require
+
+KEYS = ("a", "secret/a")
+
+
+def statement(effect: str, actions: str, *resources: str, **more) -> dict:
+    arns = [f"arn:aws:s3:::{resource}" for resource in resources]
+    return {"Effect": effect, "Action": actions.split(), "Resource": arns} | more
+
+
+def document(*statements: dict) -> dict:
+    return {"Version": "2012-10-17", "Statement": list(statements)}
+
+
+@dataclasses.dataclass
+class Move:
+    """A store of its own, because an import takes all buckets, and the account to move it to."""
+
+    gateway: Gateway
+    tenant: Tenant
+    export: pathlib.Path = None
+    buckets: list = None
+
+    def __post_init__(self):
+        self.store, self.keys = self.gateway.store, {}
+
+    def tool(self, *command: str, stdin: str | None = None) -> str:
+        admin, folder = self.store.admin, self.store.folder
+        host = f"http://{admin.key_id}:{admin.secret}@{self.store.address}"
+        env = self.store.environment(admin, MC_HOST_m=host, GARAGE_CONFIG_FILE="garage.toml")
+        options = {"cwd": folder, "env": env, "input": stdin, "text": True}
+        result = subprocess.run(command, capture_output=True, **options)
+        assert result.returncode == 0, result
+        return result.stdout
+
+    def operator(self, *args, code=0) -> list[str]:
+        command = ("--at", "n1", "gateway", *args, "--upstream", self.store.url)
+        result = self.gateway.cluster.tidegate(*command, code=code, env=self.gateway.variables)
+        for key in (*self.keys.values(), self.store.admin):
+            assert key.secret not in result.stdout + result.stderr
+        return (result.stdout + result.stderr).splitlines()
+
+    def run(self, *args, tenant: Tenant | None = None, export=None, code=0) -> list[str]:
+        root, profile = (tenant or self.tenant).root, self.store.folder / "account.toml"
+        keys = f'access_key_id = "{root.key_id}"\nsecret_access_key = "{root.secret}"\n'
+        profile.touch(0o600)
+        profile.write_text(keys + "endpoints = []\n")
+        export = export or self.export
+        return self.operator("import", export, "--account-profile", profile, *args, code=code)
+
+    def differences(self, name: str | None, requests: list) -> tuple[set, set, int]:
+        """Returns the requests that a key gains and loses, and the number that it keeps."""
+        who, gained, lost, kept = self.keys.get(name), set(), set(), 0
+        for request in requests:
+            before, after = (is_allowed(s, who, *request) for s in (self.store, self.gateway))
+            if (before, after) == (False, True):
+                gained.add(request[:2])
+            elif (before, after) == (True, False):
+                lost.add(request[:2])
+            kept += bool(before and after)
+        return gained, lost, kept
+
+
+@pytest.fixture(scope="module")
+def minio(gateway_cluster):
+    """A MinIO with users and policies, before its import."""
+    require("mc")
+    with running_store("minio") as store, running_gateway(gateway_cluster, store) as gateway:
+        move = Move(gateway, Tenant(gateway_cluster))
+        data, logs, public = move.buckets = unique("data"), unique("app") + "-logs", unique("pub")
+        for bucket in move.buckets:
+            assert store.request(store.admin, "PUT", f"/{bucket}").status == 200
+            for key in (*KEYS, "ada/a", "ada-app/a"):
+                store.put(bucket, key, b"")
+        everyone, named = {"Principal": {"AWS": ["*"]}}, {"Principal": {"AWS": ["idle"]}}
+        policy = document(
+            statement("Allow", "s3:GetObject", f"{public}/*", **everyone),
+            statement("Deny", "s3:GetObject", f"{public}/secret/*", **everyone),
+            statement("Allow", "s3:PutObject", f"{public}/*", **named),
+        )
+        body = json.dumps(policy).encode()
+        assert store.request(store.admin, "PUT", f"/{public}?policy", body=body).status == 204
+        populate_minio(move)
+        move.tool("mc", "admin", "cluster", "iam", "export", "m")
+        move.export = store.folder / "m-iam-info.zip"
+        yield move
+
+
+def populate_minio(move: Move) -> None:
+    data = move.buckets[0]
+    prefix = {"StringLike": {"s3:prefix": ["${aws:username}/*"]}}
+    group = {"StringEquals": {"aws:groups": ["interns"]}}
+    policies = {
+        "home": [
+            statement("Allow", "s3:*", f"{data}/${{aws:username}}/*"),
+            statement("Allow", "s3:ListBucket", data, Condition=prefix),
+        ],
+        "no-secrets": [statement("Deny", "s3:GetObject s3:PutObjectTagging", "*/secret/*")],
+        "wide": [statement("Allow", "s3:*", f"{data}/*", "*-logs")],
+        "narrow": [
+            statement("Deny", "s3:ListBucket s3:GetBucketPolicy s3:DeleteObject", f"{data}/*"),
+            statement("Deny", "s3:ListBucketVersions", data),
+        ],
+        "no-interns": [statement("Deny", "s3:PutObject", f"{data}/*", Condition=group)],
+    }
+
+    def admin(*args: str, statements=None):
+        if statements:
+            (move.store.folder / "p.json").write_text(json.dumps(document(*statements)))
+        move.tool("mc", "admin", *args)
+
+    def key(name: str) -> tuple[str, str]:
+        move.keys[name] = Identity(name, unique("secret/of+key") + "-end")
+        return move.keys[name].keys
+
+    for name, statements in policies.items():
+        admin("policy", "create", "m", name, "p.json", statements=statements)
+    users = {
+        "ada": "home",
+        "Ada": "readonly",
+        "staff": "",
+        "wide": "wide",
+        "narrow": "readwrite narrow",
+        "intern": "readwrite no-interns",
+        "idle": "",
+        "disabled": "readwrite",
+        "suspended": "readwrite",
+    }
+    for name, attached in users.items():
+        admin("user", "add", "m", *key(name))
+        if attached:
+            admin("policy", "attach", "m", *attached.split(), "--user", name)
+    for name, member in (("staff", "staff"), ("interns", "intern"), ("closed", "suspended")):
+        admin("group", "add", "m", name, member)
+    admin("policy", "attach", "m", "readwrite", "no-secrets", "--group", "staff")
+
+    def service_account(name: str, parent: str, *args: str, statements=None):
+        key_id, secret = key(name)
+        options = ("--access-key", key_id, "--secret-key", secret, *args)
+        admin("user", "svcacct", "add", "m", parent, *options, statements=statements)
+
+    reads = [statement("Allow", "s3:GetObject", f"{data}/*")]
+    expiry = (datetime.date.today() + datetime.timedelta(days=30)).isoformat()
+    service_account("ada-app", "ada", "--expiry", expiry)
+    service_account("reader", "staff", "--policy", "p.json", statements=reads)
+    only_admin = [{"Effect": "Allow", "Action": ["admin:Prometheus"]}]
+    service_account("metrics", "staff", "--policy", "p.json", statements=only_admin)
+    service_account("off", "staff")
+    service_account("orphan", "disabled")
+    service_account("of-root", move.store.admin.key_id)
+    admin("user", "svcacct", "disable", "m", "off")
+    admin("user", "disable", "m", "disabled")
+    admin("group", "disable", "m", "closed")
+
+
+@pytest.fixture(scope="module")
+def imported(minio):
+    """The output of each step of MinIO's import, and the account's users after the dry run."""
+    data, _, public = minio.buckets
+    output = {
+        "adopt": minio.operator("adopt", "--dry-run", "--account", minio.tenant.id, data, public),
+        "dry": minio.run("--dry-run", "--allow-public"),
+        "users": minio.tenant.iam.list_users()["Users"],
+    }
+    minio.tenant.iam.create_group(GroupName="staff")
+    output["blocked"] = minio.run("--exclude", "wide", code=1)
+    output["private"] = not is_allowed(minio.gateway, None, "GET", f"/{public}/a")
+    output["staff"] = minio.tenant.iam.get_group(GroupName="staff")["Users"]
+    minio.tenant.iam.delete_group(GroupName="staff")
+    output["final"] = minio.run("--allow-public")
+    return output
+
+
+def test_adopt_reports_that_a_public_bucket_becomes_private(minio, imported):
+    data, _, public = minio.buckets
+    assert imported["adopt"][0] == f"{data}: would be adopted"
+    assert imported["adopt"][1].startswith(f"{public}: would be adopted; public in the store, but")
+
+
+def test_dry_run_lists_what_cannot_be_translated(minio, imported):
+    text = "\n".join(imported["dry"])
+    assert imported["users"] == []
+    for line in (
+        "user ada-app: would be imported",
+        "policy no-interns: warning, statement 1 denies more, because StringEquals on aws:groups",
+        "policy consoleAdmin: warning, statement 1 has actions that no gateway serves: admin:*",
+        "service account of-root: left out, it belongs to the root user",
+        f"policy of bucket {minio.buckets[2]}: warning, statement 3 names users",
+    ):
+        assert line in text
+
+
+def test_public_access_needs_a_flag(minio, imported):
+    assert imported["private"]
+    warning = f"bucket {minio.buckets[2]}: warning, public in the store, but private"
+    assert any(line.startswith(warning) for line in imported["blocked"])
+
+
+def test_existing_entities_are_not_merged(imported):
+    assert imported["staff"] == []
+    for line in (
+        "group staff: skipped, the account has a different one with this name",
+        "user reader: skipped, its group staff is not imported",
+        "user wide: left out, it is excluded",
+    ):
+        assert line in imported["blocked"]
+    assert {"user reader: imported", "user ada-app: already imported"} <= set(imported["final"])
+
+
+def minio_requests(move: Move) -> list[tuple]:
+    data, logs, public = move.buckets
+    requests = [r for bucket in move.buckets for key in KEYS for r in object_requests(bucket, key)]
+    requests += object_requests(data, "ada/a") + object_requests(data, "ada-app/a")
+    requests += [("GET", f"/{data}?prefix={name}%2F") for name in ("ada", "ada-app", "secret")]
+    requests += [("GET", f"/{logs}"), ("GET", f"/{public}"), ("GET", "/")]
+    return requests + other_requests(data, "secret/a")
+
+
+@pytest.mark.parametrize(
+    "name", [None, "ada", "Ada", "staff", "wide", "narrow", "intern", "ada-app", "reader"]
+)
+def test_minio_keys_keep_their_access(minio, imported, name):
+    data = minio.buckets[0]
+    gained, lost, kept = minio.differences(name, minio_requests(minio))
+    assert not gained and kept
+    # These are the documented differences.
+    expected = {
+        "staff": {("PUT", f"/{data}/secret/a.tagged")},
+        **dict.fromkeys(("Ada", "wide"), {("GET", "/")}),
+    }
+    assert lost == expected.get(name, set())
+
+
+@pytest.mark.parametrize("name", ["idle", "disabled", "suspended", "metrics", "off", "orphan"])
+def test_minio_keys_without_access_gain_none(minio, imported, name):
+    requests = [r for bucket in minio.buckets for r in object_requests(bucket, "a")]
+    assert minio.differences(name, requests) == (set(), set(), 0)
+
+
+def test_root_keys_are_not_imported(minio, imported):
+    for key in (minio.store.admin, minio.keys["of-root"]):
+        assert minio.gateway.request(key, "GET", "/").code == "InvalidAccessKeyId"
+
+
+def test_repeating_an_import_restores_no_access(minio, imported):
+    arn = f"arn:aws:iam::{minio.tenant.id}:policy/minio/readwrite"
+    minio.tenant.iam.detach_user_policy(UserName="suspended", PolicyArn=arn)
+    assert any(line.startswith("0 imported") for line in minio.run("--allow-public"))
+    attached = minio.tenant.iam.list_attached_user_policies(UserName="suspended")
+    assert attached["AttachedPolicies"] == []
+
+
+def rewrite(move: Move, **files: dict) -> pathlib.Path:
+    """Returns an export that has only these files' entities."""
+    path = move.store.folder / f"{unique('export')}.zip"
+    with zipfile.ZipFile(move.export) as source, zipfile.ZipFile(path, "w") as target:
+        for name in source.namelist():
+            target.writestr(name, json.dumps(files.get(pathlib.PurePath(name).stem, {})))
+    return path
+
+
+def test_a_user_stays_pending_until_its_key_is_imported(minio, imported):
+    other, name = Tenant(minio.gateway.cluster), unique("shared")
+    export = rewrite(minio, users={name: {"secretKey": "one-secret", "status": "enabled"}})
+    minio.run(export=export)
+    refusal = f"user {name}: skipped"
+    assert any(line.startswith(refusal) for line in minio.run(export=export, tenant=other, code=1))
+    assert other.iam.list_access_keys(UserName=name)["AccessKeyMetadata"] == []
+    assert other.iam.get_user(UserName=name)["User"]["Path"].startswith("/importing/")
+
+
+def test_a_user_with_an_unreadable_policy_is_skipped(minio, imported):
+    export = rewrite(
+        minio,
+        policies={"odd": document(statement("Deny", "s3:*", "*", Unless="a"))},
+        users={"odd": {"secretKey": "odd-secret", "status": "enabled"}},
+        user_mappings={"odd": {"policy": "odd"}},
+    )
+    assert "user odd: skipped, its policy odd is not imported" in minio.run(export=export, code=1)
+
+
+def test_an_invalid_export_is_not_quoted(minio):
+    export = rewrite(minio, users={"ada": minio.keys["ada"].secret})
+    assert "unexpected content in users.json" in minio.run(export=export, code=1)[-1]
+
+
+def test_an_account_with_other_buckets_is_rejected(minio, gateway, tenant):
+    bucket = gateway.create_bucket(tenant.root)
+    assert f"the account has the bucket `{bucket}`" in minio.run(tenant=tenant, code=1)[-1]
+    assert tenant.iam.list_users()["Users"] == []
+
+
+def test_garage_keys_keep_their_access(gateway_cluster, tenant):
+    with running_store("garage") as store, running_gateway(gateway_cluster, store) as gateway:
+        move, (bucket, other) = Move(gateway, tenant), (unique("data"), unique("data"))
+        for name in (bucket, other):
+            move.tool("garage", "bucket", "create", name)
+            grant = ("--read", "--write", "--owner", name, "--key", store.admin.key_id)
+            move.tool("garage", "bucket", "allow", *grant)
+            store.put(name, "a", b"")
+        assert is_allowed(store, store.admin, "PUT", f"/{other}?cors", CORS)
+        for number, flag in enumerate(("read", "write", "owner")):
+            move.keys[flag] = key = Identity(f"GK{tenant.id}{number:012}", f"{number}a" * 32)
+            move.tool("garage", "key", "import", "--yes", *key.keys)
+            move.tool("garage", "bucket", "allow", f"--{flag}", bucket, "--key", key.key_id)
+        move.export = store.folder / "keys.json"
+        with move.export.open("w") as export:
+            for key in json.loads(move.tool("garage", "json-api", "ListKeys")):
+                request = json.dumps({"id": key["id"], "showSecretKey": True})
+                export.write(move.tool("garage", "json-api", "GetKeyInfo", request))
+        assert f"key {store.admin.key_id}: left out, it is the gateway's key" in move.run()
+        assert gateway.request(store.admin, "GET", "/").code == "InvalidAccessKeyId"
+        assert b"https://example.org" in gateway.request(tenant.root, "GET", f"/{other}?cors").body
+        requests = object_requests(bucket, "a") + object_requests(other, "a")
+        for name in move.keys:
+            gained, lost, kept = move.differences(name, requests + other_requests(bucket, "a"))
+            assert not gained and kept, name
+            assert lost == ({("PUT", f"/{bucket}/a.tagged")} if name == "write" else set()), name
