@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import urllib3
 
 from support.aws import assert_error, error_code
 from support.gateway import STORES, Identity, on_stores
@@ -99,6 +100,16 @@ def test_errors_have_cors_headers(gateway, s3, bucket, shared_tenant):
         assert (response.code, response.headers[ALLOW_ORIGIN]) == (code, ORIGIN), target
 
 
+def test_form_uploads_have_cors_headers(gateway, s3, bucket):
+    form = s3.generate_presigned_post(bucket, "key", {"acl": "private"}, [{"acl": "private"}])
+    for change, status in [({}, 204), ({"key": "other"}, 403)]:
+        fields = form["fields"] | change | {"file": ("a.txt", b"data")}
+        body, content_type = urllib3.encode_multipart_formdata(fields)
+        headers = {"Origin": ORIGIN, "Content-Type": content_type}
+        response = gateway.request(None, "POST", f"/{bucket}", headers, body)
+        assert (response.status, response.headers[ALLOW_ORIGIN]) == (status, ORIGIN)
+
+
 def test_every_response_varies_by_origin(gateway, bucket, shared_tenant):
     for headers in ({}, {"Origin": "https://other.test"}, {"Origin": ORIGIN}):
         for who in (shared_tenant.root, None):
@@ -147,7 +158,7 @@ def test_invalid_rules_change_nothing(s3, bucket):
     for count in (0, 101):
         assert try_rules(s3, bucket, *[RULE] * count) == "MalformedXML"
     assert s3.get_bucket_cors(Bucket=bucket)["CORSRules"] == [RULE]
-    largest = [RULE | {"AllowedOrigins": ["x" * 330]}] * 100
+    largest = [RULE | {"AllowedOrigins": ["x" * 210]}] * 100
     put_rules(s3, bucket, *largest)
     assert s3.get_bucket_cors(Bucket=bucket)["CORSRules"] == largest
 

@@ -15,8 +15,9 @@ use crate::{Error, ErrorKind, syntax::single};
 /// The `Vary` header of every S3 response. Without it, a cache could answer a cross-origin request
 /// with the response to one that had no origin.
 pub const VARY: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
-/// Maximum size of a configuration, as in AWS.
-const CONFIGURATION_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of a configuration. AWS allows 64 KiB, but a change must fit in one Raft log entry
+/// together with its compressed audit record.
+const CONFIGURATION_BYTES_MAX: usize = 48 << 10;
 /// Maximum number of rules, as in AWS.
 const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;

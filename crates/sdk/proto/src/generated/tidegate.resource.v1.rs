@@ -342,7 +342,7 @@ pub struct PutCorsConfigurationRequest {
     /// Idempotency key. Retries with the same key take effect only once.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
-    /// A `CORSConfiguration` document in S3's XML format, of up to 64 KiB. If empty, the configuration
+    /// A `CORSConfiguration` document in S3's XML format, of up to 48 KiB. If empty, the configuration
     /// is removed.
     #[prost(string, tag = "6")]
     pub cors_configuration: ::prost::alloc::string::String,
