@@ -75,14 +75,9 @@ async fn restore_has_all_users_and_buckets_and_does_not_affect_original() {
     let before = created.lock().await.clone();
     let backups = cluster.path().join("backups");
     let profile = cluster.path().join("profile.toml");
-    let backup = tokio::task::spawn_blocking({
-        let (profile, backups) = (profile.clone(), backups.clone());
-        move || {
-            let mut command = tidegate();
-            command.args(["backup", "create", "--to"]).arg(backups);
-            command.arg("--profile").arg(profile).status().unwrap()
-        }
-    });
+    let mut command = tidegate();
+    command.args(["backup", "create", "--to"]).arg(&backups).arg("--profile").arg(profile);
+    let backup = tokio::task::spawn_blocking(move || command.status().unwrap());
     assert!(backup.await.unwrap().success());
     stop.store(true, Ordering::Release);
     load.await.unwrap();
