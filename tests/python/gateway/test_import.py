@@ -236,8 +236,11 @@ def test_minio_keys_keep_their_access(minio, imported, name):
     data = minio.buckets[0]
     gained, lost, kept = minio.differences(name, minio_requests(minio))
     assert not gained and kept
-    # These are the documented differences.
+    # These are the documented differences. The intern's `Deny` has lost its condition.
+    writes = {("PUT", key) for key in ("a", "secret/a", "ada/a", "ada-app/a")}
+    writes |= {("PUT", "secret/a.copy"), ("PUT", "secret/a.tagged"), ("POST", "secret/a?uploads")}
     expected = {
+        "intern": {(method, f"/{data}/{target}") for method, target in writes},
         "staff": {("PUT", f"/{data}/secret/a.tagged")},
         **dict.fromkeys(("Ada", "wide"), {("GET", "/")}),
     }
@@ -327,5 +330,4 @@ def test_garage_keys_keep_their_access(gateway_cluster, tenant):
         requests = object_requests(bucket, "a") + object_requests(other, "a")
         for name in move.keys:
             gained, lost, kept = move.differences(name, requests + other_requests(bucket, "a"))
-            assert not gained and kept, name
-            assert lost == ({("PUT", f"/{bucket}/a.tagged")} if name == "write" else set()), name
+            assert not gained and not lost and kept, name

@@ -26,12 +26,11 @@ def other_requests(bucket: str, key: str) -> list[tuple]:
     """Returns a request for most other operations. `key` must exist."""
     root, path = f"/{bucket}", f"/{bucket}/{key}"
     settings = "location versions uploads versioning tagging lifecycle cors encryption acl policy"
+    settings += " object-lock policyStatus accelerate logging replication requestPayment website"
     return [
         ("HEAD", root),
         ("GET", f"{root}?list-type=2"),
         *(("GET", f"{root}?{name}") for name in settings.split()),
-        ("GET", f"{root}?object-lock"),
-        ("GET", f"{root}?policyStatus"),
         ("PUT", f"{root}?tagging", TAGS),
         ("PUT", f"{root}?lifecycle", LIFECYCLE),
         ("PUT", f"{root}?cors", CORS),

@@ -278,6 +278,11 @@ impl Operation {
         })
     }
 
+    /// Returns the operation's main IAM action, without its `s3:` prefix.
+    pub fn action(self) -> &'static str {
+        self.definition().action
+    }
+
     /// Returns whether the operation's only purpose is to replace an ACL.
     pub(super) fn sets_acl(self) -> bool {
         matches!(self, Self::PutBucketAcl | Self::PutObjectAcl)

@@ -1,8 +1,9 @@
 //! Tests of the translation of single statements.
 
 use serde_json::{Value, json};
+use tidegate_gateway_protocol::s3::Operation;
 
-use super::translate;
+use super::{Actions, translate};
 
 /// Asserts the translation of a statement. Both sides omit the prefix of S3's ARNs.
 #[track_caller]
@@ -73,4 +74,13 @@ fn what_cannot_be_translated_never_allows_more() {
 fn an_unknown_element_is_an_error() {
     let statement = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "*", "Unless": "a" });
     assert!(translate(&json!({ "Statement": statement }), false).is_err());
+}
+
+/// An imported `s3:*` allows every action, so a `Deny` of one that has no row would be lost.
+#[test]
+fn every_action_of_the_gateway_is_mapped() {
+    let Actions { bucket, object } = Actions::new(&["s3:*".to_owned()], &[], true);
+    for action in Operation::ALL.iter().map(|operation| format!("s3:{}", operation.action())) {
+        assert!(bucket.contains(&action) || object.contains(&action), "{action}");
+    }
 }
