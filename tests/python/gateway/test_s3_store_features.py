@@ -98,7 +98,8 @@ def test_restoring_an_object_needs_its_permission(gateway, bucket, shared_tenant
 def test_a_full_bucket_on_garage(gateway, s3, bucket):
     garage = ["garage", "-c", gateway.store.folder / "garage.toml", "bucket"]
     listing = subprocess.run([*garage, "list"], capture_output=True, text=True, check=True).stdout
-    [bucket_id] = [line.split()[0] for line in listing.splitlines() if bucket in line.split()]
+    rows = [line.replace(":", " ").split() for line in listing.splitlines()]
+    [bucket_id] = [row[0] for row in rows if bucket in row]
     for option, value in (("--max-size", "10"), ("--max-objects", "0")):
         command = [*garage, "set-quotas", bucket_id, option, value]
         subprocess.run(command, capture_output=True, check=True)

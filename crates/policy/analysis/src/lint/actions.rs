@@ -109,6 +109,8 @@ fn matches_listing(action: &CatalogAction, resource: &str) -> bool {
         ("dynamodb", "ListImports") => "table/*/import/*",
         ("dynamodb", "ListTables") => "table/*",
         ("s3", "ListAllMyBuckets") => "*",
+        ("sns" | "ssm", _) if action.resource_types.is_empty() => "*",
+        ("sqs", "ListQueues") => "",
         _ => return false,
     };
     let fields: Vec<&str> = resource.splitn(6, ':').collect();

@@ -366,7 +366,7 @@ const MANAGED_POLICY_COUNTS: &[(LintCode, usize)] = &[
     (LintCode::TypeMismatch, 2),
     (LintCode::PolicySizeExceedsIdentityPolicyQuota, 84),
     (LintCode::EquivalentToNullFalse, 118),
-    (LintCode::ResourceWithoutAction, 143),
+    (LintCode::ResourceWithoutAction, 142),
     (LintCode::RedundantAction, 48),
     (LintCode::RedundantResource, 179),
 ];
