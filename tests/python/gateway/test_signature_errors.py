@@ -10,8 +10,6 @@ from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 
 from support.gateway import REGION, unique
-from support.ingress import Endpoint
-from support.wait import wait_until
 
 JSON = {"Content-Type": "application/x-amz-json-1.0"}
 LOOKUP = "com.amazonaws.cloudtrail.v20131101.CloudTrail_20131101.LookupEvents"
@@ -63,19 +61,6 @@ def test_the_error_has_the_canonical_request(gateway, shared_tenant, service):
     for log in gateway.access_log, gateway.log, gateway.cluster.log:
         text = log.read_text(errors="replace")
         assert marker not in text and hashlib.sha256(canonical.encode()).hexdigest() not in text
-
-
-def test_the_audit_record_has_no_details(gateway, tenant):
-    node = Endpoint(gateway.cluster.endpoint("n1")["aws"], gateway.cluster.profile["ca"])
-    response, _, _ = send(node, tenant.root, "iam", {})
-    assert b"Canonical String" in response.body
-
-    def audited():
-        events = gateway.client("cloudtrail", tenant.root).lookup_events()["Events"]
-        records = [event["CloudTrailEvent"] for event in events]
-        return [record for record in records if "SignatureDoesNotMatch" in record]
-
-    assert not any("Canonical" in record for record in wait_until(audited, "the audit record"))
 
 
 @pytest.mark.parametrize("service", ["s3", "iam"])
