@@ -102,6 +102,7 @@ def use_objects(side: Side, root: str) -> None:
     side.step("rm", lambda: change("rm", f"{root}/moved"))
     side.step("rm --recursive", lambda: change("rm", "--recursive", "--force", f"{root}/up/dir"))
     side.step("share upload", share_upload)
+    side.step("cp to a key with a tab", lambda: change("cp", "up/empty", f"{root}/a\tb"))
 
 
 def administer(side: Side, root: str) -> None:

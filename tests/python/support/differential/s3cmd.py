@@ -94,8 +94,6 @@ def use_objects(side: Side, root: str) -> None:
     side.step("signurl", lambda: assert_serves(user("signurl", small, "+600").strip()))
     side.step("multipart", abort)
     side.step("put --acl-public", lambda: bool(change("put", "-P", "up/empty", f"{root}/")))
-    (side.folder / "up/Icon\r").touch()
-    side.step("put of a control character", lambda: bool(change("put", "up/Icon\r", f"{root}/")))
 
 
 def administer(side: Side, root: str) -> None:
