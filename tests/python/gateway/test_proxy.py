@@ -493,6 +493,17 @@ def test_the_expected_bucket_owner_is_checked(gateway, shared_tenant):
         assert gateway.request(root, "GET", target, headers).status == expected
 
 
+@pytest.mark.parametrize("key", ["denied", "k" * 1025], ids=["denied", "invalid"])
+def test_a_failed_deletion_does_not_reveal_the_bucket_owner(gateway, shared_tenant, key):
+    target = f"/{gateway.create_bucket(shared_tenant.root)}?delete"
+    body = f"<Delete><Object><Key>{key}</Key></Object></Delete>".encode()
+    right, wrong = (
+        gateway.request(None, "POST", target, {"x-amz-expected-bucket-owner": owner}, body)
+        for owner in (shared_tenant.id, ACCOUNT)
+    )
+    assert (right.status, right.body) == (wrong.status, wrong.body)
+
+
 class ScriptedUpstream(http.server.BaseHTTPRequestHandler):
     """Answers with the server's next reply. `None` closes the connection without a response."""
 

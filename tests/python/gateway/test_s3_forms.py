@@ -71,6 +71,7 @@ def test_the_policy_limits_every_field(team):
         ({"key": "${filename}"}, b"abc", "AccessDenied"),
         ({"Content-Type": "text/html"}, b"abc", "AccessDenied"),
         ({"Content-Type": "image/a,text/html"}, b"abc", "AccessDenied"),
+        ({"Content-Type": ",".join(["image/a"] * 33)}, b"abc", "AccessDenied"),
         ({"Content-Type": None}, b"abc", "AccessDenied"),
         ({"x-amz-meta-extra": ""}, b"abc", "AccessDenied"),
         ({"success_action_redirect": "https://example.com"}, b"abc", "AccessDenied"),

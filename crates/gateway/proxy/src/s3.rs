@@ -60,7 +60,8 @@ pub(crate) async fn handle(
     }
 
     let outcome = request.authorize(|permission| decisions.permits(permission));
-    if !matches!(outcome, Outcome::Denied(_)) {
+    // A client that is allowed nothing must not be able to test who owns a bucket.
+    if !matches!(outcome, Outcome::Denied(_) | Outcome::Respond(_)) {
         check_owners(&gateway, &expected_owners).await?;
         if cx.signed.is_some() {
             // A node would reject the write, but only after the upstream had been changed.

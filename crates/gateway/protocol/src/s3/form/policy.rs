@@ -14,6 +14,9 @@ use crate::{
 
 /// Maximum number of conditions.
 const CONDITIONS_MAX: usize = 512;
+/// Maximum length of a `Content-Type` that a prefix is tested on. Every such condition reads all of
+/// it, before the form's signature has been verified.
+const CONTENT_TYPE_BYTES_MAX: usize = 256;
 /// The fields that need no condition, besides those that start with `x-ignore-`.
 const EXEMPT_FIELDS: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
@@ -78,7 +81,8 @@ pub(super) fn check(conditions: &[Value], fields: &Fields) -> Result<RangeInclus
                     (false, _) => value == text,
                     // A browser uses the last type of a list.
                     (true, "content-type") => {
-                        value.split(',').all(|item| item.trim_ascii_start().starts_with(&text))
+                        let has_prefix = |item: &str| item.trim_ascii_start().starts_with(&text);
+                        value.len() <= CONTENT_TYPE_BYTES_MAX && value.split(',').all(has_prefix)
                     }
                     (true, _) => value.starts_with(&text),
                 };
