@@ -4,6 +4,7 @@ import html
 import re
 
 import pytest
+from playwright.sync_api import expect
 
 from support.cluster import ACCOUNT
 from support.console import Console
@@ -52,7 +53,7 @@ def test_account_lifecycle(cluster, chromium, operator):
         console.follow("Accounts")
         console.page.get_by_label("Search by name").fill("PAYROLL@")
         console.page.wait_for_url("**q=PAYROLL*")
-        assert console.page.locator("tbody a").all_inner_texts() == ["Pay & <roll>"]
+        expect(console.page.locator("tbody a")).to_have_text(["Pay & <roll>"])
         console.check_page("accounts")
         console.follow("Pay & <roll>")
         console.check_page("account")
