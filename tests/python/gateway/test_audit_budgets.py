@@ -228,7 +228,7 @@ def test_selected_request_fails_if_it_cannot_be_recorded(gateway):
     unselected = gateway.create_bucket(busy.root)
     # One user's daily budget is smaller than the share.
     users = [busy.user({"Action": "iam:*"}) for _ in range(2)]
-    fill_share(*(gateway.cluster.client("iam", keys=user.keys) for user in users))
+    fill_share(busy, *(gateway.cluster.client("iam", keys=user.keys) for user in users))
 
     # A share's limit varies with the size of the log. Allowed reads use up any room that it gains.
     def is_read_rejected() -> bool:
@@ -257,7 +257,7 @@ def test_alarm_mode_serves_the_request_and_reports_the_loss(tidegate, stores):
         busy = Tenant(gateway.cluster)
         bucket = create_selected_bucket(gateway, busy)
         users = [busy.user({"Action": "iam:*"}) for _ in range(2)]
-        fill_share(*(gateway.cluster.client("iam", keys=user.keys) for user in users))
+        fill_share(busy, *(gateway.cluster.client("iam", keys=user.keys) for user in users))
         assert gateway.request(busy.root, "GET", f"/{bucket}/card").status == 200
         search = ["--at", "n1", "audit", "search", "--account", busy.id, "--decisions"]
         assert "may have been lost" in gateway.cluster.tidegate(*search, code=None).stderr

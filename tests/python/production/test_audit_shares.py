@@ -48,7 +48,7 @@ def quarantine(cluster, who, arn: str):
 def test_busy_account_stops_only_itself(cluster):
     busy, quiet = Tenant(cluster), Tenant(cluster)
     stolen, worker = busy.user(), busy.user()
-    fill_share(busy.iam)
+    fill_share(busy)
     quiet.user()
     cluster.client("iam").create_user(UserName="operator")
 
@@ -83,7 +83,7 @@ def test_many_accounts_and_their_reserves_leave_room_for_the_others(cluster):
     quiet, *busy = [Tenant(cluster) for _ in range(5)]
     victim, other = busy[0].user(), busy[1].user()
     for tenant in busy:
-        fill_share(tenant.iam)
+        fill_share(tenant)
     key = {"UserName": victim.name, "AccessKeyId": victim.key_id, "Status": "Inactive"}
     assert any(EXHAUSTED in error_of(busy[0].iam.update_access_key, **key) for _ in range(500))
 

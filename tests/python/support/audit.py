@@ -46,28 +46,30 @@ def large_change(iam) -> None:
         iam.put_role_policy(**parameters)
 
 
-def fill_share(*clients) -> None:
-    """Makes changes with the IAM clients of one account until its share of the log is exhausted."""
-    turns = itertools.cycle(clients)
+def fill_share(tenant, *clients) -> None:
+    """Makes changes until the stored records of a `Tenant` exhaust its share of the log.
 
-    def accepted() -> int:
-        for count in range(500):
+    The changes take turns among its IAM `clients`. The default is the root user's.
+    """
+    turns = itertools.cycle(clients or [tenant.iam])
+
+    def change_until_rejected() -> None:
+        for _ in range(500):
             try:
                 large_change(next(turns))
             except ClientError as error:
                 assert "exhausted its share of the audit log" in str(error), error
-                return count
+                return
         raise AssertionError("the share has no limit")
 
-    # Records count with their uncompressed size until they are written, within half a second.
-    rejections = 0
+    # Records count with their uncompressed size until they are stored, so a rejection can end.
+    def is_exhausted() -> bool:
+        change_until_rejected()
+        shown = tenant.cluster.tidegate("--at", "n1", "account", "get", tenant.id, "-o", "json")
+        share = json.loads(shown.stdout)["audit_share"]
+        return int(share["bytes"]) >= int(share["limit_bytes"])
 
-    def stays_exhausted() -> bool:
-        nonlocal rejections
-        rejections = 0 if accepted() else rejections + 1
-        return rejections >= 8
-
-    wait_until(stays_exhausted, "an exhausted share", timeout=120)
+    wait_until(is_exhausted, "an exhausted share", timeout=120)
 
 
 def delivered_records(folder: pathlib.Path) -> list[dict]:
