@@ -276,14 +276,8 @@ def test_adoption(gateway_cluster, operator, tenant, other_tenant):
             assert "3 buckets in the upstream are unregistered" in gateway.log_tail()
 
             def adopt(*args: str, code=0, **variables: str):
-                command = (
-                    "gateway",
-                    "adopt",
-                    "--upstream",
-                    store.url,
-                    "--account",
-                    other_tenant.id,
-                )
+                command = ("--at", "n1", "gateway", "adopt", "--upstream", store.url)
+                command += ("--account", other_tenant.id)
                 env = gateway.variables | variables
                 return gateway_cluster.tidegate(*command, *args, code=code, env=env)
 

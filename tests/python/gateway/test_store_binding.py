@@ -43,7 +43,9 @@ def listed(gateway, who, **parameters) -> list[str]:
 
 
 def adopt(gateway, account: str, *args: str, code=0) -> str:
-    command = ("gateway", "adopt", "--upstream", gateway.store.url, "--account", account, *args)
+    # Without `--at`, one slow read moves the command to a node that the gateway does not use.
+    command = ("--at", "n1", "gateway", "adopt", "--upstream", gateway.store.url)
+    command += ("--account", account, *args)
     return gateway.cluster.tidegate(*command, code=code, env=gateway.variables).stdout
 
 
