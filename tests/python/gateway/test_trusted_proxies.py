@@ -52,6 +52,12 @@ def test_policies_see_the_client_and_its_scheme(site, tenant, service, target):
         assert site.gateway.record(request_id)["source_ip"] == endpoint.source
 
 
+def test_the_host_cannot_name_another_client(site, tenant):
+    user = tenant.user({"Action": "*", "Condition": {"IpAddress": {"aws:SourceIp": OFFICE}}})
+    response = site.elsewhere.request(user, "GET", "/", {"Host": f"a,for={OFFICE};proto=https"})
+    assert response.status == (400 if site.family == "forwarded" else 403)
+
+
 def test_the_tls_version_is_unknown_unless_it_is_configured(site, tenant):
     def status(version: str) -> int:
         condition = {"NumericLessThan": {"s3:TlsVersion": version}}

@@ -18,7 +18,7 @@ HEADERS = {
         "X-Forwarded-For": "$proxy_add_x_forwarded_for",
         "X-Forwarded-Proto": "$scheme",
     },
-    "forwarded": {"Forwarded": "$http_forwarded, for=$remote_addr;proto=$scheme"},
+    "forwarded": {"Forwarded": "$http_forwarded, for=$remote_addr;proto=$scheme;host=$host"},
 }
 
 

@@ -10,7 +10,7 @@ use std::{
     str::FromStr,
 };
 
-use http::HeaderMap;
+use http::{HeaderMap, header::HOST};
 
 use crate::proxy_protocol::TrustedProxies;
 
@@ -98,7 +98,10 @@ impl HttpProxies {
             return Ok(None);
         }
         let (address, is_secure) = match self.family {
-            Family::Forwarded => self.first_untrusted(headers, FORWARDED, parse_element)?,
+            Family::Forwarded => {
+                check_host(headers)?;
+                self.first_untrusted(headers, FORWARDED, parse_element)?
+            }
             Family::XForwarded => {
                 let is_secure = is_always_https(headers)?;
                 let parse = |entry: &str| Some((parse_address(entry)?, is_secure));
@@ -123,6 +126,14 @@ impl HttpProxies {
         }
         hop.ok_or(UnknownClient { header, problem: "is malformed" })
     }
+}
+
+/// Rejects a host that could add an element to `Forwarded`. nginx copies it without escaping.
+fn check_host(headers: &HeaderMap) -> Result<(), UnknownClient> {
+    if headers.get_all(HOST).iter().any(|host| host.as_bytes().contains(&b',')) {
+        return Err(UnknownClient { header: "host", problem: "is malformed" });
+    }
+    Ok(())
 }
 
 /// Splits a header at every comma. Quotes are ignored, because a client could open one to swallow
