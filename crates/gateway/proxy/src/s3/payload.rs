@@ -16,7 +16,7 @@ use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     authorize,
-    body::{ClientBody, PROGRESS_TIMEOUT, Response},
+    body::{BUFFERING_TIMEOUT, ClientBody, PROGRESS_TIMEOUT, Response, timed_out},
     buckets::UploadTarget,
     spool::Spool,
     state::Gateway,
@@ -63,7 +63,8 @@ impl<'a> Payload<'a> {
     /// Returns the decoded and verified body, which may have at most `limit` bytes, and the body as
     /// it was received.
     pub(crate) async fn collect(&mut self, limit: usize) -> Result<(Bytes, Bytes), Error> {
-        self.receive_file(limit as u64).await?;
+        // The request has not been authorized yet, so it does not get the time of an upload.
+        timeout(BUFFERING_TIMEOUT, self.receive_file(limit as u64)).await.map_err(timed_out)??;
         let received = self.body.read_all(limit + FRAMING_BYTES).await?;
         self.input = received.clone();
         let mut decoded = BytesMut::new();
