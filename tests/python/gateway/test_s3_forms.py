@@ -62,6 +62,22 @@ def test_a_form_stores_exactly_its_file(team):
     assert record["access_key_id"] == team.session.key_id
 
 
+@on_stores(*STORES)
+@pytest.mark.parametrize("signed", [{}, {"ContentType": "application/octet-stream"}])
+def test_the_type_of_an_upload_is_never_guessed(team, signed):
+    s3, page = team.gateway.client("s3", team.session), b"<!DOCTYPE html><script></script>"
+    fields = {"Content-Type": value for value in signed.values()}
+    assert post(team, presign(team, "team/form.html", fields), page).status == 204
+    upload = {"Bucket": team.bucket, "Key": "team/parts.html"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload, **signed)["UploadId"]
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=page)["ETag"]}
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    for key in "team/form.html", "team/parts.html":
+        stored = s3.get_object(Bucket=team.bucket, Key=key)
+        assert stored["Body"].read() == page
+        assert stored.get("ContentType") == signed.get("ContentType", "binary/octet-stream")
+
+
 def test_the_policy_limits_every_field(team):
     conditions = [["StArTs-WiTh", "$content-TYPE", "image/"], ["content-length-range", 2, 4]]
     good = presign(team, "team/a/${filename}", conditions=conditions) | {"Content-Type": "image/a"}

@@ -85,6 +85,7 @@ pub(crate) async fn handle(
         authorize_copied_tags(cx, signature, &mut forward, &permissions).await?;
     }
     forward.pin_copy_defaults();
+    forward.pin_content_type();
     let _turn = versions::check(cx, signature, &mut forward).await?;
     let operation = forward.head().operation();
     if operation.handling() == Handling::ChangesOwnership
@@ -230,6 +231,7 @@ async fn execute(
         Operation::GetObject | Operation::HeadObject => {
             let mut response = upstream.send(request, upstream.s3()).await?;
             forward.correct_checksum(response.headers_mut());
+            forward.correct_content_type(response.headers_mut());
             Ok(forward.hide_directory(&response).map_or(response, body::buffered))
         }
         Operation::HeadBucket => {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::{
-    Method, Response, StatusCode,
-    header::{CONTENT_LENGTH, ETAG},
+    HeaderMap, HeaderValue, Method, Response, StatusCode,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 
 use super::{
@@ -17,6 +17,13 @@ use super::{
     xml::Element,
 };
 use crate::{Error, ErrorKind, UpstreamBody};
+
+/// The type that AWS gives an object that is uploaded without one.
+const DEFAULT_TYPE: &str = "binary/octet-stream";
+/// `SeaweedFS` discards this type, and then derives one from the key's extension.
+const OCTET_STREAM: &str = "application/octet-stream";
+/// An equivalent spelling that `SeaweedFS` keeps.
+const KEPT_OCTET_STREAM: &str = "Application/Octet-Stream";
 
 /// An authorized request for the upstream.
 #[derive(Clone, Debug)]
@@ -128,6 +135,30 @@ impl Forward {
         }
         if *profile == Profile::Conservative {
             headers.insert("x-amz-tagging-directive".into(), "REPLACE".into());
+        }
+    }
+
+    /// Keeps the upstream or a browser from guessing an upload's type. The holder of a form or URL
+    /// that does not allow `text/html` could otherwise publish a page.
+    pub fn pin_content_type(&mut self) {
+        let head = &mut self.head;
+        let has_content = match head.operation {
+            Operation::PutObject => head.body_kind() == BodyKind::Stream,
+            operation => operation == Operation::CreateMultipartUpload,
+        };
+        if has_content {
+            let value = head.headers.entry("content-type".into()).or_insert(DEFAULT_TYPE.into());
+            if head.profile == Profile::SeaweedFs && value == OCTET_STREAM {
+                KEPT_OCTET_STREAM.clone_into(value);
+            }
+        }
+    }
+
+    /// Restores the spelling that [`Self::pin_content_type`] changed, in the response to a read.
+    pub fn correct_content_type(&self, headers: &mut HeaderMap) {
+        let is_changed = headers.get(CONTENT_TYPE).is_some_and(|value| value == KEPT_OCTET_STREAM);
+        if is_changed && self.head.profile == Profile::SeaweedFs {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(OCTET_STREAM));
         }
     }
 
