@@ -148,6 +148,8 @@ def test_acls_are_disabled(s3, bucket, shared_tenant):
         (s3.put_bucket_ownership_controls, {"OwnershipControls": writer}),
     ]:
         assert_error("AccessControlListNotSupported", 400, call, Bucket=bucket, **request)
+    with pytest.raises(s3.exceptions.ClientError, match="--ignore-acls"):
+        s3.put_object(Bucket=bucket, Key="key", ACL="public-read")
 
 
 @on_stores("moto", "garage", "seaweedfs")

@@ -4,11 +4,7 @@
 //! ignores ACLs, it then rejects those that grant more than the bucket owner's full control.
 
 use super::{
-    error::{acls_disabled, bad_request},
-    fields::ACL_HEADERS,
-    head::Head,
-    operation::Operation,
-    xml::Element,
+    error::bad_request, fields::ACL_HEADERS, head::Head, operation::Operation, xml::Element,
 };
 use crate::Error;
 
@@ -26,7 +22,14 @@ pub fn check_headers(head: &Head) -> Result<(), Error> {
             "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting";
         return Err(bad_request("InvalidBucketAclWithObjectOwnership", message));
     }
-    Err(acls_disabled())
+    Err(not_allowed())
+}
+
+/// Returns AWS's error for an ACL that grants access, followed by the alternatives.
+fn not_allowed() -> Error {
+    let message = "The bucket does not allow ACLs. Grant access with a bucket policy, and either \
+                   omit the ACL or run the gateway with --ignore-acls.";
+    bad_request("AccessControlListNotSupported", message)
 }
 
 /// Rejects the body of `PutBucketAcl` or `PutObjectAcl` unless it only gives `owner` full control.
@@ -51,7 +54,7 @@ pub fn check_body(head: &Head, body: &[u8], owner: &str) -> Result<(), Error> {
     if root.all("Owner").all(is_owner) && !grants.is_empty() && grants.into_iter().all(is_default) {
         Ok(())
     } else {
-        Err(acls_disabled())
+        Err(not_allowed())
     }
 }
 
