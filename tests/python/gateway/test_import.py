@@ -197,6 +197,7 @@ def test_dry_run_lists_what_cannot_be_translated(minio, imported):
         "user ada-app: would be imported",
         "policy no-interns: warning, statement 1 denies more, because StringEquals on aws:groups",
         "policy consoleAdmin: warning, statement 1 has actions that no gateway serves: admin:*",
+        "policy diagnostics: left out, it has no effect at a gateway",
         "service account of-root: left out, it belongs to the root user",
         f"policy of bucket {minio.buckets[2]}: warning, statement 3 names users",
     ):

@@ -153,6 +153,9 @@ impl<'a> Planner<'a> {
 
     fn policy(&mut self, subject: &str, name: &'a str, document: &Value) -> Result<(), String> {
         let statements = self.translate(subject, document)?;
+        if statements.is_empty() {
+            self.plan.remark(RemarkKind::LeftOut, subject, "it has no effect at a gateway");
+        }
         self.policies.insert(name, self.plan.add_policies(name, &statements)?);
         Ok(())
     }
