@@ -140,6 +140,22 @@ def test_a_part_without_the_checksum_of_its_upload_does_not_crash_garage(s3, buc
     assert upload.complete(**key) is None
 
 
+@on_stores("minio")
+def test_a_marker_at_the_last_part_does_not_crash_minio(s3, bucket):
+    upload = Upload(s3, bucket)
+    for number in (1, 3, 4):
+        s3.upload_part(**upload.id, PartNumber=number, Body=b"data")
+
+    def numbers(page: dict) -> list[int]:
+        return [part["PartNumber"] for part in page.get("Parts", [])]
+
+    for marker, expected in [(4, []), (5, []), (2, [3, 4])]:
+        page = s3.list_parts(**upload.id, PartNumberMarker=marker)
+        assert (numbers(page), page["IsTruncated"]) == (expected, False)
+    pages = s3.get_paginator("list_parts").paginate(**upload.id, PaginationConfig={"PageSize": 2})
+    assert [numbers(page) for page in pages] == [[1, 3], [4]]
+
+
 @on_stores("garage", "minio", "moto")
 def test_a_copy_keeps_the_checksum(gateways, gateway, bucket, shared_tenant):
     s3 = gateways(gateway.store.kind, tls=True).client("s3", shared_tenant.root)

@@ -100,6 +100,7 @@ impl Forward {
         let method: &Method = &head.operation.definition().method;
         let converted =
             self.lists_null_versions().then(|| null_versions::parameters(&head.parameters));
+        let converted = converted.or_else(|| self.unpaged_parameters());
         let parameters = converted.as_ref().unwrap_or(&head.parameters);
         let target = encode_target(head.bucket(), head.key(), parameters);
         let mut request = http::Request::builder().method(method).uri(target);
@@ -259,6 +260,8 @@ impl Forward {
                     || self.is_within_prefix(&body) == Some(true);
                 let body = if self.lists_null_versions() {
                     null_versions::listing(&body)
+                } else if self.pages_parts() {
+                    self.page_of_parts(&body)
                 } else if operation == Operation::ListParts {
                     self.hide_placeholder(body)
                 } else {

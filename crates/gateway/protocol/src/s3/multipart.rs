@@ -13,6 +13,11 @@
 //! upload's algorithm only in the list of its parts. Each new upload therefore gets a
 //! [placeholder](Forward::placeholder_request) with a number that clients cannot use. A part is
 //! forwarded only if it [has the algorithm](check_part) of a listed one.
+//!
+//! # `MinIO`
+//!
+//! `MinIO` crashes if the marker of `ListParts` is the number of the last part. It therefore never
+//! gets a marker: it lists all parts, and the gateway selects the page.
 
 use std::collections::BTreeMap;
 
@@ -186,6 +191,43 @@ impl Forward {
         Some([before.rsplit_once("<Part>")?.0, after.split_once("</Part>")?.1].concat().into())
     }
 
+    /// Returns whether the gateway applies the marker and the limit of `ListParts`.
+    pub(super) fn pages_parts(&self) -> bool {
+        (self.head.profile, self.head.operation) == (Profile::Minio, Operation::ListParts)
+    }
+
+    /// Returns the parameters without the marker and the limit, if the gateway applies those.
+    pub(super) fn unpaged_parameters(&self) -> Option<Fields> {
+        let id = self.head.value("uploadId").filter(|_| self.pages_parts())?;
+        Some([("uploadId".into(), id.into())].into())
+    }
+
+    /// Returns the requested page of a listing of all parts.
+    pub(super) fn page_of_parts(&self, body: &[u8]) -> Option<Bytes> {
+        let parameter =
+            |name, default| self.head.value(name).map_or(Some(default), |n| n.parse().ok());
+        let (marker, limit) =
+            (parameter("part-number-marker", 0)?, parameter("max-parts", PARTS_MAX)?);
+        let mut listing = Element::parse(body, "ListPartsResult")?;
+        let number = |part: &Element| number_of(part).map_or(0, usize::from);
+        let parts = listing.children.extract_if(.., |child| child.name == "Part");
+        let mut parts: Vec<_> = parts.filter(|part| number(part) > marker).collect();
+        // An empty page must end the listing, because it does not advance the marker.
+        let is_truncated = limit > 0 && parts.len() > limit;
+        parts.truncate(limit);
+        for child in &mut listing.children {
+            child.text = match child.name.as_str() {
+                "PartNumberMarker" => marker.to_string(),
+                "NextPartNumberMarker" => parts.last().map_or(0, number).to_string(),
+                "MaxParts" => limit.to_string(),
+                "IsTruncated" => is_truncated.to_string(),
+                _ => continue,
+            };
+        }
+        listing.children.extend(parts);
+        Some(listing.to_document())
+    }
+
     /// Returns the request whose response [`check_part`] must accept before this one is forwarded.
     pub fn part_check(&self) -> Result<Option<Request<Bytes>>, Error> {
         let head = &self.head;
@@ -279,7 +321,8 @@ impl Completion {
     pub fn request(&self) -> Result<Option<Request<Bytes>>, Error> {
         let has_page = self.pages == 0 || (self.marker.is_some() && self.pages < PAGES_MAX);
         let is_needed = has_page && self.parts.values().any(|part| part.facts.is_none());
-        is_needed.then(|| list_request(&self.head, "1000", self.marker.as_deref())).transpose()
+        let size = if self.head.profile == Profile::Minio { "10000" } else { "1000" };
+        is_needed.then(|| list_request(&self.head, size, self.marker.as_deref())).transpose()
     }
 
     /// Adds the parts in a response to [`Self::request`].
