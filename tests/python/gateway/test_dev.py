@@ -30,7 +30,7 @@ def seeded(tidegate, tmp_path_factory):
     seed.write_text(SEED)
     # A reset deletes moto's data, so this module cannot use the shared one.
     with running_store("moto") as moto:
-        args = ["--upstream", moto.url, "--seed", seed]
+        args = ["--upstream", moto.url, "--seed", seed, "--ignore-acls", "--allow-signature-v2"]
         with dev_cluster(tidegate, cls=DevGateway, args=args) as cluster:
             yield cluster
 
@@ -85,6 +85,15 @@ def test_env_selects_the_gateway_of_the_node(seeded):
     assert queue == f"{url}/{ACCOUNT}/plain"
     # The gateway's own identity is not an IAM entity.
     assert aws_client("iam", *options).list_users()["Users"] == []
+
+
+def test_options_for_web_applications(dev):
+    s3, target = dev.gateway_client("s3", signature_version="s3"), {"Bucket": "photos", "Key": "a"}
+    create_bucket(current := dev.gateway_client("s3"))
+    current.put_object(**target, Body=b"data", ACL="public-read")
+    url = s3.generate_presigned_url("get_object", target)
+    assert "AWSAccessKeyId=" in url
+    assert requests.get(url, verify=dev.profile["ca"]).content == b"data"
 
 
 def test_reset_clears_moto_and_the_log(dev):

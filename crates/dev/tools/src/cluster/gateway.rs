@@ -42,6 +42,8 @@ pub(crate) struct GatewayOptions {
     pub(crate) services: Services,
     pub(crate) domains: Vec<String>,
     pub(crate) audit_only: bool,
+    pub(crate) ignore_acls: bool,
+    pub(crate) allow_signature_v2: bool,
 }
 
 /// One node and the addresses of its gateway.
@@ -135,6 +137,8 @@ impl DevGateways {
             domains: self.options.domains.clone(),
             services: self.options.services.clone(),
             audit_only: self.options.audit_only,
+            ignore_acls: self.options.ignore_acls,
+            allow_signature_v2: self.options.allow_signature_v2,
             access_log: AccessLogTarget::Sink(sink),
             ..Config::new(cluster, self.options.upstream.clone(), listeners)
         })

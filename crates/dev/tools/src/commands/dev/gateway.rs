@@ -16,6 +16,7 @@ use crate::cluster::gateway::GatewayOptions;
 /// Arguments of `tidegate dev` that configure its gateways.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Gateway options")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub(super) struct DevGatewayArgs {
     /// Enforce IAM policies in front of this AWS mock or S3 store
     ///
@@ -43,6 +44,12 @@ pub(super) struct DevGatewayArgs {
     /// Allow SNS subscriptions that make the upstream send HTTP requests, even to itself
     #[arg(long, requires = "upstream")]
     allow_http_subscriptions: bool,
+    /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them
+    #[arg(long, requires = "upstream")]
+    ignore_acls: bool,
+    /// Accept presigned S3 URLs and browser uploads with Signature Version 2
+    #[arg(long, requires = "upstream")]
+    allow_signature_v2: bool,
     /// Domain whose subdomains are buckets, in addition to localhost (repeatable)
     #[arg(long, value_name = "NAME", requires = "upstream")]
     domain: Vec<String>,
@@ -68,6 +75,8 @@ impl DevGatewayArgs {
             services,
             domains: self.domain.clone(),
             audit_only: self.audit_only,
+            ignore_acls: self.ignore_acls,
+            allow_signature_v2: self.allow_signature_v2,
         }))
     }
 }
