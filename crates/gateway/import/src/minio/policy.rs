@@ -248,6 +248,9 @@ impl Statement {
                 };
                 let entry = conditions::translate(operator, key, values.as_slice(), actions);
                 if let Some((key, values)) = entry.filter(is_new) {
+                    if let Some(tag) = key.strip_prefix("s3:ExistingObjectTag/") {
+                        notes.push(format!("also matches the tag key {tag} in another case"));
+                    }
                     translated.entry(operator).or_default().insert(key, values);
                     continue;
                 }

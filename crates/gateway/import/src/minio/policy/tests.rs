@@ -71,6 +71,19 @@ fn what_cannot_be_translated_never_allows_more() {
 }
 
 #[test]
+fn a_tag_key_is_reported_because_iam_ignores_its_case() {
+    let statement = json!({
+        "Effect": "Allow",
+        "Action": ["s3:GetObjectTagging"],
+        "Resource": "arn:aws:s3:::a/*",
+        "Condition": { "StringEquals": { "s3:ExistingObjectTag/Public": "yes" } },
+    });
+    let translation = translate(&json!({ "Statement": statement }), false).unwrap();
+    assert_eq!(translation.statements.len(), 1);
+    assert_eq!(translation.notes, ["statement 1 also matches the tag key Public in another case"]);
+}
+
+#[test]
 fn an_unknown_element_is_an_error() {
     let statement = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "*", "Unless": "a" });
     assert!(translate(&json!({ "Statement": statement }), false).is_err());
