@@ -86,9 +86,17 @@ def test_putting_the_only_acl_changes_nothing(gateway, s3, bucket, shared_tenant
             ({}, "MissingSecurityHeader"),
         ]:
             assert error_code(put, Bucket=bucket, **target, **request) == code, request
-    absent = {"Bucket": bucket, "Key": "absent", "ACL": "private"}
-    assert error_code(client.put_object_acl, **absent) == "NoSuchKey"
     assert gateway.store.get(bucket, "key") == b"data"
+
+
+@pytest.mark.parametrize(
+    ("actions", "code"), [([], "AccessDenied"), (["s3:ListBucket"], "NoSuchKey")]
+)
+def test_the_acl_of_a_missing_key(gateway, bucket, shared_tenant, actions, code):
+    client = gateway.client("s3", shared_tenant.user({"Action": ["s3:*ObjectAcl", *actions]}))
+    absent = {"Bucket": bucket, "Key": "absent"}
+    assert error_code(client.get_object_acl, **absent) == code
+    assert error_code(client.put_object_acl, **absent, ACL="private") == code
 
 
 def test_ignored_acls_grant_nothing_but_set_condition_keys(gateways, tenant):
@@ -145,3 +153,9 @@ def test_no_subresource_is_dropped(gateway, bucket, shared_tenant):
     assert gateway.request(None, "GET", f"/{bucket}/key?%74orrent").code == "NotImplemented"
     for query in ("Prefix=a", "list-type=2&marker=a"):
         assert gateway.request(shared_tenant.root, "GET", f"/{bucket}?{query}").status >= 400
+
+
+def test_the_operations_of_minio_are_not_mistaken_for_reads(gateway, bucket, shared_tenant):
+    for target in ("/key?lambdaArn=redact", "?events=s3%3A%2A&ping=10", "?replication-metrics=2"):
+        response = gateway.request(shared_tenant.root, "GET", f"/{bucket}{target}")
+        assert response.code == "NotImplemented", target

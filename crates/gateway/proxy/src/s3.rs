@@ -71,7 +71,8 @@ pub(crate) async fn handle(
     let mut forward = match outcome {
         Outcome::Denied(permission) => return Err(denial(&decisions, &permission)),
         Outcome::Local { head, body } => {
-            return buckets::local(cx, head, body, signature, &decisions).await;
+            let result = buckets::local(cx, head, body, signature, &decisions).await;
+            return hide_missing_key(cx, &decisions, existence, result);
         }
         Outcome::Respond(body) => return Ok(xml_response(body)),
         Outcome::CheckUpload(check) => {
@@ -304,6 +305,19 @@ async fn filter(
     // The predicate applies only to `ListBuckets`.
     let body = forward.filter_response(head.status, body, &owner, |_| false)?;
     Ok(body::buffered(http::Response::from_parts(head, body)))
+}
+
+/// Denies a local operation on a missing key, unless the client has the `existence` permission.
+fn hide_missing_key(
+    cx: &mut RequestContext,
+    decisions: &Decisions,
+    existence: Option<Permission>,
+    result: Result<Response, Error>,
+) -> Result<Response, Error> {
+    let is_missing = result.as_ref().is_err_and(|e| e.kind == ErrorKind::Service(404, "NoSuchKey"));
+    let Some(permission) = existence.filter(|_| is_missing) else { return result };
+    let result = if decisions.permits(&permission) { result } else { Err(access_denied()) };
+    report_missing_key(cx, decisions, &permission, result)
 }
 
 /// Records that `s3:ListBucket` determined the response to a request for a missing key.

@@ -14,12 +14,17 @@ const SUBRESOURCES: &str = "abac accelerate acl analytics annotation attributes 
     ownershipControls part partNumber policy policyStatus publicAccessBlock renameObject \
     replication requestPayment restore retention select select-type session tagging torrent \
     uploadId uploads versionId versioning versions website";
+/// The parameters with which `MinIO` selects an operation of its own. For example, a URL with
+/// `lambdaArn` is for a transformed object, and must not return the original.
+const MINIO_SELECTORS: &str =
+    "events lambdaArn replication-check replication-metrics replication-reset-status";
 
 /// Returns whether `name` resembles a subresource, or a parameter of a selected operation.
 fn is_meaningful(name: &str, is_selected: impl Fn(Operation) -> bool) -> bool {
     let name = name.trim_matches(|c: char| c.is_whitespace() || c.is_control());
     let name = name.to_ascii_lowercase();
-    SUBRESOURCES.split(' ').any(|known| known.eq_ignore_ascii_case(&name))
+    let mut selectors = SUBRESOURCES.split(' ').chain(MINIO_SELECTORS.split(' '));
+    selectors.any(|known| known.eq_ignore_ascii_case(&name))
         || Operation::ALL.iter().any(|op| is_selected(*op) && accepts_parameter(*op, &name))
 }
 

@@ -148,14 +148,19 @@ impl Mapper<'_> {
         }
     }
 
-    /// Returns the permission to learn that the object being read does not exist. The key is the
+    /// Returns the permission to learn that the requested object does not exist. The key is the
     /// prefix, because that listing would reveal the same.
     pub(super) fn existence(&self) -> Option<Permission> {
         let (bucket, key) = match (&self.head.source, self.head.operation) {
             (Some(source), _) => (source.bucket.as_str(), source.key.as_str()),
-            (None, Op::GetObject | Op::HeadObject | Op::GetObjectAttributes) => {
-                self.head.bucket().zip(self.head.key())?
-            }
+            (
+                None,
+                Op::GetObject
+                | Op::HeadObject
+                | Op::GetObjectAttributes
+                | Op::GetObjectAcl
+                | Op::PutObjectAcl,
+            ) => self.head.bucket().zip(self.head.key())?,
             _ => return None,
         };
         let context = Context::from([("s3:prefix".into(), vec![key.into()])]);
