@@ -200,7 +200,7 @@ fn describes_the_decoded_body() {
 fn rejects_contradictory_headers() {
     let plain = "PUT /b/k\ncontent-length: 1";
     for (base, from, to, expected) in [
-        (UNSIGNED_CHUNKS, "UNSIGNED", "AWS4-HMAC-SHA256", "requires a signed request"),
+        (UNSIGNED_CHUNKS, "UNSIGNED", "AWS4-HMAC-SHA256", "requires Signature Version 4"),
         (UNSIGNED_CHUNKS, "UNSIGNED", "AWS4-ECDSA-P256-SHA256", "not supported"),
         (UNSIGNED_CHUNKS, "x-amz-trailer", "a", "contradict"),
         (UNSIGNED_CHUNKS, "x-amz-checksum-crc32", "x-amz-acl", "not supported"),

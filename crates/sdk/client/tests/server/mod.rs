@@ -1,7 +1,7 @@
 //! A mock server that returns scripted responses and records requests.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     pin::Pin,
     sync::{
         Arc, LazyLock,
@@ -73,9 +73,16 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server on a free port.
+    /// Starts a server on a port that no other server has had. Otherwise, it could receive the
+    /// calls that another test sends to a stopped server.
     pub(crate) fn start() -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        static USED_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+        let listener = loop {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            if USED_PORTS.lock().insert(listener.local_addr().unwrap().port()) {
+                break listener;
+            }
+        };
         let address = format!("https://{}", listener.local_addr().unwrap());
         let (script, calls): (Arc<Mutex<Script>>, Arc<AtomicUsize>) = Default::default();
         let services = Services { script: Arc::clone(&script), calls: Arc::clone(&calls) };

@@ -177,7 +177,7 @@ fn markers_cannot_leave_the_prefix() {
 }
 
 #[test]
-fn acls_and_browser_uploads_are_rejected() {
+fn acls_and_misplaced_forms_are_rejected() {
     check(
         Moto,
         "PUT /bucket/k|x-amz-acl: private => PutObject
@@ -191,7 +191,7 @@ fn acls_and_browser_uploads_are_rejected() {
         PUT /bucket|x-amz-object-ownership: ObjectWriter => AccessControlListNotSupported",
     );
     for form in ["POST /bucket", "POST /bucket/k?uploads|content-type: multipart/form-data; a=b"] {
-        assert!(parse(Moto, form).unwrap_err().message.contains("presigned PUT"));
+        assert!(parse(Moto, form).unwrap_err().message.contains("A POST upload must be"));
     }
 }
 

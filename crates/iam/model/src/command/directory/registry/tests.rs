@@ -151,7 +151,12 @@ fn cors_configurations_share_a_quota_and_end_with_their_bucket() {
     for arn in [BUCKET, other] {
         f.change(arn, claim, Claim(true)).unwrap();
     }
-    for bytes in [1, CORS_BYTES_MAX] {
+    let share = CORS_BYTES_MAX / 64;
+    for arn in (1..64).map(|number| format!("{BUCKET}-{number}")) {
+        f.change(&arn, claim, Claim(true)).unwrap();
+        f.change(&arn, claim, cors(share)).unwrap();
+    }
+    for bytes in [1, share] {
         f.change(BUCKET, claim, cors(bytes)).unwrap();
     }
     assert_eq!(f.change(other, claim, cors(1)), Err(RejectionKind::LimitExceeded));
