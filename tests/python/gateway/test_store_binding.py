@@ -23,6 +23,7 @@ from support.gateway import (
     policy,
     running,
     running_gateway,
+    running_store,
     unique,
 )
 from support.production import ONE_VOTER, production_cluster
@@ -113,9 +114,19 @@ class Keys:
         return view
 
     def delete(self, view: Store) -> None:
-        # SeaweedFS forgets a key only at a restart, and the guide deletes Garage's.
+        # The guide deletes Garage's key.
         if view.kind == "minio":
             self.run(f"mc admin user remove store {view.admin.key_id}")
+
+    def restart_without(self, view: Store) -> None:
+        """Deletes a key of SeaweedFS, which forgets one only at a restart."""
+        store, path = self.store, self.store.folder / "s3.json"
+        identities = json.loads(path.read_text())["identities"]
+        kept = [identity for identity in identities if identity["name"] != view.admin.key_id]
+        path.write_text(json.dumps({"identities": kept}))
+        store.stop()
+        store.spawn(*store.process.args, env={"WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"})
+        store.wait_for(lambda: send(store, view.admin, "GET", "") == "InvalidAccessKeyId", "S3")
 
 
 class SharedDirectory(Store):
@@ -134,7 +145,9 @@ class SharedDirectory(Store):
 def test_upstream_key_is_rotated_as_in_the_guide(gateway_cluster, stores, tenant, kind):
     root = tenant.root
     with contextlib.ExitStack() as stack:
-        keys = Keys(stores(kind), stack)
+        is_restarted = kind == "seaweedfs"
+        store = stack.enter_context(running_store(kind)) if is_restarted else stores(kind)
+        keys = Keys(store, stack)
         old = keys.add()
         if kind == "garage":
             keys.run(f"garage key allow --create-bucket {old.admin.key_id}")
@@ -156,6 +169,9 @@ def test_upstream_key_is_rotated_as_in_the_guide(gateway_cluster, stores, tenant
         if kind == "garage":
             keys.run_guide("garage key delete", old, new)
         keys.delete(old)
+        if is_restarted:
+            keys.restart_without(old)
+            store.wait_for(lambda: send(new, new.admin, "GET", f"{bucket}/key") == 200, "the data")
         assert_intact(second, root, bucket)
         assert send(second, root, "DELETE", empty) == 204
         assert_intact(second, root, create_protected(second, root))
