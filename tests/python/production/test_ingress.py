@@ -134,6 +134,15 @@ def test_a_proxy_must_identify_its_client(site):
         assert response.status == 400 and b"`x-forwarded-for` header is missing" in response.body
 
 
+def test_a_malformed_header_does_not_make_a_health_check_the_proxys_own(site):
+    # This client is a proxy too, so the entry before its address is read.
+    proxy = Endpoint(f"https://{site.rpc}", site.office.ca, PROXY)
+    for client, status in (OFFICE, None), ("unknown", "3"):
+        headers = {"Content-Type": "application/grpc", "X-Forwarded-For": client}
+        response = proxy.request(None, "POST", "/grpc.health.v1.Health/Check", headers, bytes(5))
+        assert (response.status, response.headers["grpc-status"]) == (200, status)
+
+
 def test_a_read_replica_explains_a_signature_mismatch(site):
     user = Identity(site.cluster.keys[0], "wrong")
     response = site.office.request(user, "GET", WHOAMI, service="sts")

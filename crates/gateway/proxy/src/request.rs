@@ -41,7 +41,7 @@ pub(crate) async fn handle(
     request: Request<Incoming>,
 ) -> Response {
     let start = Instant::now();
-    let (peer, identified) = match peer.client(&gateway.config.http_proxies, request.headers()) {
+    let (peer, identified) = match peer.client(&gateway.config.http_proxies, &request) {
         Ok(client) => (client, Ok(())),
         Err(error) => (peer, Err(Error::new(ErrorKind::InvalidRequest, error.to_string()))),
     };

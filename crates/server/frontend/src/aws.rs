@@ -63,7 +63,7 @@ pub fn serve(
         let permits = Arc::new(Semaphore::new(api.cluster.config.limits.requests_max));
         let server = Server::new(Versions::Http1And2, move |request, peer| {
             let (api, permits) = (Arc::clone(&api), Arc::clone(&permits));
-            let client = peer.client(&proxies, request.headers());
+            let client = peer.client(&proxies, &request);
             async move {
                 let request_id = request.headers().get(authzen::REQUEST_ID_HEADER).cloned();
                 let mut response = match client {

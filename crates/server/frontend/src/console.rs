@@ -126,11 +126,11 @@ fn pages(server: Arc<Server>) -> HttpServer {
 impl Server {
     async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
         let api = &self.api;
-        let (parts, body) = request.into_parts();
-        let peer = &match peer.client(&self.proxies, &parts.headers) {
+        let peer = &match peer.client(&self.proxies, &request) {
             Ok(client) => client,
             Err(error) => return text_response(StatusCode::BAD_REQUEST, error.to_string()),
         };
+        let (parts, body) = request.into_parts();
         if let Some(rejection) = check_origin(&api.cluster, &parts, peer) {
             return rejection;
         }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use http::HeaderMap;
+use http::Request;
 use prometheus_client::metrics::counter::Counter;
 use tidegate_replica::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -49,17 +49,19 @@ pub struct PeerIdentity {
 }
 
 impl PeerIdentity {
-    /// Returns the client of a request with `headers` on this connection. That is the remote end
-    /// itself, unless it is one of `proxies`.
+    /// Returns the client of a request on this connection. That is the remote end itself, unless
+    /// it is one of `proxies`.
     ///
     /// # Errors
     /// A trusted proxy did not identify its client.
-    pub fn client(
+    pub fn client<B>(
         &self,
         proxies: &HttpProxies,
-        headers: &HeaderMap,
+        request: &Request<B>,
     ) -> Result<Self, UnknownClient> {
+        let headers = request.headers();
         let Some(client) = proxies.client(self.address, headers)? else { return Ok(self.clone()) };
+        proxies.check_host(request.uri(), headers)?;
         if let Some(slot) = &self.slot {
             slot.share_with(client.address);
         }

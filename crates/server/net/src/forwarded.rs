@@ -10,13 +10,14 @@ use std::{
     str::FromStr,
 };
 
-use http::{HeaderMap, header::HOST};
+use http::{HeaderMap, HeaderValue, Uri, header::HOST};
 
 use crate::proxy_protocol::TrustedProxies;
 
 const FORWARDED: &str = "forwarded";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
+const MISSING: &str = "is missing";
 
 /// The headers that the proxies write. They pass the other family through from the client, so it
 /// is never read.
@@ -56,6 +57,14 @@ pub struct Client {
 pub struct UnknownClient {
     header: &'static str,
     problem: &'static str,
+}
+
+impl UnknownClient {
+    /// Returns true if a header is missing, as in a request that a proxy makes on its own behalf.
+    /// A client of the proxy can cause the other problems.
+    pub fn is_missing(&self) -> bool {
+        self.problem == MISSING
+    }
 }
 
 impl FromStr for HttpProxies {
@@ -98,10 +107,7 @@ impl HttpProxies {
             return Ok(None);
         }
         let (address, is_secure) = match self.family {
-            Family::Forwarded => {
-                check_host(headers)?;
-                self.first_untrusted(headers, FORWARDED, parse_element)?
-            }
+            Family::Forwarded => self.first_untrusted(headers, FORWARDED, parse_element)?,
             Family::XForwarded => {
                 let is_secure = is_always_https(headers)?;
                 let parse = |entry: &str| Some((parse_address(entry)?, is_secure));
@@ -109,6 +115,17 @@ impl HttpProxies {
             }
         };
         Ok(Some(Client { address, is_secure, tls_version: self.tls_version }))
+    }
+
+    /// Rejects a host that could add an element to `Forwarded`, because nginx copies it without
+    /// escaping. HTTP/2 has the host in the URI.
+    pub(crate) fn check_host(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), UnknownClient> {
+        let authority = uri.authority().map(|authority| authority.as_str().as_bytes());
+        let mut hosts = headers.get_all(HOST).iter().map(HeaderValue::as_bytes).chain(authority);
+        if matches!(self.family, Family::Forwarded) && hosts.any(|host| host.contains(&b',')) {
+            return Err(UnknownClient { header: "host", problem: "is malformed" });
+        }
+        Ok(())
     }
 
     fn first_untrusted(
@@ -128,14 +145,6 @@ impl HttpProxies {
     }
 }
 
-/// Rejects a host that could add an element to `Forwarded`. nginx copies it without escaping.
-fn check_host(headers: &HeaderMap) -> Result<(), UnknownClient> {
-    if headers.get_all(HOST).iter().any(|host| host.as_bytes().contains(&b',')) {
-        return Err(UnknownClient { header: "host", problem: "is malformed" });
-    }
-    Ok(())
-}
-
 /// Splits a header at every comma. Quotes are ignored, because a client could open one to swallow
 /// the proxy's entry. An entry is `None` unless it is UTF-8.
 fn entries_from_right<'a>(
@@ -143,7 +152,7 @@ fn entries_from_right<'a>(
     header: &'static str,
 ) -> Result<impl Iterator<Item = Option<&'a str>>, UnknownClient> {
     let mut values = headers.get_all(header).iter();
-    let value = values.next().ok_or(UnknownClient { header, problem: "is missing" })?;
+    let value = values.next().ok_or(UnknownClient { header, problem: MISSING })?;
     // Proxies differ in which of several lines they append to.
     if values.next().is_some() {
         return Err(UnknownClient { header, problem: "is repeated" });

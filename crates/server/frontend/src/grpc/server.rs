@@ -120,11 +120,10 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Result<Response<B
     let is_standard = STANDARD_SERVICES.iter().any(|prefix| path.starts_with(prefix));
     let is_envoy = path == envoy::PATH;
     let peer = request.extensions().get::<PeerIdentity>();
-    let source = match peer.map(|peer| peer.client(&shared.proxies, request.headers())).transpose()
-    {
+    let source = match peer.map(|peer| peer.client(&shared.proxies, &request)).transpose() {
         Ok(client) => Source::direct(client.as_ref()),
         // A proxy makes health checks and Envoy's checks on its own behalf.
-        Err(_) if is_standard || is_envoy => Source::direct(peer),
+        Err(error) if error.is_missing() && (is_standard || is_envoy) => Source::direct(peer),
         Err(error) => return Ok(reject(&shared.api, &ApiError::invalid(error.to_string()))),
     };
     let is_unsigned = is_standard

@@ -61,6 +61,14 @@ fn forwarded_is_read_from_the_right() {
 }
 
 #[test]
+fn the_authority_cannot_add_an_element() {
+    let proxies: HttpProxies = "forwarded=10.0.0.0/8".parse().unwrap();
+    let check = |uri| proxies.check_host(&Uri::from_static(uri), &HeaderMap::new());
+    assert!(check("https://a:1/b,c").is_ok());
+    assert!(check("https://a,for=192.0.2.9;proto=https/").is_err());
+}
+
+#[test]
 fn the_setting_names_one_family_and_its_proxies() {
     for valid in ["", "forwarded=::1", "x-forwarded=10.0.0.0/8, fd00::/8,min-tls=1.2"] {
         assert!(valid.parse::<HttpProxies>().is_ok(), "{valid}");
