@@ -72,7 +72,9 @@ def test_the_type_of_an_upload_is_never_guessed(team, signed):
     upload["UploadId"] = s3.create_multipart_upload(**upload, **signed)["UploadId"]
     part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=page)["ETag"]}
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
-    for key in "team/form.html", "team/parts.html":
+    source = {"CopySource": f"{team.bucket}/team/form.html", "MetadataDirective": "REPLACE"}
+    s3.copy_object(Bucket=team.bucket, Key="team/copy.html", **source, **signed)
+    for key in "team/form.html", "team/parts.html", "team/copy.html":
         stored = s3.get_object(Bucket=team.bucket, Key=key)
         assert stored["Body"].read() == page
         assert stored.get("ContentType") == signed.get("ContentType", "binary/octet-stream")

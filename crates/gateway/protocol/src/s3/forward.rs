@@ -143,11 +143,12 @@ impl Forward {
     /// that does not allow `text/html` could otherwise publish a page.
     pub fn pin_content_type(&mut self) {
         let head = &mut self.head;
-        let has_content = match head.operation {
+        let sets_type = match head.operation {
+            Operation::CopyObject => head.value("x-amz-metadata-directive") == Some("REPLACE"),
             Operation::PutObject => head.body_kind() == BodyKind::Stream,
             operation => operation == Operation::CreateMultipartUpload,
         };
-        if has_content {
+        if sets_type {
             let value = head.headers.entry("content-type".into()).or_insert(DEFAULT_TYPE.into());
             if head.profile == Profile::SeaweedFs && value == OCTET_STREAM {
                 KEPT_OCTET_STREAM.clone_into(value);
