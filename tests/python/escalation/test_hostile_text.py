@@ -118,6 +118,7 @@ OTHERS = {
     "prints a table of the same kind as a listed command": "audit follow, "
     "compliance controls set, compliance controls minimum",
     "tested with hostile file names in audit/test_trail.py": "audit verify",
+    "tested with hostile key names in gateway/test_import.py": "gateway import",
     "prints only what an operator chose": "backup, cluster, env, health, init, login, restore, "
     "status, gateway policy",
     "prints only valid bucket names": "gateway adopt",

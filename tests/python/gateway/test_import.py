@@ -318,14 +318,16 @@ def test_garage_keys_keep_their_access(gateway_cluster, tenant):
         assert is_allowed(store, store.admin, "PUT", f"/{other}?cors", CORS)
         for number, flag in enumerate(("read", "write", "owner")):
             move.keys[flag] = key = Identity(f"GK{tenant.id}{number:012}", f"{number}a" * 32)
-            move.tool("garage", "key", "import", "--yes", *key.keys)
+            move.tool("garage", "key", "import", "--yes", "-n", f"\x1b[2J{flag}", *key.keys)
             move.tool("garage", "bucket", "allow", f"--{flag}", bucket, "--key", key.key_id)
         move.export = store.folder / "keys.json"
         with move.export.open("w") as export:
             for key in json.loads(move.tool("garage", "json-api", "ListKeys")):
                 request = json.dumps({"id": key["id"], "showSecretKey": True})
                 export.write(move.tool("garage", "json-api", "GetKeyInfo", request))
-        assert f"key {store.admin.key_id}: left out, it is the gateway's key" in move.run()
+        report = move.run()
+        assert f"key {store.admin.key_id}: left out, it is the gateway's key" in report
+        assert "\x1b" not in report
         assert gateway.request(store.admin, "GET", "/").code == "InvalidAccessKeyId"
         assert b"https://example.org" in gateway.request(tenant.root, "GET", f"/{other}?cors").body
         requests = object_requests(bucket, "a") + object_requests(other, "a")

@@ -80,6 +80,14 @@ def test_the_type_of_an_upload_is_never_guessed(team, signed):
         assert stored.get("ContentType") == signed.get("ContentType", "binary/octet-stream")
 
 
+@on_stores("minio", "garage", "seaweedfs")
+@pytest.mark.parametrize("space", ["\t", "\u00a0", "\u202f"], ids=ascii)
+def test_unusual_spaces_do_not_break_the_upstream_signature(team, space):
+    fields = dict.fromkeys(["x-amz-meta-name", "Content-Disposition"], f"a{space}b{space}")
+    response = post(team, presign(team, "team/a", fields))
+    assert response.status == 204, response
+
+
 def test_the_policy_limits_every_field(team):
     conditions = [["StArTs-WiTh", "$content-TYPE", "image/"], ["content-length-range", 2, 4]]
     good = presign(team, "team/a/${filename}", conditions=conditions) | {"Content-Type": "image/a"}

@@ -187,6 +187,17 @@ impl Profile {
         }
     }
 
+    /// Returns whether the upstream would reject the signature of a header with this character.
+    /// Signature Version 4 folds ASCII whitespace. Garage does not fold tabs, and stores that are
+    /// written in Go fold all of Unicode's whitespace.
+    pub(super) fn signs_differently(self, character: char) -> bool {
+        match self {
+            Self::Moto => false,
+            Self::Garage => character == '\t',
+            _ => character.is_whitespace() && !character.is_ascii(),
+        }
+    }
+
     /// Returns whether the upstream reads a form-encoded object as request parameters.
     pub(super) fn parses_forms(self) -> bool {
         matches!(self, Self::Conservative | Self::Moto)
