@@ -188,12 +188,12 @@ impl Profile {
     }
 
     /// Returns whether the upstream would reject the signature of a header with this character.
-    /// Signature Version 4 folds ASCII whitespace. Garage does not fold tabs, and stores that are
-    /// written in Go fold all of Unicode's whitespace.
+    /// Signature Version 4 folds ASCII whitespace. Garage does not fold tabs, and stores also fold
+    /// or trim the rest of Unicode's whitespace.
     pub(super) fn signs_differently(self, character: char) -> bool {
         match self {
             Self::Moto => false,
-            Self::Garage => character == '\t',
+            Self::Garage => character.is_whitespace() && character != ' ',
             _ => character.is_whitespace() && !character.is_ascii(),
         }
     }
