@@ -81,7 +81,7 @@ def test_the_type_of_an_upload_is_never_guessed(team, signed):
 
 
 @on_stores("minio", "garage", "seaweedfs")
-@pytest.mark.parametrize("space", ["\t", "\u00a0", "\u202f"], ids=ascii)
+@pytest.mark.parametrize("space", ["  ", "\t", "\u00a0", "\u202f"], ids=ascii)
 def test_unusual_spaces_do_not_break_the_upstream_signature(team, space):
     fields = dict.fromkeys(["x-amz-meta-name", "Content-Disposition"], f"a{space}b{space}")
     response = post(team, presign(team, "team/a", fields))

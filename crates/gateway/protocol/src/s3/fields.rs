@@ -272,8 +272,8 @@ pub(super) fn header_value(
     name: &str,
     value: &str,
 ) -> Result<Option<String>, Error> {
-    let value = value.replace(|character| profile.signs_differently(character), " ");
-    let value = value.trim_ascii();
+    let value = profile.signable(value);
+    let value = value.as_str();
     let short_name = name.strip_prefix("x-amz-").unwrap_or(name);
     if short_name.starts_with("object-lock-") {
         profile.require(Feature::Lock, name)?;

@@ -187,14 +187,13 @@ impl Profile {
         }
     }
 
-    /// Returns whether the upstream would reject the signature of a header with this character.
-    /// Signature Version 4 folds ASCII whitespace. Garage does not fold tabs, and stores also fold
-    /// or trim the rest of Unicode's whitespace.
-    pub(super) fn signs_differently(self, character: char) -> bool {
+    /// Returns a header value whose signature the upstream can verify. Signature Version 4 folds
+    /// ASCII whitespace, but Garage folds none, and other stores fold all of Unicode's.
+    pub(super) fn signable(self, value: &str) -> String {
         match self {
-            Self::Moto => false,
-            Self::Garage => character.is_whitespace() && character != ' ',
-            _ => character.is_whitespace() && !character.is_ascii(),
+            Self::Moto => value.into(),
+            Self::Garage => value.split_whitespace().collect::<Vec<_>>().join(" "),
+            _ => value.trim().replace(|c: char| c.is_whitespace() && !c.is_ascii(), " "),
         }
     }
 
