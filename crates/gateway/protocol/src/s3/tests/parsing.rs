@@ -237,7 +237,7 @@ fn rebuilt_requests_contain_only_parsed_values() {
         ("GET /bucket/k|host: nots3.test", "GET /bucket/k"),
         ("GET /bucket/?prefix=a+b&max-keys=007", "GET /bucket?max-keys=7&prefix=a%20b"),
         ("GET /bucket/k?X-Amz-Signature=1&X-Amz-Security-Token=2&x-id=GetObject", "GET /bucket/k"),
-        ("GET /bucket/k?v=1&v=%ff&prefix=a&lambdaArn=b&versionId=1", "GET /bucket/k?versionId=1"),
+        ("GET /bucket/k?v=1&v=%ff&prefix=a&utm_id=b&versionId=1", "GET /bucket/k?versionId=1"),
         ("GET /?max-buckets=1&continuation-token=a", "GET /"),
         ("DELETE /bucket|x-minio-force-delete: true|authorization: a", "DELETE /bucket"),
         ("PUT /bucket/k|x-amz-acl: private|x-amz-expected-bucket-owner: 1", "PUT /bucket/k"),
