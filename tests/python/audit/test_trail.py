@@ -479,6 +479,9 @@ def test_authentication_failures_are_aggregated(world):
 
     wait_until(lambda: sum(counts()) >= 30, "all failures are recorded", timeout=180)
     assert sum(counts()) == 30 and len(counts()) <= 2
+    # Only the client receives the canonical request, which names the signed headers.
+    records = lookup(world.trail, EventName="AuthenticationFailed", AccessKeyId=world.ada[0])
+    assert records and "x-amz-date" not in json.dumps(records)
 
 
 def test_aws_cli_and_verify_accept_the_bucket(cluster, world):

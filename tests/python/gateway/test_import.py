@@ -327,7 +327,8 @@ def test_garage_keys_keep_their_access(gateway_cluster, tenant):
                 export.write(move.tool("garage", "json-api", "GetKeyInfo", request))
         report = move.run()
         assert f"key {store.admin.key_id}: left out, it is the gateway's key" in report
-        assert "\x1b" not in report
+        text = "\n".join(report)
+        assert "2Jread" in text and "\x1b" not in text
         assert gateway.request(store.admin, "GET", "/").code == "InvalidAccessKeyId"
         assert b"https://example.org" in gateway.request(tenant.root, "GET", f"/{other}?cors").body
         requests = object_requests(bucket, "a") + object_requests(other, "a")
