@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, peer_authz::time_since_last_gossip, sealing::voters};
 use tidegate_net::telemetry::metrics::{GroupLabel, InfoLabels};
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
     error::ControllerError,
@@ -41,12 +41,26 @@ fn export_node(cluster: &Cluster) {
     let uptime = cluster.platform.monotonic().saturating_sub(cluster.health().started);
     status.uptime.set(uptime.as_secs_f64());
     status.time.set(Duration::from_millis(cluster.platform.real_wall().0).as_secs_f64());
+    let limit = Duration::from_millis(cluster.config.limits.staleness_hard_ms);
+    status.staleness_limit.set(limit.as_secs_f64());
+    status.standby_last_heard.set(time_since_any_standby(cluster).as_secs_f64());
     let last_backup = cluster.views.load().directory.cluster().map_or(0, |c| c.last_backup);
     cluster.metrics.last_backup.set(i64::try_from(last_backup / 1_000).unwrap_or(i64::MAX));
     let engine = cluster.store().engine();
     if let (Some(size), Some(available)) = (engine.total_bytes(), engine.available_bytes()) {
         status.set_disk("store", size, available, cluster.config.store.reserve_bytes);
     }
+}
+
+/// Ignores a standby that a recovery has made a voter, because it is now in the home region.
+fn time_since_any_standby(cluster: &Cluster) -> Duration {
+    let view = cluster.views.load();
+    let voters = voters(&view);
+    let standbys = view.directory.standbys().filter(|id| !voters.contains(id)).map(NodeId);
+    let silence = |id| {
+        if id == cluster.me { Duration::ZERO } else { time_since_last_gossip(cluster, id) }
+    };
+    standbys.map(silence).min().unwrap_or_default()
 }
 
 impl StatusMetrics {

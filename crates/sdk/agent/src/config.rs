@@ -4,9 +4,11 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use tidegate_client::AgentAddress;
+use tidegate_net::tls::Reloader;
 
 /// The settings of an agent.
 #[derive(Clone, Debug)]
@@ -19,6 +21,8 @@ pub struct Config {
     pub token_file: Option<PathBuf>,
     /// An address that serves only health checks and metrics, without authentication.
     pub admin_listen: Option<SocketAddr>,
+    /// The TLS files of the follower's connections. The agent reloads them when they change.
+    pub certificates: Arc<Reloader>,
 }
 
 /// A failure to start.

@@ -1,5 +1,7 @@
 //! Prometheus metrics. A caller cannot choose the value of any label.
 
+use std::sync::Arc;
+
 use prometheus_client::{
     encoding::text::encode,
     metrics::{
@@ -10,6 +12,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use tidegate_follower::Status;
+use tidegate_net::tls::Reloader;
 
 /// The measurements that the follower's status does not include.
 #[derive(Clone)]
@@ -18,21 +21,24 @@ pub(crate) struct Metrics {
     pub(crate) unauthenticated: Counter,
     pub(crate) overloaded: Counter,
     pub(crate) connections: Gauge,
+    certificates: Arc<Reloader>,
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(certificates: Arc<Reloader>) -> Self {
         Self {
             request_duration: Histogram::new(exponential_buckets(0.000_016, 2.0, 20)),
             unauthenticated: Counter::default(),
             overloaded: Counter::default(),
             connections: Gauge::default(),
+            certificates,
         }
     }
 
     /// Returns all metrics in Prometheus's text format.
     pub(crate) fn encode(&self, status: &Status) -> String {
         let mut registry = Registry::with_prefix("tidegate_agent");
+        self.certificates.status().register(&mut registry);
         for (name, help, is_set) in [
             ("ready", "1 if the agent can decide locally", status.is_ready),
             ("connected", "1 if the agent is receiving changes", status.is_connected),

@@ -56,11 +56,11 @@ impl Router {
         token: Option<Token>,
         is_tcp: bool,
         health: HealthReporter,
+        metrics: Metrics,
         stop: watch::Receiver<bool>,
     ) -> Self {
         let decisions = DecisionServiceServer::new(Decisions { follower: follower.clone(), stop });
         let health = HealthServer::new(HealthService::from_health_reporter(health));
-        let metrics = Metrics::new();
         Self {
             endpoints: endpoints(follower.clone(), metrics.clone()),
             follower,

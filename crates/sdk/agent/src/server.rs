@@ -9,6 +9,7 @@ use tidegate_net::{
     connection::Acceptor,
     http_server::{self, Versions},
     platform::Listener,
+    tls::Reloader,
 };
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 use tonic_health::{ServingStatus, server::HealthReporter};
@@ -17,6 +18,7 @@ use crate::{
     access::Token,
     config::{Config, StartError},
     listener,
+    metrics::Metrics,
     router::Router,
 };
 
@@ -74,14 +76,22 @@ impl Server {
             let health = HealthReporter::new();
             health.set_service_status("", ServingStatus::NotServing).await;
             let is_tcp = matches!(address, AgentAddress::Loopback(_));
-            let router =
-                Router::new(follower.clone(), token, is_tcp, health.clone(), stopped.clone());
+            let metrics = Metrics::new(Arc::clone(&config.certificates));
+            let router = Router::new(
+                follower.clone(),
+                token,
+                is_tcp,
+                health.clone(),
+                metrics,
+                stopped.clone(),
+            );
             let router = Arc::new(router);
             let mut tasks = JoinSet::new();
             if let Some(admin) = admin {
                 tasks.spawn(serve(admin, Role::Admin, Arc::clone(&router), stopped.clone()));
             }
             tasks.spawn(serve(listener, Role::Main, router, stopped.clone()));
+            tasks.spawn(watch_certificates(Arc::clone(&config.certificates), stopped.clone()));
             tasks.spawn(report_status(follower, health, stopped));
             Ok(Self { address, admin_address, stop, tasks })
         })
@@ -107,6 +117,15 @@ impl Server {
 async fn stopping(stop: &mut watch::Receiver<bool>) {
     // A dropped sender also means that the agent is stopping.
     let _ = stop.wait_for(|stop| *stop).await;
+}
+
+async fn watch_certificates(certificates: Arc<Reloader>, mut stop: watch::Receiver<bool>) {
+    loop {
+        tokio::select! {
+            () = certificates.next_check() => {}
+            () = stopping(&mut stop) => return,
+        }
+    }
 }
 
 /// Keeps the gRPC health service up to date, and logs changes of readiness.

@@ -1,6 +1,6 @@
 //! `tidegate agent`: decides next to an application, from a local copy of its account's policies.
 
-use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use tidegate_agent::{Config, Server};
 use tidegate_cli::{
@@ -10,10 +10,13 @@ use tidegate_cli::{
 };
 use tidegate_client::{AgentAddress, Client, Credentials, Retries};
 use tidegate_follower::Follower;
+use tidegate_net::tls::{GrpcConnector, Reloader};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Enough for every client connection and the rest of the process.
 const OPEN_FILES: u64 = 2_048;
+/// Timeout of a connection attempt, and interval and timeout of HTTP/2 pings.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `tidegate agent`.
 #[derive(Debug, clap::Args)]
@@ -55,16 +58,31 @@ fn credentials(profile: &Profile) -> Result<Credentials, BoxError> {
     Ok(profile.access_key().ok_or("the agent needs a profile with an access key")?)
 }
 
-fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower, BoxError> {
+fn start_follower(
+    args: &AgentArgs,
+    globals: &GlobalOptions,
+    certificates: &Reloader,
+) -> Result<Follower, BoxError> {
     if globals.consistency.0.is_some() {
         let message = "this command does not support --consistency; use --max-staleness";
         return Err(UsageError(message.to_owned()).into());
     }
     let profile = profile::read(&globals.profile)?;
     let endpoints = profile::endpoints(&profile, &globals.at)?;
-    let addresses: Vec<String> = endpoints.iter().map(|e| e.address.clone()).collect();
-    let ca = profile::read_ca(profile.ca.as_deref())?;
-    let client = Client::connect_lazy(&addresses, &ca, credentials(&profile)?)?;
+    let connector = GrpcConnector::new(profile.ca.as_deref(), certificates)?;
+    let mut channels = Vec::new();
+    for address in endpoints.iter().map(|endpoint| &endpoint.address) {
+        let url = address.parse::<http::Uri>().ok().filter(|url| url.scheme_str() == Some("https"));
+        let url = url.ok_or_else(|| format!("invalid address of a node: `{address}`"))?;
+        let channel = connector.channel(&url, |endpoint| {
+            endpoint
+                .connect_timeout(CONNECTION_TIMEOUT)
+                .http2_keep_alive_interval(CONNECTION_TIMEOUT)
+                .keep_alive_timeout(CONNECTION_TIMEOUT)
+        });
+        channels.push((address.clone(), channel));
+    }
+    let client = Client::from_channels(channels, credentials(&profile)?)?;
     let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };
     let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
     let name = args.name.clone().or_else(host_name).unwrap_or_else(|| "agent".to_owned());
@@ -72,7 +90,7 @@ fn start_follower(args: &AgentArgs, globals: &GlobalOptions) -> Result<Follower,
     Ok(builder.name(name.trim()).max_staleness(*args.max_staleness).start())
 }
 
-/// Serves until SIGINT or SIGTERM. SIGHUP reloads the profile's credentials.
+/// Serves until SIGINT or SIGTERM. SIGHUP reloads the profile's credentials and CA file.
 pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let mut hangup = signal(SignalKind::hangup())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -80,9 +98,10 @@ pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<Exit
     if rlimit::increase_nofile_limit(OPEN_FILES).is_ok_and(|limit| limit < OPEN_FILES) {
         tracing::warn!("the limit on open files is below {OPEN_FILES}");
     }
-    let follower = start_follower(&args, globals)?;
+    let certificates = Arc::new(Reloader::default());
+    let follower = start_follower(&args, globals, &certificates)?;
     let AgentArgs { listen, socket_mode, token_file, admin_listen, print_ready, .. } = args;
-    let config = Config { listen, socket_mode, token_file, admin_listen };
+    let config = Config { listen, socket_mode, token_file, admin_listen, certificates };
     let server = Server::start(&config, follower.clone()).await?;
     eprintln!("Listening on {}", server.address());
     if let Some(address) = server.admin_address() {
@@ -101,6 +120,7 @@ pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<Exit
                 }
             }
             _ = hangup.recv() => {
+                config.certificates.request();
                 let profile = profile::read(&globals.profile).map_err(BoxError::from);
                 match profile.and_then(|profile| credentials(&profile)) {
                     Ok(credentials) => follower.set_credentials(credentials),

@@ -10,7 +10,10 @@ use prometheus_client::{
     },
     registry::{Metric, Registry},
 };
-use tidegate_gateway_protocol::{access_log::Record, services::Services};
+use tidegate_gateway_protocol::{
+    access_log::{Outcome, Record},
+    services::Services,
+};
 use tidegate_net::{telemetry::metrics::CertificateLabel, tls::ReloadStatus};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -54,7 +57,7 @@ impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix("tidegate_gateway");
         let r = &mut registry;
-        Self {
+        let metrics = Self {
             requests: add(r, "requests", "Requests by service, outcome and HTTP status"),
             request_duration: add_duration(r, "request_seconds", "Time until a response starts"),
             decision_duration: add_duration(r, "decision_seconds", "Time to obtain a decision"),
@@ -73,7 +76,11 @@ impl Metrics {
             ),
             tls_reload_failing: add(r, "tls_reload_failing", "1 while a TLS file cannot be loaded"),
             registry,
-        }
+        };
+        // Export a zero: Prometheus sees no increase in a counter that first appears at 1.
+        let failed = RequestLabels { service: "s3", outcome: Outcome::Failed.name(), status: 503 };
+        metrics.requests.get_or_create(&failed).inc_by(0);
+        metrics
     }
 
     /// Exports the state of the certificates, keys and CAs.

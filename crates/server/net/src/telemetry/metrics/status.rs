@@ -33,6 +33,10 @@ pub struct StatusMetrics {
     pub uptime: Seconds,
     /// The node's wall clock, in Unix seconds.
     pub time: Seconds,
+    /// The staleness at which the node stops serving requests.
+    pub staleness_limit: Seconds,
+    /// Time since this node heard from any standby; 0 on a standby, or if there is none.
+    pub standby_last_heard: Seconds,
     /// 1 for each Raft group that this node leads with a quorum, and 0 for all others.
     pub leader: Family<GroupLabel, Gauge>,
     /// The current term of each Raft group in which this node votes.
@@ -55,6 +59,12 @@ impl StatusMetrics {
             info: add(r, "node_info", "The node's ID, region and version"),
             uptime: add(r, "uptime_seconds", "Time since the node started"),
             time: add(r, "time_seconds", "The node's clock, as Unix time"),
+            staleness_limit: add(r, "staleness_limit_seconds", "Staleness at which requests fail"),
+            standby_last_heard: add(
+                r,
+                "standby_last_heard_seconds",
+                "Time since any standby's last message",
+            ),
             leader: add(r, "raft_leader", "1 while this node leads the Raft group with a quorum"),
             term: add(r, "raft_term", "Current term of each Raft group in which this node votes"),
             disk_size: add(r, "disk_size_bytes", "Size of each file system"),
