@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use tidegate_authn::{RequestSignature, sigv4::SignatureKind};
+use tidegate_authn::{
+    RequestSignature, Secret,
+    sigv4::{SignatureKind, sign_probe},
+};
 use tidegate_base::UnixMillis;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, SignedString,
@@ -210,6 +213,20 @@ pub(crate) async fn revalidate(gateway: &Gateway, signature: &Signature) -> Resu
     match response.rejection {
         Some(error) => Err(rejection(&error, &credential)),
         None => response.signer.map(drop).ok_or_else(invalid_response),
+    }
+}
+
+/// Returns the call for a request that needs no permission and is signed with the gateway's own key.
+pub(crate) fn probe_request(gateway: &Gateway) -> pb::AuthorizeSignedRequestRequest {
+    let own = gateway.config.cluster.credentials.clone();
+    let secret = Secret::new(own.secret_access_key);
+    let (credential, string_to_sign, signature) =
+        sign_probe(own.access_key_id, &secret, own.session_token, now());
+    pb::AuthorizeSignedRequestRequest {
+        credential: Some(to_wire_credential(&credential)),
+        signed: Some(to_wire_signed(SignedString { string_to_sign, signature })),
+        consistency: consistency(gateway),
+        ..Default::default()
     }
 }
 

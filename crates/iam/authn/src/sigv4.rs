@@ -37,7 +37,7 @@ pub use http::HttpRequest;
 pub use kind::{PostPolicy, SignatureKind};
 pub use params::{Malformed, parse_hex};
 pub use relay_header::{RELAY_HEADER, RELAY_PATH, RelayHeader};
-pub use relayed::{RelayedCredential, is_own_service};
+pub use relayed::{RelayedCredential, is_own_service, sign_probe};
 
 /// The `x-amz-content-sha256` value for an unsigned payload, used for streams over TLS.
 pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";

@@ -51,6 +51,7 @@ pub mod forks;
 mod golden;
 pub mod health;
 pub mod peer_authz;
+pub mod peer_choice;
 mod replay;
 pub mod router;
 pub mod sealing;

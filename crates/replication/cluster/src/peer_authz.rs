@@ -14,10 +14,10 @@ use prost::Message as _;
 use tidegate_audit::{Block, BlockKind};
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, Endpoint, ForwardCallRequest, ForwardRequest, GossipRequest,
-    GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest, ReadClockRequest,
-    ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverRequest, RejoinRequest,
-    ReportStoreCounterRequest, TransferLeaderRequest,
+    AccountDigestsRequest, Endpoint, ForwardCallRequest, ForwardRequest, ForwardedCall,
+    GossipRequest, GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest,
+    ReadClockRequest, ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest,
+    RecoverRequest, RejoinRequest, ReportStoreCounterRequest, TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::{TOKEN_POSITIONS_MAX, View};
@@ -275,6 +275,14 @@ fn check_is_voter(cluster: &Cluster) -> Result<(), Status> {
     Ok(())
 }
 
+/// Returns true if `call` verifies or decides a request for a gateway. That needs secrets but no
+/// vote, so a standby can serve it.
+pub fn is_gateway_call(call: &ForwardedCall) -> bool {
+    let is_gateway =
+        |uri: http::Uri| uri.path().starts_with("/tidegate.gateway.v1.GatewayService/");
+    call.endpoint() == Endpoint::Grpc && call.uri.parse().is_ok_and(is_gateway)
+}
+
 /// The forwarded request then goes through the client endpoint, which authenticates the client.
 impl PeerRule for ForwardCallRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
@@ -286,6 +294,9 @@ impl PeerRule for ForwardCallRequest {
         if Cluster::is_development(&cluster.views.load())
             && call.is_some_and(|c| is_about_node(&c.uri))
         {
+            return Ok(());
+        }
+        if cluster.config.standby && call.is_some_and(is_gateway_call) {
             return Ok(());
         }
         check_is_voter(cluster)

@@ -120,7 +120,7 @@ impl Cluster {
         let mut next_timeout = ATTEMPT_TIMEOUT;
         loop {
             let attempt_timeout = next_timeout;
-            for node in self.candidates(group) {
+            for node in self.in_turn(self.candidates(group)) {
                 let remaining = deadline.saturating_sub(self.platform.monotonic());
                 if remaining.is_zero() {
                     return Err(timed_out(in_doubt));
@@ -316,7 +316,8 @@ impl Cluster {
         forks::check(self, group)?;
         let deadline = self.platform.monotonic() + timeout;
         loop {
-            for node in self.candidates(group) {
+            let mut turns = self.in_turn(self.candidates(group));
+            while let Some(node) = turns.next() {
                 let remaining = deadline.saturating_sub(self.platform.monotonic());
                 if remaining.is_zero() {
                     return Err(no_quorum(group));
@@ -328,8 +329,7 @@ impl Cluster {
                     tokio::time::timeout(wait, local).await.unwrap_or_default()
                 } else {
                     let request = ReadIndexRequest { groups: vec![group.0] };
-                    let response = self
-                        .peers
+                    let response = turns
                         .call(node, wait, |mut c| async move { c.read_index(request).await })
                         .await;
                     let positions = response.map(|a| a.positions).unwrap_or_default();

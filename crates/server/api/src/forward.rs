@@ -3,7 +3,7 @@
 //! Voters do not trust other nodes to authenticate clients. A node that does not vote in an
 //! account's Raft group therefore proposes nothing for it: it sends the original request, with its
 //! signature, to a voter that verifies it again. See
-//! `docs/adr/0010-no-secrets-on-read-replicas.md`.
+//! `docs/adr/0010-no-secrets-on-read-replicas.md`. A gateway's call can also go to a standby.
 
 mod encoding;
 pub mod sessions;
@@ -16,7 +16,8 @@ use core::time::Duration;
 use tidegate_authn::merkle;
 use tidegate_cluster::{
     Cluster,
-    peer_authz::is_reachable,
+    peer_authz::{is_gateway_call, is_reachable},
+    peer_choice::Turns,
     peers::PeerCallError,
     router::{LEADER_RETRY, no_quorum, unknown_outcome},
 };
@@ -31,8 +32,8 @@ pub use self::encoding::{
 
 /// How long one voter gets before the next is tried. Doubled after each round, for slow links.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A sign-in fails immediately if the node has had no contact with the account's Raft group for
-/// this long.
+/// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
+/// that could serve it for this long.
 const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
 
 /// Where a request is forwarded to.
@@ -73,20 +74,28 @@ pub(crate) async fn send(
     }
     // A sign-in step consumes its code, so a slow voter must not be overtaken by the next one.
     let is_sign_in = request.endpoint() == Endpoint::SignIn;
-    if is_sign_in && is_partitioned(cluster, group) {
+    let is_for_gateway = is_gateway_call(request);
+    let nodes = |group| {
+        let voters = voters(cluster, group, is_sign_in.then_some(&request.source));
+        if is_for_gateway { with_standbys(cluster, voters) } else { voters }
+    };
+    if (is_sign_in || is_for_gateway) && is_partitioned(cluster, group, &nodes(group)) {
         return Err(no_quorum(group));
     }
     let mut attempt_timeout = if is_sign_in { 3 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
     let deadline = cluster.platform.monotonic() + timeout;
     let mut last_error = must_forward();
     loop {
-        for node in voters(cluster, group, is_sign_in.then_some(&request.source)) {
+        let mut turns = cluster.in_turn(nodes(group));
+        while let Some(node) = turns.next() {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             if remaining.is_zero() {
                 return Err(last_error);
             }
-            last_error = match send_to(cluster, node, request, remaining.min(attempt_timeout)).await
+            last_error = match send_to(&turns, node, request, remaining.min(attempt_timeout)).await
             {
+                // That node does not vote in the group yet, or lacks the sealing key.
+                Ok(response) if response.group == Some(group.0) => must_forward(),
                 // The account was migrated, and this node has not seen the migration yet.
                 Ok(ForwardCallResponse { group: Some(other), .. }) => {
                     group = GroupId(other);
@@ -113,16 +122,13 @@ pub(crate) async fn send(
 }
 
 async fn send_to(
-    cluster: &Cluster,
+    turns: &Turns<'_>,
     node: NodeId,
     request: &ForwardedCall,
     timeout: Duration,
 ) -> Result<ForwardCallResponse, PeerCallError> {
     let request = ForwardCallRequest { call: Some(request.clone()) };
-    cluster
-        .peers()
-        .call(node, timeout, |mut client| async move { client.forward_call(request).await })
-        .await
+    turns.call(node, timeout, |mut client| async move { client.forward_call(request).await }).await
 }
 
 /// Returns the other voters of `group`, the likely leader first. Sign-ins are instead spread by
@@ -131,21 +137,31 @@ fn voters(cluster: &Cluster, group: GroupId, source: Option<&String>) -> Vec<Nod
     let mut voters = cluster.candidates(group);
     voters.retain(|node| *node != cluster.me);
     if let Some(source) = source {
-        voters.sort_by_cached_key(|voter| {
-            (
-                !is_reachable(cluster, *voter),
-                merkle::leaf([source.as_bytes(), &voter.0.to_be_bytes()]),
-            )
-        });
+        voters
+            .sort_by_cached_key(|voter| merkle::leaf([source.as_bytes(), &voter.0.to_be_bytes()]));
     }
     voters
 }
 
-fn is_partitioned(cluster: &Cluster, group: GroupId) -> bool {
+/// Appends the standbys to `voters`, for a request that needs only a secret.
+fn with_standbys(cluster: &Cluster, mut voters: Vec<NodeId>) -> Vec<NodeId> {
+    // Standbys that lack a secret would otherwise pass a request around among themselves.
+    if cluster.is_read_replica() && !cluster.config.standby {
+        let view = cluster.views.load();
+        for node in view.directory.standbys().map(NodeId) {
+            if node != cluster.me && !voters.contains(&node) {
+                voters.push(node);
+            }
+        }
+    }
+    voters
+}
+
+fn is_partitioned(cluster: &Cluster, group: GroupId, nodes: &[NodeId]) -> bool {
     // In a large cluster, a group's updates may arrive only through relays.
     let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
     age.is_none_or(|age| age > PARTITIONED_AFTER)
-        && !cluster.candidates(group).into_iter().any(|voter| is_reachable(cluster, voter))
+        && !nodes.iter().any(|node| is_reachable(cluster, *node))
 }
 
 /// Returns true if the voter rejected the request without looking at it.

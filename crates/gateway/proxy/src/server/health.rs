@@ -7,7 +7,6 @@ use tidegate_net::log_throttle::LogThrottle;
 use tidegate_proto::{
     common::v1::ErrorReason,
     decision::v1::{AuthorizationRequest, AuthorizeRequest, Effect},
-    gateway::v1::AuthorizeSignedRequestRequest,
 };
 use tokio::{
     sync::watch,
@@ -108,12 +107,8 @@ async fn missing_actions(gateway: &Gateway) -> Result<Vec<&'static str>, CallErr
     Ok(missing)
 }
 
-/// Makes the call that every request needs, without any permission to decide.
+/// Makes the call that a signed request needs, which a read replica has to forward. The node
+/// authenticates the call with the same key, so a rejection in the response means only throttling.
 async fn probe(gateway: &Gateway) -> Result<(), CallError> {
-    let request = AuthorizeSignedRequestRequest {
-        anonymous: true,
-        consistency: authorize::consistency(gateway),
-        ..AuthorizeSignedRequestRequest::default()
-    };
-    gateway.nodes.read(&request).await.map(drop)
+    gateway.nodes.read(&authorize::probe_request(gateway)).await.map(drop)
 }

@@ -7,8 +7,9 @@ use tidegate_base::UnixMillis;
 
 use super::{
     ALGORITHM, AuthnError, NotCurrent, PRESIGNED_MILLIS_MAX, RequestSignature, SKEW_MAX_MILLIS,
-    STATUS_SERVICE, SignatureKind, SigningKey,
+    STATUS_SERVICE, SignatureKind, SigningKey, derive_key_bytes, hmac_sha256, payload_hash,
 };
+use crate::Secret;
 
 /// How long after a request was signed the chunks of its body are accepted.
 const UPLOAD_MILLIS_MAX: u64 = 24 * 3_600_000;
@@ -26,6 +27,23 @@ const OWN_SERVICES: [&str; 7] =
 /// Returns true if Tidegate itself serves `service`, a lowercase signing name or action prefix.
 pub fn is_own_service(service: &str) -> bool {
     OWN_SERVICES.contains(&service)
+}
+
+/// Signs a gateway's readiness probe as a client would sign a request. Returns the credential, the
+/// string to sign and the signature, which is valid for no real request.
+pub fn sign_probe(
+    access_key_id: String,
+    secret: &Secret,
+    session_token: Option<String>,
+    now: UnixMillis,
+) -> (RequestSignature, String, Vec<u8>) {
+    let (kind, scope) = (SignatureKind::Request, ("us-east-1".into(), "tidegate-gateway".into()));
+    let credential = RequestSignature::for_scope(kind, access_key_id, session_token, scope, now);
+    let RequestSignature { amz_date, date, region, service, .. } = &credential;
+    let text = format!("{ALGORITHM}\n{amz_date}\n{}\n{}", credential.scope(), payload_hash(b""));
+    let key = derive_key_bytes(secret, date, region, service);
+    let signature = hmac_sha256(key.as_ref(), &text).as_ref().to_vec();
+    (credential, text, signature)
 }
 
 /// The signer, scope and time of a relayed signature, not yet verified.

@@ -173,3 +173,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_node_accepts_the_probe_of_a_gateway() {
+    let (secret, now) = (Secret::new("secret".to_owned()), UnixMillis(1_800_000_000_123));
+    let (probe, text, signature) = sign_probe("AKIA".to_owned(), &secret, None, now);
+    let scope = (probe.region, probe.service);
+    let credential = RelayedCredential::new(probe.access_key_id, None, scope, now, None).unwrap();
+    let key = SigningKey::derive(&secret, credential.scope());
+    assert_eq!(credential.verify_in_progress(&key, &text, &signature, now), Ok(()));
+}

@@ -241,7 +241,7 @@ pub async fn transfer_leader(
 ) -> Result<(), ServiceError> {
     let deadline = cluster.platform.monotonic() + timeout;
     while cluster.platform.monotonic() < deadline {
-        for node in cluster.candidates(group) {
+        for node in cluster.in_turn(cluster.candidates(group)) {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic()).min(STEP_TIMEOUT);
             let response = if node == cluster.me {
                 transfer_leader_here(cluster, group, to).await

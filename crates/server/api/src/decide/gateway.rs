@@ -112,7 +112,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// Authenticates the holder of `credential` in a view that satisfies `consistency`. `verify`
-    /// checks its signatures. A node that lacks the secret forwards the call to a voter.
+    /// checks its signatures. A node that lacks the secret forwards the call.
     pub(crate) async fn authenticate(
         cx: &ClusterContext,
         credential: &RelayedCredential,

@@ -58,7 +58,8 @@ pub(super) async fn try_voters(
     let voters = cluster.candidates(group);
     let mut directory_voters = cluster.candidates(GroupId::DIRECTORY);
     directory_voters.retain(|node| !voters.contains(node));
-    for node in voters.into_iter().chain(directory_voters) {
+    let mut turns = cluster.in_turn([voters, directory_voters].concat());
+    while let Some(node) = turns.next() {
         let remaining = deadline.saturating_sub(cluster.platform.monotonic());
         let unreachable = async {
             while is_reachable(cluster, node) {
@@ -68,7 +69,7 @@ pub(super) async fn try_voters(
         let response = tokio::select! {
             biased;
             () = unreachable => None,
-            response = send_to(cluster, node, request, remaining) => response.ok(),
+            response = send_to(&turns, node, request, remaining) => response.ok(),
         };
         if response.as_ref().is_some_and(is_success) {
             return response;

@@ -8,12 +8,12 @@ use std::{collections::BTreeSet, time::Duration};
 use tidegate_audit_log::DAY_MILLIS;
 use tidegate_authn::{RequestSignature, Secret, SigningKey, amz_date};
 use tidegate_base::UnixMillis;
-use tidegate_cluster::{Cluster, ClusterHandle, peer_authz::is_reachable, peers::PeerCallError};
+use tidegate_cluster::{Cluster, ClusterHandle, peers::PeerCallError};
 use tidegate_proto::peer::v1::{DayKey, ForwardedCall, GrantRequest};
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
-use super::ATTEMPT_TIMEOUT;
+use super::{ATTEMPT_TIMEOUT, voters, with_standbys};
 use crate::state::Api;
 
 /// The number of days after today for which a replica gets signing keys.
@@ -43,21 +43,6 @@ fn locate(cluster: &ClusterHandle, id: &str) -> Option<GroupId> {
     view.group_of(view.directory.account_of_key(id)?).ok()
 }
 
-/// Returns the nodes to ask for signing keys: the voters, then the standbys, reachable ones first.
-fn grantors(cluster: &Cluster, group: GroupId) -> Vec<NodeId> {
-    let mut nodes = super::voters(cluster, group, None);
-    // Standbys that lack a secret would otherwise pass a request around among themselves.
-    if cluster.is_read_replica() && !cluster.config.standby {
-        let view = cluster.views.load();
-        let standbys = view.directory.standbys().map(NodeId);
-        let standbys: Vec<_> =
-            standbys.filter(|n| *n != cluster.me && !nodes.contains(n)).collect();
-        nodes.extend(standbys);
-    }
-    nodes.sort_by_cached_key(|node| !is_reachable(cluster, *node));
-    nodes
-}
-
 /// Has a voter or standby verify `request`, and caches the signing keys that it returns.
 pub(crate) async fn fetch(
     api: &Api,
@@ -69,16 +54,16 @@ pub(crate) async fn fetch(
     let group = locate(cluster, &signature.access_key_id).unwrap_or_default();
     let deadline = cluster.platform.monotonic() + timeout;
     let mut cause = "no voter was reached".to_owned();
-    for node in grantors(cluster, group) {
+    let mut turns = cluster.in_turn(with_standbys(cluster, voters(cluster, group, None)));
+    while let Some(node) = turns.next() {
         let remaining = deadline.saturating_sub(cluster.platform.monotonic());
         if remaining.is_zero() {
             break;
         }
         let request = GrantRequest { call: Some(request.clone()) };
-        let grant =
-            cluster.peers().call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
-                client.grant(request).await
-            });
+        let grant = turns.call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
+            client.grant(request).await
+        });
         match grant.await {
             Ok(response) => {
                 for key in &response.keys {

@@ -52,6 +52,20 @@ fn only_the_forwarding_node_can_mark_a_request_as_relayed_or_plaintext() {
 }
 
 #[test]
+fn only_the_path_of_a_grpc_request_makes_it_a_gateway_call() {
+    let path = "/tidegate.gateway.v1.GatewayService/VerifySignatures";
+    for (endpoint, uri, expected) in [
+        (Endpoint::Grpc, path.to_owned(), true),
+        (Endpoint::Grpc, format!("https://node:1{path}"), true),
+        (Endpoint::Grpc, format!("/tidegate.iam.v1.IamService/CreateUser?{path}"), false),
+        (Endpoint::Aws, path.to_owned(), false),
+    ] {
+        let call = ForwardedCall { endpoint: endpoint.into(), uri, ..ForwardedCall::default() };
+        assert_eq!(is_gateway_call(&call), expected, "{}", call.uri);
+    }
+}
+
+#[test]
 fn malformed_requests_are_rejected() {
     let (method, uri) = ("POST".to_owned(), "/".to_owned());
     let valid =
