@@ -78,7 +78,7 @@ pub struct GlobalOptions {
         conflicts_with = "dry_run"
     )]
     wait: Option<call::WaitScope>,
-    /// Request timeout, including retries; applies separately to --wait
+    /// Request timeout, including retries; applies separately to connecting and to --wait
     #[arg(long, global = true, default_value = "30s")]
     pub timeout: humantime::Duration,
     /// Validate the change without applying it
@@ -104,6 +104,11 @@ const READ_OPTIONS: &[&str] = &["--consistency"];
 const WRITE_OPTIONS: &[&str] = &["--wait", "--dry-run", "--request-id"];
 
 impl GlobalOptions {
+    /// Returns the retry policy that `--timeout` selects.
+    fn retries(&self) -> tidegate_client::Retries {
+        tidegate_client::Retries { total_timeout: *self.timeout, ..Default::default() }
+    }
+
     /// Rejects the options that only some commands implement, except for those in `supported`.
     fn allow_only(&self, supported: &[&str]) -> Result<(), UsageError> {
         for (is_set, option) in [
@@ -204,11 +209,7 @@ async fn connect(globals: &GlobalOptions) -> Result<tidegate_client::Client, Box
     if crate::profile::selects_replica(&profile, &globals.at) {
         profile = promotion::read_profile(&globals.profile).await?;
     }
-    let client = crate::profile::connect(&profile, &globals.at).await?;
-    Ok(client.with_retries(tidegate_client::Retries {
-        total_timeout: *globals.timeout,
-        ..tidegate_client::Retries::default()
-    }))
+    Ok(crate::profile::connect_with_retries(&profile, &globals.at, globals.retries()).await?)
 }
 
 /// Waits for SIGINT or SIGTERM.

@@ -15,6 +15,8 @@ use crate::BoxError;
 
 /// Credentials are refreshed this long before they expire. Matches the AWS CLI.
 const REFRESH_MARGIN_SECONDS: u64 = 300;
+/// Time to connect to the console, including the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
@@ -48,6 +50,7 @@ impl ConsoleClient {
         let client = reqwest::Client::builder()
             .tls_certs_merge(roots)
             .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
             .timeout(Duration::from_secs(30))
             .build()?;
         let response = client

@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tidegate_client::{Client, ClientError, Credentials};
+use tidegate_client::{Client, ClientError, Credentials, Retries};
 
 use crate::redact;
 
@@ -279,10 +279,19 @@ pub fn connect<'a>(
     profile: &'a Profile,
     targets: &'a str,
 ) -> BoxFuture<'a, Result<Client, ProfileError>> {
+    connect_with_retries(profile, targets, Retries::default())
+}
+
+/// Like [`connect`], with a retry policy whose total timeout also limits connecting.
+pub(crate) fn connect_with_retries<'a>(
+    profile: &'a Profile,
+    targets: &'a str,
+    retries: Retries,
+) -> BoxFuture<'a, Result<Client, ProfileError>> {
     Box::pin(async move {
         let credentials = credentials(profile).await?;
         let replicas = replicas(&profile.endpoints);
-        match connect_with(profile, &endpoints(profile, targets)?, credentials).await {
+        match connect_with(profile, &endpoints(profile, targets)?, credentials, retries).await {
             Err(ProfileError::Client(source)) if targets.is_empty() && !replicas.is_empty() => {
                 Err(ProfileError::NoTrustedNode { replicas, source: Some(source) })
             }
@@ -296,7 +305,8 @@ pub(crate) async fn connect_for_status(
     profile: &Profile,
     endpoint: &Endpoint,
 ) -> Result<Client, ProfileError> {
-    Ok(connect_with(profile, &[endpoint], credentials(profile).await?).await?.status_only())
+    let credentials = credentials(profile).await?;
+    Ok(connect_with(profile, &[endpoint], credentials, Retries::default()).await?.status_only())
 }
 
 /// Connects to `endpoints`, whether or not they are trusted, and ignores the profile's credentials.
@@ -304,10 +314,11 @@ pub(crate) async fn connect_with(
     profile: &Profile,
     endpoints: &[&Endpoint],
     credentials: Credentials,
+    retries: Retries,
 ) -> Result<Client, ProfileError> {
     let addresses: Vec<String> = endpoints.iter().map(|e| e.address.clone()).collect();
     let ca = read_ca(profile.ca.as_deref())?;
-    Ok(Client::connect(&addresses, &ca, credentials).await?)
+    Ok(Client::connect_with_retries(&addresses, &ca, credentials, retries).await?)
 }
 
 #[cfg(test)]

@@ -209,6 +209,14 @@ def test_answers_while_node_is_frozen(driver, cluster):
         assert_mixed(driver.ok("concurrent", requests=MIXED, **PATIENT))
 
 
+def test_answers_if_node_freezes_before_the_handshake(driver, cluster):
+    with cluster.frozen("n5"):
+        driver.ok("open", endpoints=cluster.urls("n5", "n4"))
+        assert_mixed(driver.ok("batch", requests=MIXED, **PATIENT))
+        driver.ok("open", endpoints=cluster.urls("n5", "n4"))
+        assert driver.ok("check", **READ, **PATIENT)["node"] == "n4"
+
+
 def test_answers_while_node_is_killed(driver, cluster):
     driver.ok("open", endpoints=cluster.urls("n5", "n4"))
     node = driver.ok("check", **READ, **PATIENT)["node"]

@@ -127,7 +127,7 @@ async fn create(
     // The list of voters comes from a node, and must not lead the credentials to a read replica.
     let profile = super::promotion::read_profile(&globals.profile).await?;
     let profile = profile::restrict(&profile, &globals.at)?;
-    let client = profile::connect(&profile, &globals.at).await?;
+    let client = profile::connect_with_retries(&profile, &globals.at, globals.retries()).await?;
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos();
     let backup_id = format!("{now:x}-{}", std::process::id());

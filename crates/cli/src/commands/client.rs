@@ -8,9 +8,7 @@ use std::{
 
 use clap::Subcommand;
 use tidegate_base::text::escape;
-use tidegate_client::{
-    AgentAddress, CallError, Client, PropagationEvent, PropagationResult, Retries,
-};
+use tidegate_client::{AgentAddress, CallError, Client, PropagationEvent, PropagationResult};
 use tidegate_proto::{
     decision::v1::{
         AuthorizationRequest, AuthorizeRequest, ContextEntry, Effect, ExplainRequest,
@@ -250,8 +248,7 @@ async fn connect(command: &ClientCommand, globals: &GlobalOptions) -> Result<Cli
             return Err(UsageError(message.to_owned()).into());
         }
         let client = Client::connect_agent(agent, args.agent_token_file.as_deref()).await?;
-        let retries = Retries { total_timeout: *globals.timeout, ..Retries::default() };
-        return Ok(client.with_retries(retries));
+        return Ok(client.with_retries(globals.retries()));
     }
     super::connect(globals).await
 }

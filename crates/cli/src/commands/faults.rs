@@ -104,7 +104,8 @@ pub(crate) async fn run(
     let (mut links, mut all_succeeded) = (Vec::new(), true);
     for endpoint in profile::endpoints(&profile, target)? {
         let response = async {
-            let client = profile::connect(&profile, &endpoint.node).await?;
+            let client =
+                profile::connect_with_retries(&profile, &endpoint.node, globals.retries()).await?;
             call::execute(&client, verb, matches, globals).await
         };
         let response = match response.await {

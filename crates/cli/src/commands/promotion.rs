@@ -12,7 +12,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use tidegate_client::Credentials;
+use tidegate_client::{Credentials, Retries};
 use tidegate_proto::{
     cluster::v1::DescribeClusterRequest, membership::v1::DescribeMembershipRequest,
 };
@@ -57,7 +57,9 @@ async fn voters_and_standbys(
     credentials: Credentials,
 ) -> Result<Vec<String>, BoxError> {
     let trusted: Vec<&Endpoint> = profile.endpoints.iter().filter(|e| !e.untrusted).collect();
-    let client = profile::connect_with(profile, &trusted, credentials).await?.status_only();
+    let client = profile::connect_with(profile, &trusted, credentials, Retries::default())
+        .await?
+        .status_only();
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let members = client.send(&DescribeMembershipRequest {}).await?.nodes;
     // A change of voters that has not finished can still be abandoned.

@@ -161,13 +161,13 @@ async fn recover_with_key(
     let timeout = REQUEST_TIMEOUT_MIN.max(*globals.timeout);
     // Any node may see these requests, because each is valid once and only on that node.
     let endpoints = profile::matching(profile, &globals.at)?;
-    let client =
-        profile::connect_with(profile, &endpoints, credentials).await?.with_retries(Retries {
-            max_attempts: 1,
-            attempt_timeout: timeout,
-            total_timeout: timeout,
-            ..Retries::default()
-        });
+    let retries = Retries {
+        max_attempts: 1,
+        attempt_timeout: timeout,
+        total_timeout: timeout,
+        ..Retries::default()
+    };
+    let client = profile::connect_with(profile, &endpoints, credentials, retries).await?;
     let preview = RecoverClusterRequest { execute: false, ..request.clone() };
     let plan = send_with_key(&client, key, &preview).await?;
     if !request.execute {

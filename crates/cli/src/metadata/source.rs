@@ -90,8 +90,8 @@ impl CredentialSource {
     ) -> Result<Self, tonic::transport::Error> {
         let node = |address: &String| {
             let endpoint = Endpoint::from_shared(address.clone())?;
-            let tls = tidegate_client::tls_config(&endpoint, ca_pem);
-            let endpoint = endpoint.tls_config(tls)?;
+            let tls = tidegate_client::tls_config(&endpoint, ca_pem).timeout(CONNECT_TIMEOUT);
+            let endpoint = tidegate_client::with_deadlines(endpoint.tls_config(tls)?);
             Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).connect_lazy())
         };
         let nodes = addresses.iter().map(node).collect::<Result<_, tonic::transport::Error>>()?;

@@ -1,6 +1,6 @@
 //! Sends relayed requests to the nodes' AWS endpoints, with failover.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -28,6 +28,11 @@ use crate::{
 const RELAYED_REQUESTS_MAX: usize = 256;
 /// The part of a node's rejection that is logged.
 const REJECTION_BYTES: usize = 4 << 10;
+/// Time to connect to a node, including the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a waiting request checks whether the gateway has left its node. It exceeds
+/// [`CONNECT_TIMEOUT`], so that a request that was never sent goes to the next node instead.
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The connections to the nodes' AWS endpoints.
 pub(crate) struct RelayClient {
@@ -50,7 +55,7 @@ impl RelayClient {
         let urls = config.addresses.iter().map(|node| config.aws_endpoints.get(node));
         Ok(Self {
             endpoints: urls.map(|url| url.map(parse).transpose()).collect::<Result<_, _>>()?,
-            client: http_client(config.ca.as_deref(), reloader)?,
+            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
             requests: ConnectionLimiter::new(RELAYED_REQUESTS_MAX),
             failure_log: LogThrottle::default(),
         })
@@ -73,7 +78,15 @@ impl RelayClient {
         for (index, endpoint) in order.take(self.endpoints.len()) {
             let Some(endpoint) = endpoint else { continue };
             let response = self.client.get().request(address_to(endpoint, request)?);
-            let response = match response.await {
+            let response = tokio::select! {
+                biased;
+                response = response => response,
+                () = failed_over(nodes) => {
+                    self.log_failure(endpoint, "no response, and the gateway has failed over");
+                    return Err(unknown_outcome());
+                }
+            };
+            let response = match response {
                 Ok(response) => response,
                 Err(error) => {
                     self.log_failure(endpoint, &format!("{error:?}"));
@@ -103,6 +116,17 @@ impl RelayClient {
     fn log_failure(&self, endpoint: &Authority, error: &str) {
         if self.failure_log.is_due() {
             tracing::error!(%endpoint, error, "failed to relay a request to a node");
+        }
+    }
+}
+
+/// Completes once another node decides requests. This tells a frozen node from a slow request.
+async fn failed_over(nodes: &Nodes) {
+    let first = nodes.current();
+    loop {
+        tokio::time::sleep(FAILOVER_CHECK_INTERVAL).await;
+        if nodes.current() != first {
+            return;
         }
     }
 }

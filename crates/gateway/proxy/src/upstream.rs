@@ -17,7 +17,7 @@ use http::{
 };
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
@@ -40,11 +40,12 @@ use crate::{
     clock::now,
     telemetry::Metrics,
 };
-use connection::Connector;
+use connection::{Connector, TimedConnector};
 
 /// Maximum size of a response that is buffered.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time to connect, including name resolution and the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shorter than the keep-alive timeout of common servers, so that the gateway closes first.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time until the response to `GET` or `HEAD` starts.
@@ -54,21 +55,25 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_mins(15);
 const DEFAULT_REGION: &str = "us-east-1";
 
 /// A pooled HTTP/1.1 client.
-pub(crate) type HttpClient = Client<HttpsConnector<Connector>, Body>;
+pub(crate) type HttpClient = Client<TimedConnector, Body>;
 
 /// Returns a client for HTTP and HTTPS that trusts the CAs in the file `ca`, or else the system's.
 /// A change of the file replaces the client, and with it all pooled connections.
 pub(crate) fn http_client(
     ca: Option<&Path>,
+    connect_timeout: Duration,
     reloader: &Reloader,
 ) -> Result<Reloadable<HttpClient>, TlsError> {
+    let build = move |roots| trusting(roots, connect_timeout);
     match ca {
-        Some(path) => reloader.load([(FileKind::ExternalCas, path)], |[ca]| trusting(ca.roots()?)),
-        None => trusting(system_roots()).map(Reloadable::fixed),
+        Some(path) => {
+            reloader.load([(FileKind::ExternalCas, path)], move |[ca]| build(ca.roots()?))
+        }
+        None => build(system_roots()).map(Reloadable::fixed),
     }
 }
 
-fn trusting(roots: RootCertStore) -> Result<HttpClient, TlsError> {
+fn trusting(roots: RootCertStore, connect_timeout: Duration) -> Result<HttpClient, TlsError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -78,7 +83,8 @@ fn trusting(roots: RootCertStore) -> Result<HttpClient, TlsError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    // This is divided among the addresses of a host.
+    tcp.set_connect_timeout(Some(connect_timeout));
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(tls)
         .https_or_http()
@@ -87,7 +93,7 @@ fn trusting(roots: RootCertStore) -> Result<HttpClient, TlsError> {
     Ok(Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-        .build(connector))
+        .build(TimedConnector(connector, connect_timeout)))
 }
 
 /// The service behind the gateway.
@@ -123,7 +129,7 @@ impl Upstream {
             scheme,
             authority,
             key: config.key.clone().unwrap_or_else(placeholder),
-            client: http_client(config.ca.as_deref(), reloader)?,
+            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
             metrics,
             failure_log: LogThrottle::default(),
         };

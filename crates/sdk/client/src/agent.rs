@@ -9,7 +9,7 @@ use std::{
 
 use tonic::{metadata::AsciiMetadataValue, transport::Endpoint};
 
-use crate::{CONNECT_TIMEOUT, Client, ClientError, KEEP_ALIVE, Node, sign::Identity};
+use crate::{Client, ClientError, Node, sign::Identity, with_deadlines};
 
 /// The address of an agent: `unix:PATH` or `http://127.0.0.1:PORT`. Connections to an agent are not
 /// encrypted, so parsing rejects any host but a loopback address.
@@ -72,13 +72,9 @@ impl Client {
         text.parse::<AgentAddress>()?;
         let token = token_file.map(read_token).transpose()?;
         let fail = |source| ClientError::Connect { address: text.clone(), source };
-        let endpoint = Endpoint::from_shared(text.clone())
-            .map_err(fail)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE);
+        let endpoint = with_deadlines(Endpoint::from_shared(text.clone()).map_err(fail)?);
         let channel = endpoint.connect().await.map_err(fail)?;
-        let node = Node { address: text, authority: String::new(), channel };
+        let node = Node::new(text, String::new(), channel);
         Ok(Self::new(vec![node], Identity::Agent(token)))
     }
 }

@@ -10,18 +10,18 @@ use crate::{CallError, Client};
 const FOLLOW: &str = "/tidegate.audit.v1.AuditService/FollowEvents";
 
 impl Client {
-    /// Streams new audit events from the current node.
+    /// Streams new audit events from the first node that responds.
     ///
     /// # Errors
     ///
-    /// Fails if the node is unreachable or rejects the request.
+    /// Fails if the request is rejected or no node is reachable.
     pub async fn follow_events(
         &self,
         request: FollowEventsRequest,
     ) -> Result<Streaming<FollowEventsResponse>, CallError> {
-        let node = self.node(self.current());
-        let request = self.sign_for(node, FOLLOW, request)?;
-        let events = AuditServiceClient::new(node.channel.clone()).follow_events(request).await;
-        Ok(events.map_err(|status| CallError::from_status(node.add_context(status)))?.into_inner())
+        let open = |channel, request| async move {
+            AuditServiceClient::new(channel).follow_events(request).await
+        };
+        Ok(self.open_stream(FOLLOW, &request, open).await?.1)
     }
 }

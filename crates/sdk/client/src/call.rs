@@ -4,7 +4,7 @@ use prost::{Message, bytes::Bytes};
 use rand::Rng;
 use sha2::{Digest, Sha256};
 use tidegate_proto::common::v1::ErrorReason;
-use tonic::{Response, Status, client::Grpc, codegen::http::uri::PathAndQuery};
+use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 
 use crate::{
     CallError, Client, ClientError, JOINED_HEADER, Node, Operation,
@@ -152,12 +152,7 @@ impl Client {
             grpc.ready().await.map_err(|e| Status::from_error(Box::new(e)))?;
             grpc.unary(request, method, RawCodec).await
         };
-        let response = tokio::time::timeout(timeout, call).await;
-        let response: Result<Response<Bytes>, Status> = response.unwrap_or_else(|_| {
-            let timeout = timeout.as_secs_f32().ceil();
-            Err(Status::deadline_exceeded(format!("no response within {timeout} s")))
-        });
-        Ok(match response {
+        Ok(match node.wait(timeout, call).await {
             Ok(response) => {
                 let joined = response.metadata().get(JOINED_HEADER).and_then(|v| v.to_str().ok());
                 if let (Some(sent), Some(joined)) = (sent, joined) {
@@ -165,7 +160,7 @@ impl Client {
                 }
                 Ok(response.into_inner())
             }
-            Err(status) => Err(node.add_context(status)),
+            Err(status) => Err(status),
         })
     }
 }

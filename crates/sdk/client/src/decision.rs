@@ -82,16 +82,23 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails if the node is unreachable or rejects the stream.
+    /// Fails if the node is unreachable or rejects the stream. After a retryable error, the next
+    /// stream goes to another node.
     pub async fn authorize_stream(
         &self,
         requests: impl Stream<Item = AuthorizeStreamRequest> + Send + 'static,
     ) -> Result<Streaming<AuthorizeStreamResponse>, CallError> {
-        let node = self.node(self.current());
+        let index = self.current();
+        let node = self.node(index);
         let request = self.sign_with_hash(node, STREAM, "UNSIGNED-PAYLOAD", requests)?;
         let mut client = DecisionServiceClient::new(node.channel.clone());
-        let responses = client.authorize_stream(request).await;
-        Ok(responses.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner())
+        let timeout = self.retries.attempt_timeout.min(self.retries.total_timeout);
+        let responses = node.wait(timeout, client.authorize_stream(request)).await;
+        let responses = responses.map_err(CallError::from_status);
+        if responses.as_ref().is_err_and(CallError::retryable) {
+            self.fail_over(index);
+        }
+        Ok(responses?.into_inner())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Client errors, including the server's reason and whether a retry can help.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Code, Status};
@@ -16,6 +16,14 @@ pub enum ClientError {
         address: String,
         /// The underlying transport error.
         source: tonic::transport::Error,
+    },
+    /// No node completed a handshake in time.
+    #[error("failed to reach `{}` within {timeout:?}", addresses.join("`, `"))]
+    ConnectTimeout {
+        /// The addresses that were tried.
+        addresses: Vec<String>,
+        /// The time that they had.
+        timeout: Duration,
     },
     /// The list of addresses was empty.
     #[error("no endpoint was specified")]

@@ -27,6 +27,7 @@
 mod agent;
 mod audit;
 mod call;
+mod connect;
 mod decision;
 mod error;
 mod follow;
@@ -36,10 +37,12 @@ mod quarantine;
 mod raw;
 mod retries;
 mod sign;
+mod stream;
 mod tokens;
 
 pub use agent::AgentAddress;
 pub use call::request_id;
+pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use operation::Operation;
@@ -64,6 +67,7 @@ use prost::Message;
 use rand::Rng;
 use sha2::{Digest, Sha256};
 use tidegate_proto::common::v1::{AtLeastAsFresh, Consistency, consistency::Mode};
+use tokio::{sync::Notify, time::Instant};
 use tonic::{
     Request, Status,
     metadata::MetadataValue,
@@ -76,10 +80,10 @@ use crate::{
     tokens::TokenSet,
 };
 
-/// Timeout for establishing a connection.
+/// Timeout of a TCP connection attempt, and of a TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval and timeout of HTTP/2 keep-alive pings while calls are in flight.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// A connection attempt that fails after this long has timed out, rather than being refused.
+const SLOW_CONNECT: Duration = Duration::from_secs(2);
 /// Request metadata: the consistency tokens that the response must cover.
 const AT_LEAST_HEADER: &str = "x-tidegate-at-least";
 /// Response metadata: a single token that replaces those of the request, if there were several.
@@ -92,9 +96,52 @@ struct Node {
     /// The `host` value to sign.
     authority: String,
     channel: Channel,
+    /// Notified when a connection attempt times out.
+    unreachable: Arc<Notify>,
+}
+
+/// Returns whether a call failed because no connection could be established.
+fn is_connect_error(status: &Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |e| e.source());
+    causes.any(|cause| {
+        let kind = cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
+        cause.is::<tonic::ConnectError>() || kind == Some(std::io::ErrorKind::TimedOut)
+    })
 }
 
 impl Node {
+    fn new(address: String, authority: String, channel: Channel) -> Self {
+        Self { address, authority, channel, unreachable: Arc::default() }
+    }
+
+    /// Waits at most `timeout` for a call to this node.
+    ///
+    /// A channel makes a connection attempt for each waiting call, one after the other. When one
+    /// times out, all calls therefore fail together, so that they can fail over.
+    async fn wait<T>(
+        &self,
+        timeout: Duration,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let (address, started) = (&self.address, Instant::now());
+        tokio::select! {
+            biased;
+            result = call => result.map_err(|status| {
+                if started.elapsed() >= SLOW_CONNECT && is_connect_error(&status) {
+                    self.unreachable.notify_waiters();
+                }
+                self.add_context(status)
+            }),
+            () = self.unreachable.notified() => {
+                Err(Status::unavailable(format!("failed to reach `{address}`: timed out")))
+            }
+            () = tokio::time::sleep(timeout) => {
+                let timeout = timeout.as_secs_f32().ceil();
+                Err(Status::deadline_exceeded(format!("no response within {timeout} s")))
+            }
+        }
+    }
+
     /// Adds the node's address to a transport error.
     fn add_context(&self, status: Status) -> Status {
         let Some(mut source) = std::error::Error::source(&status) else { return status };
@@ -126,12 +173,15 @@ fn authority(endpoint: &Endpoint) -> String {
 }
 
 /// Returns a TLS configuration that requires a certificate for the endpoint's host, signed by the
-/// CA in `ca_pem`.
+/// CA in `ca_pem`, and limits the time of the handshake.
 pub fn tls_config(endpoint: &Endpoint, ca_pem: &str) -> ClientTlsConfig {
     let host = endpoint.uri().host().unwrap_or_default();
     // An IPv6 address has brackets in a URI but not in a certificate.
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca_pem)).domain_name(host)
+    ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(ca_pem))
+        .domain_name(host)
+        .timeout(CONNECT_TIMEOUT)
 }
 
 /// Returns the operating system's CAs as PEM, to pass as `ca_pem` if the nodes have a publicly
@@ -151,47 +201,12 @@ fn node(address: &str, ca_pem: &str) -> Result<(Node, Endpoint), ClientError> {
     let endpoint = Endpoint::from_shared(address.to_owned()).map_err(fail)?;
     let authority = authority(&endpoint);
     let tls = tls_config(&endpoint, ca_pem);
-    let endpoint = endpoint
-        .tls_config(tls)
-        .map_err(fail)?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE);
-    let node = Node { address: address.to_owned(), authority, channel: endpoint.connect_lazy() };
+    let endpoint = with_deadlines(endpoint.tls_config(tls).map_err(fail)?);
+    let node = Node::new(address.to_owned(), authority, endpoint.connect_lazy());
     Ok((node, endpoint))
 }
 
 impl Client {
-    /// Connects to the first reachable address (`https://host:port`). The others are used for
-    /// failover, so list a read replica only if it may act as `credentials`.
-    pub async fn connect(
-        addresses: &[String],
-        ca_pem: &str,
-        credentials: Credentials,
-    ) -> Result<Self, ClientError> {
-        let mut nodes = Vec::new();
-        let mut connected = None;
-        let mut last_error = ClientError::NoEndpoint;
-        for address in addresses {
-            let (mut node, endpoint) = node(address, ca_pem)?;
-            if connected.is_none() {
-                match endpoint.connect().await {
-                    Ok(channel) => {
-                        node.channel = channel;
-                        connected = Some(nodes.len());
-                    }
-                    Err(source) => {
-                        last_error = ClientError::Connect { address: address.clone(), source }
-                    }
-                }
-            }
-            nodes.push(node);
-        }
-        let Some(first) = connected else { return Err(last_error) };
-        nodes.rotate_left(first);
-        Ok(Self::new(nodes, Identity::Aws(credentials)))
-    }
-
     /// Like [`Client::connect`], but connects on first use, so no node has to be reachable yet.
     pub fn connect_lazy(
         addresses: &[String],
@@ -218,7 +233,7 @@ impl Client {
             .map(|(address, channel)| {
                 let fail = |source| ClientError::Connect { address: address.clone(), source };
                 let endpoint = Endpoint::from_shared(address.clone()).map_err(fail)?;
-                Ok(Node { authority: authority(&endpoint), address, channel })
+                Ok(Node::new(address, authority(&endpoint), channel))
             })
             .collect::<Result<Vec<_>, ClientError>>()?;
         if nodes.is_empty() {

@@ -1,9 +1,6 @@
 //! Waiting for and watching the propagation of changes.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use tidegate_proto::propagation::v1::{
     Finished, FollowerProgress, Followers, NodeArrival, Scope, WaitForPropagationRequest,
@@ -11,9 +8,14 @@ use tidegate_proto::propagation::v1::{
     propagation_service_client::PropagationServiceClient, scope::Scope as ScopeKind,
     wait_for_propagation_response::Event,
 };
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::{CallError, Client, call::is_worth_retrying};
+use crate::{
+    CallError, Client,
+    call::is_worth_retrying,
+    stream::{next_message, silence_limit},
+};
 
 const WAIT: &str = "/tidegate.propagation.v1.PropagationService/WaitForPropagation";
 const WATCH: &str = "/tidegate.propagation.v1.PropagationService/WatchPropagation";
@@ -124,9 +126,9 @@ impl PropagationWait {
         let node = self.client.node(self.client.current());
         let request = self.client.sign_for(node, WAIT, message)?;
         let mut service = PropagationServiceClient::new(node.channel.clone());
-        let events = service.wait_for_propagation(request).await;
-        self.events =
-            Some(events.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner());
+        let call = service.wait_for_propagation(request);
+        let events = node.wait(silence_limit(self.deadline), call).await;
+        self.events = Some(events.map_err(CallError::from_status)?.into_inner());
         Ok(())
     }
 
@@ -135,7 +137,7 @@ impl PropagationWait {
         mut events: Streaming<WaitForPropagationResponse>,
     ) -> Result<Option<Progress>, CallError> {
         let ended = || Status::unavailable("the node closed the stream before the wait finished");
-        let event = events.message().await.map_err(CallError::from_status)?;
+        let event = next_message(&mut events, self.deadline).await?;
         self.failures = 0;
         let progress = match event.ok_or_else(|| CallError::from_status(ended()))?.event {
             Some(Event::Arrival(a)) if self.reported.insert(a.node.clone()) => {
@@ -240,14 +242,13 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails if the node is unreachable or rejects the request.
+    /// Fails if the request is rejected or no node is reachable.
     pub async fn watch_propagation(
         &self,
     ) -> Result<Streaming<WatchPropagationResponse>, CallError> {
-        let node = self.node(self.current());
-        let request = self.sign_for(node, WATCH, WatchPropagationRequest {})?;
-        let mut service = PropagationServiceClient::new(node.channel.clone());
-        let events = service.watch_propagation(request).await;
-        Ok(events.map_err(|s| CallError::from_status(node.add_context(s)))?.into_inner())
+        let open = |channel, request| async move {
+            PropagationServiceClient::new(channel).watch_propagation(request).await
+        };
+        Ok(self.open_stream(WATCH, &WatchPropagationRequest {}, open).await?.1)
     }
 }

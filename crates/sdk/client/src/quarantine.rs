@@ -6,18 +6,22 @@ use tidegate_proto::region::v1::{
     Quarantine, QuarantineRequest, QuarantineResponse, quarantine_response::Event,
     quarantine_service_client::QuarantineServiceClient,
 };
-use tonic::{Status, Streaming};
+use tokio::time::Instant;
+use tonic::Streaming;
 
 use crate::{
-    CallError, Client, PropagationEvent, PropagationResult, call::is_worth_retrying, request_id,
+    CallError, Client, PropagationEvent, PropagationResult, request_id, stream::next_message,
 };
 
 const PATH: &str = "/tidegate.region.v1.QuarantineService/Quarantine";
+/// Longer than a node waits, and short enough to add to an `Instant`.
+const WAIT_MAX: Duration = Duration::from_hours(24);
 
 /// An update on a newly issued quarantine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum QuarantineEvent {
-    /// The quarantine is durable and active on the node that accepted it. Always the first event.
+    /// The quarantine is durable and active on the node that accepted it. Always the first event,
+    /// and repeated if another node takes over.
     Accepted(Box<Quarantine>),
     /// The quarantine has taken effect on another node.
     Acknowledged(PropagationEvent),
@@ -27,15 +31,23 @@ pub enum QuarantineEvent {
 
 /// The stream of updates on a newly issued quarantine.
 #[derive(Debug)]
-pub struct QuarantineStream(Streaming<QuarantineResponse>);
+pub struct QuarantineStream {
+    client: Client,
+    request: QuarantineRequest,
+    deadline: Instant,
+    /// The index of the node that sends `events`.
+    node: usize,
+    events: Streaming<QuarantineResponse>,
+    failures: u32,
+}
 
 impl QuarantineStream {
     /// Returns the next event, or `None` after [`QuarantineEvent::Finished`].
     ///
     /// # Errors
     ///
-    /// Fails if the connection is lost. A quarantine reported as [`QuarantineEvent::Accepted`]
-    /// stays active.
+    /// Fails if the connection is lost and no other node takes over. A quarantine reported as
+    /// [`QuarantineEvent::Accepted`] stays active.
     pub async fn next(&mut self) -> Result<Option<QuarantineEvent>, CallError> {
         while let Some(response) = self.message().await? {
             return Ok(Some(match response.event {
@@ -57,7 +69,20 @@ impl QuarantineStream {
     ///
     /// See [`QuarantineStream::next`].
     pub async fn message(&mut self) -> Result<Option<QuarantineResponse>, CallError> {
-        self.0.message().await.map_err(CallError::from_status)
+        loop {
+            let error = match next_message(&mut self.events, self.deadline).await {
+                Ok(message) => return Ok(message),
+                Err(error) => error,
+            };
+            self.failures += 1;
+            if !error.retryable() || self.failures >= self.client.retries.max_attempts {
+                return Err(error);
+            }
+            // The node may have stopped before it told any other, so issue the quarantine again.
+            self.client.fail_over(self.node);
+            let remaining = self.deadline.saturating_duration_since(Instant::now());
+            (self.node, self.events) = self.client.issue(&mut self.request, remaining).await?;
+        }
     }
 }
 
@@ -78,35 +103,24 @@ impl Client {
         if request.request_id.is_empty() {
             request.request_id = request_id();
         }
+        let (node, events) = self.issue(&mut request, timeout).await?;
+        let deadline = Instant::now() + timeout.min(WAIT_MAX);
+        Ok(QuarantineStream { client: self.clone(), request, deadline, node, events, failures: 0 })
+    }
+
+    /// Returns once the quarantine is durable on a node.
+    async fn issue(
+        &self,
+        request: &mut QuarantineRequest,
+        timeout: Duration,
+    ) -> Result<(usize, Streaming<QuarantineResponse>), CallError> {
         request.timeout = Some(prost_types::Duration {
             seconds: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
             nanos: i32::try_from(timeout.subsec_nanos()).unwrap_or(0),
         });
-        let mut attempts = 0;
-        loop {
-            attempts += 1;
-            let index = self.current();
-            let node = self.node(index);
-            let signed = self.sign_for(node, PATH, request.clone())?;
-            let mut service = QuarantineServiceClient::new(node.channel.clone());
-            // The response starts once the quarantine is durable. Time out in case the node is
-            // down.
-            let call = service.quarantine(signed);
-            let response = tokio::time::timeout(self.retries.attempt_timeout, call).await;
-            let response = response.unwrap_or_else(|_| {
-                Err(Status::deadline_exceeded("timed out waiting for a response"))
-            });
-            let error = match response {
-                Ok(events) => return Ok(QuarantineStream(events.into_inner())),
-                Err(status) => CallError::from_attempts(node.add_context(status), attempts),
-            };
-            if !is_worth_retrying(&error, attempts, self.nodes.len())
-                || attempts >= self.retries.max_attempts
-            {
-                return Err(error);
-            }
-            self.fail_over(index);
-            tokio::time::sleep(self.retries.backoff(attempts, (self.jitter.0)())).await;
-        }
+        let open = |channel, request| async move {
+            QuarantineServiceClient::new(channel).quarantine(request).await
+        };
+        self.open_stream(PATH, &*request, open).await
     }
 }

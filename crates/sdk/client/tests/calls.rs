@@ -7,7 +7,7 @@ mod server;
 use std::{sync::atomic::Ordering, time::Duration};
 
 use server::{Reply, Server, test_ca};
-use tidegate_client::{CallError, Client, Credentials, Progress, Retries};
+use tidegate_client::{CallError, Client, ClientError, Credentials, Progress, Retries};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, RegisterNodeRequest, RemoveNodeRequest},
     common::v1::ErrorReason,
@@ -19,21 +19,67 @@ fn retries() -> Retries {
     Retries { initial_backoff: ms(1), max_backoff: ms(4), max_attempts: 4, ..Retries::default() }
 }
 
-async fn client(servers: &[&Server]) -> Client {
-    let addresses: Vec<String> = servers.iter().map(|s| s.address.clone()).collect();
-    let credentials = Credentials {
+fn credentials() -> Credentials {
+    Credentials {
         access_key_id: "AKIAEXAMPLE".to_owned(),
         secret_access_key: "secret".to_owned(),
         session_token: None,
-    };
-    let client = Client::connect(&addresses, &test_ca().certificate, credentials).await.unwrap();
+    }
+}
+
+fn client(servers: &[&Server]) -> Client {
+    let addresses: Vec<String> = servers.iter().map(|s| s.address.clone()).collect();
+    // A lazy client always starts with the first server, however long its handshake takes.
+    let client = Client::connect_lazy(&addresses, &test_ca().certificate, credentials()).unwrap();
     client.with_retries(retries()).with_jitter(|| 0.0)
+}
+
+/// Returns a listener that behaves like a frozen node: only the kernel accepts connections.
+fn frozen() -> (std::net::TcpListener, String) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("https://{}", listener.local_addr().unwrap());
+    (listener, address)
+}
+
+#[tokio::test]
+async fn connect_skips_frozen_node() {
+    let ((_listener, address), server) = (frozen(), Server::start());
+    let addresses = [address, server.address.clone()];
+    let client = Client::connect(&addresses, &test_ca().certificate, credentials()).await.unwrap();
+    let client = client.with_retries(Retries { max_attempts: 1, ..retries() });
+    client.send(&GetCallerIdentityRequest {}).await.unwrap();
+}
+
+#[tokio::test]
+async fn connect_respects_total_timeout() {
+    let (_listener, address) = frozen();
+    let retries = Retries { total_timeout: Duration::ZERO, ..retries() };
+    let ca = &test_ca().certificate;
+    let result = Client::connect_with_retries(&[address], ca, credentials(), retries).await;
+    assert!(matches!(result, Err(ClientError::ConnectTimeout { .. })), "{result:?}");
+}
+
+#[tokio::test]
+async fn concurrent_calls_leave_frozen_node_together() {
+    let ((_listener, address), server) = (frozen(), Server::start());
+    let addresses = [address, server.address.clone()];
+    let client = Client::connect_lazy(&addresses, &test_ca().certificate, credentials()).unwrap();
+    // If each call waited for a handshake of its own, most of them would run out of time.
+    let retries = Retries { attempt_timeout: Retries::default().total_timeout, ..retries() };
+    let mut calls = tokio::task::JoinSet::new();
+    for _ in 0..50 {
+        let client = client.with_retries(retries);
+        calls.spawn(async move { client.send(&GetCallerIdentityRequest {}).await });
+    }
+    for result in calls.join_all().await {
+        result.unwrap();
+    }
 }
 
 #[tokio::test]
 async fn retried_write_keeps_request_id() {
     let server = Server::start();
-    let client = client(&[&server]).await;
+    let client = client(&[&server]);
     server.script_replies([
         Reply::Error("UNKNOWN_OUTCOME", true),
         Reply::Error("OVERLOADED", true),
@@ -52,7 +98,7 @@ async fn retried_write_keeps_request_id() {
 #[tokio::test]
 async fn retries_only_retryable_errors() {
     let server = Server::start();
-    let client = client(&[&server]).await;
+    let client = client(&[&server]);
     server.script_replies([Reply::Error("ACCESS_DENIED", false)]);
     let error = client.send(&GetCallerIdentityRequest {}).await.unwrap_err();
     assert_eq!(error.kind(), ErrorReason::AccessDenied);
@@ -69,7 +115,7 @@ async fn retries_only_retryable_errors() {
 #[tokio::test]
 async fn fails_over_from_unreachable_or_lagging_node() {
     let (first, second) = (Server::start(), Server::start());
-    let client = client(&[&first, &second]).await;
+    let client = client(&[&first, &second]);
     first.script_replies([Reply::Error("NOT_YET_PROPAGATED", true)]);
     client.send(&GetCallerIdentityRequest {}).await.unwrap();
     assert_eq!(first.calls.load(Ordering::Relaxed), 1);
@@ -89,7 +135,7 @@ async fn fails_over_from_unreachable_or_lagging_node() {
 #[tokio::test]
 async fn session_sends_tokens_and_keeps_join() {
     let server = Server::start();
-    let client = client(&[&server]).await;
+    let client = client(&[&server]);
     let other = client.session();
     client.send(&RegisterNodeRequest::default()).await.unwrap();
     client.send(&DescribeClusterRequest {}).await.unwrap();
@@ -106,7 +152,7 @@ async fn session_sends_tokens_and_keeps_join() {
 #[tokio::test]
 async fn wait_reports_each_node_once_across_failover() {
     let (first, second) = (Server::start(), Server::start());
-    let client = client(&[&first, &second]).await;
+    let client = client(&[&first, &second]);
     // The first server reports n1 and then ends the stream. The second reports all nodes.
     first.arrivals(&["n1"], false);
     second.arrivals(&["n1", "n2"], true);
@@ -126,7 +172,7 @@ async fn wait_reports_each_node_once_across_failover() {
 #[tokio::test]
 async fn unknown_outcome_outranks_later_errors() {
     let server = Server::start();
-    let client = client(&[&server]).await;
+    let client = client(&[&server]);
     let remove = RemoveNodeRequest { id: 6, request_id: String::new() };
     let no_quorum = Reply::Error("NO_QUORUM", true);
     server.script_replies([no_quorum, Reply::Error("UNKNOWN_OUTCOME", true), no_quorum, no_quorum]);

@@ -76,13 +76,7 @@ async fn connect(
             continue;
         }
         let channel = |url: &http::Uri| {
-            let channel = connector.channel(url, |endpoint| {
-                endpoint
-                    .connect_timeout(CONNECT_TIMEOUT)
-                    .http2_keep_alive_interval(CONNECT_TIMEOUT)
-                    .keep_alive_timeout(CONNECT_TIMEOUT)
-            });
-            (url.to_string(), channel)
+            (url.to_string(), connector.channel(url, tidegate_client::with_deadlines))
         };
         return Ok(Client::from_channels(urls.iter().map(channel).collect(), credentials)?);
     }

@@ -7,17 +7,38 @@ use std::{
     io::{self, ErrorKind, IoSlice},
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{TryFutureExt as _, future::BoxFuture};
 use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
     client::legacy::connect::{Connected, Connection, HttpConnector},
     rt::TokioIo,
 };
 use tokio::net::TcpStream;
 use tower::Service;
+
+/// A connector with a timeout that includes name resolution and the TLS handshake.
+#[derive(Clone)]
+pub(crate) struct TimedConnector(pub(super) HttpsConnector<Connector>, pub(super) Duration);
+
+impl Service<Uri> for TimedConnector {
+    type Response = MaybeHttpsStream<Stream>;
+    type Error = tower::BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connect = tokio::time::timeout(self.1, self.0.call(uri));
+        Box::pin(async move { connect.await? })
+    }
+}
 
 /// A connector for [`Stream`]s.
 #[derive(Clone)]
