@@ -67,6 +67,46 @@ tests:
         exp_samples:
           - { labels: '{alertname="TidegateNodeStale"}', value: 1 }
 
+  - name: a lost quorum pages again halfway to the staleness limit
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_raft_leader{instance="n1", group="1"}', values: 0x740 }
+      - { series: 'tidegate_staleness_seconds{instance="n1", group="1"}', values: 0+30x740 }
+      - { series: 'tidegate_staleness_limit_seconds{instance="n1"}', values: 21600x740 }
+      - { series: 'tidegate_staleness_seconds{instance="new", group="1"}', values: +Inf +Inf +Inf +Inf }
+      - { series: 'tidegate_staleness_limit_seconds{instance="new"}', values: 21600x3 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="TidegateNoQuorum"}', value: 1 }
+      - expr: *firing
+        eval_time: 179m
+        exp_samples:
+          - { labels: '{alertname="TidegateNoQuorum"}', value: 1 }
+      - expr: *firing
+        eval_time: 183m
+        exp_samples:
+          - { labels: '{alertname="TidegateNoQuorum"}', value: 1 }
+          - { labels: '{alertname="TidegateStalenessLimitNear"}', value: 1 }
+      - expr: *firing
+        eval_time: 365m
+        exp_samples:
+          - { labels: '{alertname="TidegateNoQuorum"}', value: 1 }
+          - { labels: '{alertname="TidegateStalenessLimitNear"}', value: 1 }
+
+  - name: one node loses the standby, then all do
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_standby_last_heard_seconds{instance="n1"}', values: 0+30x60 }
+      - { series: 'tidegate_standby_last_heard_seconds{instance="n2"}', values: 0x29 0+30x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 25m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 27m
+        exp_samples:
+          - { labels: '{alertname="TidegateStandbyDown"}', value: 1 }
+
   - name: a disk fills up
     interval: 30s
     input_series:
@@ -126,6 +166,34 @@ tests:
           - { labels: '{alertname="TidegateCertificateExpiresSoon"}', value: 1 }
           - { labels: '{alertname="TidegateCertificateExpiring"}', value: 1 }
 
+  - name: a gateway cannot load the replacement of an expiring certificate
+    interval: 30s
+    input_series:
+      - series: tidegate_gateway_certificate_expiration_timestamp_seconds{instance="g1"}
+        values: 86400x130
+      - { series: 'tidegate_gateway_tls_reload_failing{instance="g1"}', values: 1x130 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 62m
+        exp_samples:
+          - { labels: '{alertname="TidegateCertificateExpiresSoon"}', value: 1 }
+          - { labels: '{alertname="TidegateCertificateExpiring"}', value: 1 }
+          - { labels: '{alertname="TidegateTlsReloadFailing"}', value: 1 }
+
+  - name: an agent cannot load the replacement of an expiring certificate
+    interval: 30s
+    input_series:
+      - series: tidegate_agent_certificate_expiration_timestamp_seconds{instance="a1"}
+        values: 86400x130
+      - { series: 'tidegate_agent_tls_reload_failing{instance="a1"}', values: 1x130 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 62m
+        exp_samples:
+          - { labels: '{alertname="TidegateCertificateExpiresSoon"}', value: 1 }
+          - { labels: '{alertname="TidegateCertificateExpiring"}', value: 1 }
+          - { labels: '{alertname="TidegateTlsReloadFailing"}', value: 1 }
+
   - name: one gateway instance fails, then the other
     interval: 30s
     input_series:
@@ -149,12 +217,52 @@ tests:
       - { series: 'tidegate_gateway_upstream_seconds_count{instance="g1"}', values: 0+10x40 }
       - series: tidegate_gateway_upstream_failures_total{instance="g1"}
         values: 0+1x19 24+5x20
+      - series: tidegate_gateway_requests_total{instance="g1", status="503"}
+        values: 0x19 5+5x20
     promql_expr_test:
       - { expr: *firing, eval_time: 9m, exp_samples: [] }
       - expr: *firing
         eval_time: 16m
         exp_samples:
           - { labels: '{alertname="TidegateGatewayUpstreamFailing"}', value: 1 }
+
+  - name: one ready instance of a busy gateway starts to return 503
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_gateway_requests_total{instance="g1", status="200"}', values: 0+900x40 }
+      - { series: 'tidegate_gateway_requests_total{instance="g1", status="503"}', values: 0+9x40 }
+      - { series: 'tidegate_gateway_requests_total{instance="g2", status="403"}', values: 0+900x40 }
+      - { series: 'tidegate_gateway_requests_total{instance="g2", status="501"}', values: 0+9x40 }
+      - series: tidegate_gateway_requests_total{instance="g2", status="503"}
+        values: 0x19 9+9x20
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="TidegateGatewayRequestsFailing"}', value: 1 }
+
+  - name: an agent reconnects, disconnects, is connected but stale, and stops
+    interval: 30s
+    input_series:
+      - { series: 'tidegate_agent_connected{instance="a1"}', values: 0x2 1x6 0x9 1x19 stale }
+      - { series: 'tidegate_agent_ready{instance="a1"}', values: 1x29 0x9 stale }
+      - { series: 'up{job="tidegate-agent", instance="a1"}', values: 1x39 0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="TidegateAgentDisconnected"}', value: 1 }
+      - { expr: *firing, eval_time: 12m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="TidegateAgentDisconnected"}', value: 1 }
+      - expr: *firing
+        eval_time: 31m
+        exp_samples:
+          - { labels: '{alertname="TidegateAgentDown"}', value: 1 }
 
   - name: denials and a brief election are not failures
     interval: 30s

@@ -43,6 +43,29 @@ groups:
           summary: "{{ $labels.instance }} is not receiving changes"
           runbook_url: docs/guides/monitoring.md#tidegatenodestale
 
+      # The value is the time that is left. A node that has never been fresh has no deadline.
+      - alert: TidegateStalenessLimitNear
+        expr: |
+          clamp_min(min by (cluster) (
+            tidegate_staleness_limit_seconds
+              - on (cluster, instance) max by (cluster, instance) (tidegate_staleness_seconds < Inf)
+              < on (cluster, instance) tidegate_staleness_limit_seconds / 2
+          ), 0)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            A node of {{ $labels.cluster }} rejects all requests in {{ $value | humanizeDuration }}
+          runbook_url: docs/guides/monitoring.md#tidegatestalenesslimitnear
+
+      - alert: TidegateStandbyDown
+        expr: min by (cluster) (tidegate_standby_last_heard_seconds) > 30
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.cluster }} has no reachable standby"
+          runbook_url: docs/guides/monitoring.md#tidegatestandbydown
+
       - alert: TidegateDiskFull
         expr: |
           min by (cluster, instance) (tidegate_disk_available_bytes < tidegate_disk_reserve_bytes)
@@ -70,8 +93,16 @@ groups:
           summary: "{{ $labels.instance }} raised an alarm; see its log"
           runbook_url: docs/guides/monitoring.md#tidegatealarm
 
+      - record: certificate:tidegate_remaining:seconds
+        expr: |
+          (
+            tidegate_certificate_expiration_timestamp_seconds
+              or tidegate_gateway_certificate_expiration_timestamp_seconds
+              or tidegate_agent_certificate_expiration_timestamp_seconds
+          ) - time()
+
       - alert: TidegateCertificateExpiresSoon
-        expr: tidegate_certificate_expiration_timestamp_seconds - time() < 2 * 86400
+        expr: certificate:tidegate_remaining:seconds < 2 * 86400
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -99,6 +130,32 @@ groups:
         annotations:
           summary: "Gateway {{ $labels.gateway }} cannot reach its upstream"
           runbook_url: docs/guides/monitoring.md#tidegategatewayupstreamfailing
+
+      # Client errors are left out, so that they cannot hide an outage. The two alerts above take
+      # precedence, because they name the cause.
+      - alert: TidegateGatewayRequestsFailing
+        expr: |
+          count by (cluster, gateway) (
+            sum by (cluster, gateway, instance) (
+              rate(tidegate_gateway_requests_total{status=~"500|502|503|504"}[2m])
+            ) / sum by (cluster, gateway, instance) (
+              rate(tidegate_gateway_requests_total{status!~"4.."}[2m])
+            ) > 0.25
+          ) unless on (cluster, gateway)
+            ALERTS{alertname=~"TidegateGatewayUnavailable|TidegateGatewayUpstreamFailing"}
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "Requests fail at {{ $value }} instances of gateway {{ $labels.gateway }}"
+          runbook_url: docs/guides/monitoring.md#tidegategatewayrequestsfailing
+
+      - alert: TidegateAgentDisconnected
+        expr: count by (cluster) (tidegate_agent_connected == 0 or tidegate_agent_ready == 0)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} agents of {{ $labels.cluster }} are not receiving changes"
+          runbook_url: docs/guides/monitoring.md#tidegateagentdisconnected
 
   - name: tidegate-warning
     rules:
@@ -233,7 +290,7 @@ groups:
           runbook_url: docs/guides/monitoring.md#tidegatebackupmissing
 
       - alert: TidegateCertificateExpiring
-        expr: tidegate_certificate_expiration_timestamp_seconds - time() < 21 * 86400
+        expr: certificate:tidegate_remaining:seconds < 21 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -242,7 +299,10 @@ groups:
           runbook_url: docs/guides/monitoring.md#tidegatecertificateexpiring
 
       - alert: TidegateTlsReloadFailing
-        expr: tidegate_tls_reload_failing == 1
+        expr: |
+          tidegate_tls_reload_failing == 1
+            or tidegate_gateway_tls_reload_failing == 1
+            or tidegate_agent_tls_reload_failing == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -295,3 +355,11 @@ groups:
         annotations:
           summary: "Gateway instance {{ $labels.instance }} lost access log records"
           runbook_url: docs/guides/monitoring.md#tidegategatewayaccessloglost
+
+      - alert: TidegateAgentDown
+        expr: up{job="tidegate-agent"} == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Agent {{ $labels.instance }} is down"
+          runbook_url: docs/guides/monitoring.md#tidegateagentdown

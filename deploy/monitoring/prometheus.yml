@@ -1,6 +1,6 @@
 # Example Prometheus configuration. The targets are the nodes' `listen.metrics` addresses and the
-# gateways' `--admin-listen` addresses. alerts.yml and dashboard.json depend on the job names and
-# on the `cluster` label. See docs/guides/monitoring.md.
+# gateways' and agents' `--admin-listen` addresses. alerts.yml and dashboard.json depend on the job
+# names and on the `cluster` label. See docs/guides/monitoring.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -25,3 +25,10 @@ scrape_configs:
         targets:
           - gateway1.example.org:8491
           - gateway2.example.org:8491
+
+  # Remove this job if you run no agent.
+  - job_name: tidegate-agent
+    static_configs:
+      - labels: { cluster: prod }
+        targets:
+          - app1.example.org:7490

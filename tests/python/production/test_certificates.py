@@ -8,6 +8,7 @@ import urllib.request
 
 import pytest
 
+from support.agent import running_agent
 from support.authority import Authority, expiration, presented
 from support.gateway import Identity, running_gateway, running_store
 from support.production import ONE_VOTER, production_cluster
@@ -210,3 +211,33 @@ def test_a_ca_rotation_cuts_off_old_certificates(tidegate, store):
             gateway.process.send_signal(signal.SIGHUP)
             wait_until(lambda: gateway_metric(gateway, "tls_reload_failing") == 1, "the alarm")
             assert presented(f"127.0.0.1:{gateway.port}") == renewed
+
+
+def test_an_agent_follows_a_ca_rotation(tidegate):
+    with (
+        production_cluster(tidegate, ONE_VOTER) as cluster,
+        running_agent(cluster, cluster.keys, args=["--log=info"]) as agent,
+    ):
+        old, new, folder = Authority.load(cluster.safe), Authority("new"), cluster.node_dir(1)
+        ca_file = pathlib.Path(cluster.profile["ca"])
+
+        def trust(bundle, metric, value):
+            ca_file.write_text(bundle)
+            agent.process.send_signal(signal.SIGHUP)
+            wait_until(lambda: agent.metric(metric) == value, f"{metric} is {value}")
+
+        trust("damaged", "tls_reload_failing", 1)
+        wait_until(lambda: agent.metric("connected") == 1, "a connection with the previous CA")
+        trust(old.pem + new.pem, "tls_reload_failing", 0)
+
+        # Without a signal. The node still has its old certificate.
+        ca_file.write_text(new.pem)
+        wait_until(lambda: "closing a connection" in agent.log.read_text(), "the old CA is dropped")
+        wait_until(lambda: agent.metric("connected") == 0, "the end of the stream")
+        name = 'certificate_expiration_timestamp_seconds{certificate="ca"}'
+        wait_until(lambda: agent.metric(name) == expiration(new.pem), "the new expiration time")
+
+        (folder / "ca.pem").write_text(new.pem)
+        write(folder, "node", new.issue(*node_names(1)))
+        cluster.signal(1, signal.SIGHUP)
+        wait_until(lambda: agent.metric("connected") == 1, "a connection with the new CA")

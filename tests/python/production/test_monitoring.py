@@ -6,9 +6,16 @@ import subprocess
 import pytest
 from botocore.exceptions import ClientError
 
+from support.agent import ADMIN_LISTEN, running_agent
 from support.gateway import Identity, running_gateway, running_store
 from support.production import ONE_VOTER, THREE_VOTERS, production_cluster
-from support.prometheus import MONITORING, alert_rules, dashboard_queries, running_prometheus
+from support.prometheus import (
+    MONITORING,
+    alert_rules,
+    all_rules,
+    dashboard_queries,
+    running_prometheus,
+)
 from support.tools import REPOSITORY, require
 from support.wait import wait_until
 
@@ -43,10 +50,11 @@ def test_alerts_and_dashboard_find_their_series(cluster, tmp_path):
     with (
         running_store("rclone") as store,
         running_gateway(cluster, store) as gateway,
-        running_prometheus(cluster, [gateway]) as prometheus,
+        running_agent(cluster, cluster.keys, args=ADMIN_LISTEN) as agent,
+        running_prometheus(cluster, [gateway], [agent]) as prometheus,
     ):
         # Before any fault: Prometheus sees no increase in a counter that first appears at 1.
-        expressions = " ".join(rule["expr"] for rule in alert_rules())
+        expressions = " ".join(rule["expr"] for rule in all_rules())
         selectors = set(re.findall(r"\btidegate_\w+\b(?!:)(?:\{[^}]*\})?", expressions))
         for selector in selectors - NOT_EXPORTED:
             wait_until(lambda selector=selector: prometheus.query(selector), selector)

@@ -8,6 +8,7 @@ import dataclasses
 import datetime
 import errno
 import glob
+import http.server
 import shutil
 import subprocess
 import threading
@@ -17,6 +18,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from support.agent import ADMIN_LISTEN, running_agent
 from support.gateway import Gateway, Identity, Store, running_gateway, running_store, unique
 from support.production import (
     ONE_VOTER,
@@ -31,6 +33,7 @@ from support.wait import wait_until
 SPEEDUP = 10
 WITH_REPLICA = (*ONE_VOTER, "--replica", "eu-central-1")
 WITH_STANDBY = (*ONE_VOTER, "--standby", "us-east-1")
+OUTAGE = {"TidegateUnavailable", "TidegateGatewayUnavailable", "TidegateAgentDisconnected"}
 
 
 @dataclasses.dataclass
@@ -76,7 +79,8 @@ def deploy(tidegate, topology):
         running_gateway(
             cluster, store, "--at", ",".join(f"n{n}" for n in cluster.nodes)
         ) as gateway,
-        running_prometheus(cluster, [gateway], SPEEDUP) as prometheus,
+        running_agent(cluster, cluster.keys, args=ADMIN_LISTEN) as agent,
+        running_prometheus(cluster, [gateway], [agent], SPEEDUP) as prometheus,
         traffic(cluster, gateway),
         contextlib.ExitStack() as cleanup,
     ):
@@ -114,6 +118,24 @@ def kill_two_voters(deployment):
 
 def kill_the_home_region(deployment):
     deployment.cluster.kill(1)
+
+
+def outlast_the_staleness_limit(deployment):
+    """The alert fires before the node stops, and the recovery works after it has stopped."""
+    cluster = deployment.cluster
+    cluster.restart(2, args=["--set", "limits.staleness_hard_ms=40000"])
+    cluster.kill(1)
+    deployment.prometheus.wait_for_alert("TidegateStalenessLimitNear")
+    assert cluster.get(2, "/readyz")[0] == 200
+    for name in OUTAGE:
+        deployment.prometheus.wait_for_alert(name)
+    key = ("--recovery-key", cluster.safe / "recovery.pem")
+    cluster.tidegate("--at", "n2", "cluster", "recover", 2, *key, "--yes")
+    cluster.wait_ready(2)
+
+
+def kill_the_standby(deployment):
+    deployment.cluster.kill(2)
 
 
 def restart_a_replica_in_a_partition(deployment):
@@ -174,11 +196,30 @@ def kill_the_upstream(deployment):
     deployment.store.process.kill()
 
 
+def make_the_upstream_return_503(deployment):
+    class Unavailable(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_error(503)
+
+    deployment.store.process.kill()
+    deployment.store.process.wait()
+    server = http.server.HTTPServer(("127.0.0.1", deployment.store.port), Unavailable)
+    deployment.cleanup.enter_context(server)
+    threading.Thread(target=server.serve_forever).start()
+    deployment.cleanup.callback(server.shutdown)
+
+
 # Each fault, the smallest cluster that shows it, and all critical alerts that it triggers.
 FAULTS = [
-    (kill_all_nodes, ONE_VOTER, {"TidegateUnavailable", "TidegateGatewayUnavailable"}),
+    (kill_all_nodes, ONE_VOTER, OUTAGE),
     (kill_two_voters, THREE_VOTERS, {"TidegateNoQuorum"}),
     (kill_the_home_region, WITH_STANDBY, {"TidegateNoQuorum"}),
+    (
+        outlast_the_staleness_limit,
+        WITH_STANDBY,
+        OUTAGE | {"TidegateNoQuorum", "TidegateStalenessLimitNear"},
+    ),
+    (kill_the_standby, WITH_STANDBY, {"TidegateStandbyDown"}),
     (restart_a_replica_in_a_partition, WITH_REPLICA, {"TidegateNodeStale"}),
     (fill_a_disk, ONE_VOTER, {"TidegateDiskFull"}),
     (fill_the_audit_disk, ONE_VOTER, {"TidegateAuditFailing", "TidegateDiskFull"}),
@@ -186,6 +227,7 @@ FAULTS = [
     (install_an_expiring_certificate, WITH_REPLICA, {"TidegateCertificateExpiresSoon"}),
     (delete_the_gateways_policy, ONE_VOTER, {"TidegateGatewayUnavailable"}),
     (kill_the_upstream, ONE_VOTER, {"TidegateGatewayUpstreamFailing"}),
+    (make_the_upstream_return_503, ONE_VOTER, {"TidegateGatewayRequestsFailing"}),
 ]
 
 

@@ -21,6 +21,7 @@ from support.wait import wait_until
 
 SERVICE = "/tidegate.decision.v1.DecisionService/"
 PERMISSIONS = ["tidegate:Follow", "tidegate:Authorize", "tidegate:AssertSubject"]
+ADMIN_LISTEN = ("--admin-listen", "127.0.0.1:0")
 AUDITED = '\n[[audit.decisions]]\nresource = "arn:aws:docs::*:document/audited*"\n'
 
 
@@ -60,6 +61,11 @@ class Agent:
         self.address = wait_until(address, "the agent listens")[1]
         if wait:
             wait_until(self.is_ready, "the agent is ready")
+
+    def admin_address(self) -> str:
+        """Returns the address that an agent with `ADMIN_LISTEN` was assigned."""
+        pattern = r"metrics are at http://(\S+)\n"
+        return wait_until(lambda: re.search(pattern, self.log.read_text()), "the admin port")[1]
 
     def kill(self) -> None:
         if self.process:

@@ -16,9 +16,13 @@ MONITORING = REPOSITORY / "deploy/monitoring"
 CLUSTER = "prod"
 
 
-def alert_rules() -> list[dict]:
+def all_rules() -> list[dict]:
     groups = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"]
-    return [rule for group in groups for rule in group["rules"] if "alert" in rule]
+    return [rule for group in groups for rule in group["rules"]]
+
+
+def alert_rules() -> list[dict]:
+    return [rule for rule in all_rules() if "alert" in rule]
 
 
 def dashboard_queries() -> list[str]:
@@ -41,11 +45,11 @@ def shorten(rules: str, speedup: int) -> str:
 class Prometheus(Server):
     """Scrapes its targets every second."""
 
-    def start(self, nodes: list[str], gateways: list[str], speedup: int) -> None:
+    def start(self, jobs: list[list[str]], speedup: int) -> None:
         require("prometheus")
         config = yaml.safe_load((MONITORING / "prometheus.yml").read_text())
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-        for job, targets in zip(config["scrape_configs"], (nodes, gateways), strict=True):
+        for job, targets in zip(config["scrape_configs"], jobs, strict=True):
             job["static_configs"][0]["targets"] = targets
         (self.folder / "prometheus.yml").write_text(yaml.safe_dump(config))
         rules = shorten((MONITORING / "alerts.yml").read_text(), speedup)
@@ -54,7 +58,7 @@ class Prometheus(Server):
             *("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"),
             f"--web.listen-address=127.0.0.1:{self.port}",
         )
-        count = len(nodes) + len(gateways)
+        count = sum(map(len, jobs))
         self.wait_for(lambda: len(self.query("up == 1")) == count, "a scrape of every target")
 
     def query(self, expression: str) -> list[dict]:
@@ -78,11 +82,12 @@ class Prometheus(Server):
         return wait_until(lambda: self.query(query), f"{name} to fire", timeout=180)
 
 
-def running_prometheus(cluster, gateways, speedup: int = 1):
-    """Runs Prometheus for all nodes of a production cluster, and for `gateways`.
+def running_prometheus(cluster, gateways, agents, speedup: int = 1):
+    """Runs Prometheus for all nodes of a production cluster, and for `gateways` and `agents`.
 
     See `shorten` for `speedup`.
     """
     nodes = [cluster.address(node, "metrics") for node in cluster.nodes]
     admin = [gateway.admin_url.removeprefix("http://") for gateway in gateways]
-    return running(Prometheus, nodes=nodes, gateways=admin, speedup=speedup)
+    jobs = [nodes, admin, [agent.admin_address() for agent in agents]]
+    return running(Prometheus, jobs=jobs, speedup=speedup)

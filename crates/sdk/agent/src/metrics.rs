@@ -12,7 +12,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use tidegate_follower::Status;
-use tidegate_net::tls::Reloader;
+use tidegate_net::{telemetry::metrics::register_tls_status, tls::Reloader};
 
 /// The measurements that the follower's status does not include.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl Metrics {
     /// Returns all metrics in Prometheus's text format.
     pub(crate) fn encode(&self, status: &Status) -> String {
         let mut registry = Registry::with_prefix("tidegate_agent");
-        self.certificates.status().register(&mut registry);
+        register_tls_status(&mut registry, &self.certificates.status());
         for (name, help, is_set) in [
             ("ready", "1 if the agent can decide locally", status.is_ready),
             ("connected", "1 if the agent is receiving changes", status.is_connected),

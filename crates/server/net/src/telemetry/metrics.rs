@@ -11,7 +11,7 @@ use prometheus_client::{
     metrics::{
         counter::Counter,
         family::Family,
-        gauge::Gauge,
+        gauge::{ConstGauge, Gauge},
         histogram::{Histogram, exponential_buckets},
     },
     registry::Registry,
@@ -22,6 +22,7 @@ pub use self::{
     requests::{KindLabel, RequestLabels, RequestMetrics},
     status::{InfoLabels, StatusMetrics},
 };
+use crate::tls::ReloadStatus;
 
 /// A real-valued gauge.
 pub(crate) type Seconds = Gauge<f64, AtomicU64>;
@@ -91,6 +92,19 @@ pub struct SinkLabel {
 pub struct ControllerLabel {
     /// The controller's name.
     pub controller: &'static str,
+}
+
+/// Adds the state of the TLS files to the metrics of one scrape.
+pub fn register_tls_status(registry: &mut Registry, status: &ReloadStatus) {
+    let expirations = Family::<CertificateLabel, Gauge>::default();
+    for &(certificate, expiry) in &status.expirations {
+        let seconds = i64::try_from(expiry.0 / 1_000).unwrap_or(i64::MAX);
+        expirations.get_or_create(&CertificateLabel { certificate }).set(seconds);
+    }
+    let help = "Expiration time of each certificate";
+    registry.register("certificate_expiration_timestamp_seconds", help, expirations);
+    let failing = ConstGauge::new(i64::from(!status.errors.is_empty()));
+    registry.register("tls_reload_failing", "1 while a TLS file cannot be loaded", failing);
 }
 
 fn latency_histogram() -> Histogram {

@@ -11,18 +11,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use prometheus_client::{
-    metrics::{
-        family::Family,
-        gauge::{ConstGauge, Gauge},
-    },
-    registry::Registry,
-};
 use tidegate_base::UnixMillis;
 use tokio::sync::{Notify, watch};
 
 use super::{PemFile, TlsError};
-use crate::telemetry::metrics::CertificateLabel;
 
 /// The interval at which files are read.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,19 +72,6 @@ impl ReloadStatus {
     /// Returns the expiration of the certificate with this label.
     pub fn expiration(&self, label: &str) -> Option<UnixMillis> {
         self.expirations.iter().find(|(name, _)| *name == label).map(|(_, time)| *time)
-    }
-
-    /// Adds this status to the metrics of one scrape.
-    pub fn register(&self, registry: &mut Registry) {
-        let expirations = Family::<CertificateLabel, Gauge>::default();
-        for &(certificate, expiry) in &self.expirations {
-            let seconds = i64::try_from(expiry.0 / 1_000).unwrap_or(i64::MAX);
-            expirations.get_or_create(&CertificateLabel { certificate }).set(seconds);
-        }
-        let help = "Expiration time of each certificate";
-        registry.register("certificate_expiration_timestamp_seconds", help, expirations);
-        let failing = ConstGauge::new(i64::from(!self.errors.is_empty()));
-        registry.register("tls_reload_failing", "1 while a TLS file cannot be loaded", failing);
     }
 }
 
