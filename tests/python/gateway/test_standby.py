@@ -22,7 +22,7 @@ def cluster(tidegate):
 
 def test_access_keys_work_and_the_gateway_is_ready_while_a_standby_is_up(cluster, stores):
     tenant = Tenant(cluster)
-    root, stranger = tenant.root, tenant.user()
+    root, unprivileged = tenant.root, tenant.user()
     with running_gateway(cluster, stores("moto"), "--at", "n3") as gateway:
         target = f"/{gateway.create_bucket(root)}/key"
 
@@ -40,7 +40,7 @@ def test_access_keys_work_and_the_gateway_is_ready_while_a_standby_is_up(cluster
         cluster.kill(VOTER)
         wait_until(lambda: send(root, "PUT", b"data") == 200, "a decision by the standby")
         assert send(root) == 200
-        assert send(stranger) == "AccessDenied"
+        assert send(unprivileged) == "AccessDenied"
         assert send(dataclasses.replace(root, secret="wrong")) == "SignatureDoesNotMatch"
 
         cluster.kill(STANDBY)

@@ -216,7 +216,7 @@ pub(crate) async fn revalidate(gateway: &Gateway, signature: &Signature) -> Resu
     }
 }
 
-/// Returns the call for a request that needs no permission and is signed with the gateway's own key.
+/// Returns the call for a request that needs no permission, signed with the gateway's own key.
 pub(crate) fn probe_request(gateway: &Gateway) -> pb::AuthorizeSignedRequestRequest {
     let own = gateway.config.cluster.credentials.clone();
     let secret = Secret::new(own.secret_access_key);
