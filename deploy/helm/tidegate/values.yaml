@@ -28,6 +28,7 @@ nodeSets:
     role: voter
     region: ""
     firstNodeId: 1
+    # 1, 3, 5 or 7 for voters.
     count: 3
   # replica:
   #   role: replica
@@ -50,6 +51,9 @@ nodeDefaults:
     requests: {cpu: 250m, memory: 512Mi}
   # Keeps the pods of a set on different machines. Ignored if `affinity` is set.
   requireSeparateHosts: true
+  # The scheduler prefers to spread a set evenly over zones. If true, a pod waits until that is
+  # possible, and never runs on a machine without the label topology.kubernetes.io/zone.
+  requireZoneSpread: false
   affinity: {}
   nodeSelector: {}
   tolerations: []
@@ -104,9 +108,9 @@ gateway:
   tlsSecret: ""
   # Further names for the certificate from cert-manager.
   dnsNames: []
-  # The region or node that decides. Defaults to any voter or standby.
+  # The nearest region, whose nodes the gateway prefers. Defaults to any voter or standby.
   at: ""
-  # Further flags of `tidegate gateway`, such as --max-staleness=30s.
+  # Further flags of `tidegate gateway`, such as --domain=s3.example.org.
   args: []
   service:
     type: ClusterIP
@@ -135,3 +139,37 @@ backup:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}
   tolerations: []
+
+# Restores a backup into the first voter's volume. Valid only in `helm install`. No node runs until
+# you upgrade the release without `from`.
+restore:
+  # The backup, as s3://BUCKET/PREFIX/FILE or as a path in the PersistentVolumeClaim `claimName`.
+  from: ""
+  claimName: ""
+  # A Secret like backup.s3Secret.
+  s3Secret: ""
+  # Further flags of `tidegate restore`, such as --audit-log=s3://BUCKET/PREFIX.
+  args: []
+
+# Limits incoming connections. Each list has the format of a NetworkPolicy's `from`, but an empty
+# list admits nothing. The release's own pods can always reach the ports that they need.
+networkPolicy:
+  enabled: false
+  # Clients of the gRPC API, the AWS API and the console. Defaults to all pods.
+  clients: [{namespaceSelector: {}}]
+  # Clients of the gateway. Defaults to all pods.
+  gatewayClients: [{namespaceSelector: {}}]
+  # The nodes of sets with `deploy: false`.
+  peers: []
+  # Prometheus, and load balancers that check health. These ports have no authentication.
+  metrics: []
+
+# Objects for the Prometheus Operator. Set the `labels` by which your Prometheus selects them.
+podMonitor:
+  enabled: false
+  labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+  # Prefix of each alert's runbook_url, such as https://git.example.org/tidegate/blob/main/.
+  runbookBaseUrl: ""

@@ -1,7 +1,9 @@
 """The Helm chart and the image, deployed with the commands of the Kubernetes guide."""
 
+import itertools
 import json
 import os
+import re
 import shutil
 import subprocess
 import tomllib
@@ -15,6 +17,8 @@ from support.recipes import runnable_blocks
 from support.tools import REPOSITORY, require
 from support.wait import wait_until
 
+GUIDE = REPOSITORY / "docs/guides/kubernetes.md"
+GATEWAY = "gateway.enabled=true,gateway.upstream=http://store"
 STORE = f"http://{BRIDGE_ADDRESS}:3900"
 VALUES = {
     "image": {"repository": "tidegate"},
@@ -24,12 +28,12 @@ VALUES = {
 }
 
 
-def define_cert_manager_kind(kind: str) -> None:
+def define_kind(group: str, kind: str) -> None:
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"kind": kind, "plural": f"{kind.lower()}s"}
-    name = f"{names['plural']}.cert-manager.io"
-    spec = {"group": "cert-manager.io", "scope": "Namespaced", "names": names}
+    name = f"{names['plural']}.{group}"
+    spec = {"group": group, "scope": "Namespaced", "names": names}
     definition = {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -76,7 +80,9 @@ def kubelet(image, tmp_path, monkeypatch):
         ),
     ):
         for kind in ("Certificate", "Issuer"):
-            define_cert_manager_kind(kind)
+            define_kind("cert-manager.io", kind)
+        for kind in ("PodMonitor", "PrometheusRule"):
+            define_kind("monitoring.coreos.com", kind)
         yield kubelet
 
 
@@ -91,8 +97,8 @@ def test_kubernetes_guide(dist, image, kubelet, tmp_path):
         pod = kubelet.pods["tidegate-voter-" + ("1" if stopped.name.endswith("0") else "0")]
         run(*cli(pod), "user", "create", stopped.name)
 
-    def cli(pod):
-        profile = tmp_path / "prod/admin/forwarded.toml"
+    def cli(pod, cluster="prod"):
+        profile = tmp_path / cluster / "admin/forwarded.toml"
         return "ip", "netns", "exec", pod.namespace, binary, "--profile", profile
 
     def curl(pod, host, port, *args, path="/"):
@@ -100,17 +106,21 @@ def test_kubernetes_guide(dist, image, kubelet, tmp_path):
         command = kubelet.outside("curl", "-sS", "--cacert", ca, *args, *target)
         return subprocess.run(command, capture_output=True, text=True)
 
-    (tmp_path / "variables").touch()
-    for block in runnable_blocks(REPOSITORY / "docs/guides/kubernetes.md"):
+    def run_block(block):
         # Running the CLI in the pod's network namespace stands in for `kubectl port-forward`.
         first = kubelet.pods.get("tidegate-voter-0")
         forward = f"ip netns exec {first.namespace}" if first else ""
         script = f'tidegate() {{ {forward} {binary} "$@"; }}; . ./variables\n{block.text}'
         run("bash", "-euo", "pipefail", "-c", f"{script}export -p >variables", cwd=tmp_path)
-        if "helm " not in block.text:
-            continue
-        issue_certificates(tmp_path)
-        kubelet.sync(write_while_stopped)
+        if "helm " in block.text:
+            issue_certificates(tmp_path)
+            kubelet.sync(write_while_stopped)
+
+    (tmp_path / "variables").touch()
+    blocks = runnable_blocks(GUIDE)
+    restore = next(i for i, block in enumerate(blocks) if "## Restore a backup" in block.intro)
+    for block in blocks[:restore]:
+        run_block(block)
         if "certManager" in block.text:
             for pod in kubelet.pods.values():
                 wait_until(
@@ -144,25 +154,140 @@ def test_kubernetes_guide(dist, image, kubelet, tmp_path):
 
     run(*kubelet.outside("curl", "--fail", "-XPUT", f"{STORE}/backups"))
     kubelet.run_job("tidegate-backup")
-    assert "<Key>tidegate/" in run(*kubelet.outside("curl", "--fail", f"{STORE}/backups"))
+    listing = run(*kubelet.outside("curl", "--fail", f"{STORE}/backups"))
+    (backup,) = re.findall("<Key>tidegate/(.*?)</Key>", listing)
+
+    kubelet.lose_everything()
+    (tmp_path / "variables").write_text(f"export backup={backup}\n")
+    for block in blocks[restore:]:
+        run_block(block)
+        if "restore.from" in block.text:
+            assert kubelet.pods == {}
+    claim = objects("persistentvolumeclaims")["data-tidegate-voter-0"]
+    assert "deletionTimestamp" not in claim["metadata"]
+    restored = cli(kubelet.pods["tidegate-voter-1"], "restored")
+
+    def has_three_voters():
+        groups = json.loads(run(*restored, "cluster", "groups", "--output=json"))["groups"]
+        return all(group["voters"] == [1, 2, 3] and not group["changing"] for group in groups)
+
+    wait_until(has_three_voters, "the restored cluster has three voters")
+    run(*restored, "user", "create", "after")
+    users = run(*restored, "user", "list")
+    assert all(name in users for name in nodes), users
 
 
-def render(dist, *overrides: str) -> subprocess.CompletedProcess:
-    command = ["helm", "template", "t", next(dist.glob("*.tgz")), "--values=-"]
+@pytest.fixture(scope="module")
+def chart(tmp_path_factory):
+    require("helm")
+    out = tmp_path_factory.mktemp("chart")
+    run(REPOSITORY / "deploy/dist", "chart", "--out", out)
+    return next(out.glob("*.tgz"))
+
+
+def render(chart, *overrides: str, flags=()) -> subprocess.CompletedProcess:
+    command = ["helm", "template", "t", chart, "--values=-", *flags]
     command += [f"--set={override}" for override in overrides]
     return subprocess.run(command, input=json.dumps(VALUES), capture_output=True, text=True)
 
 
-def test_set_in_another_cluster_is_only_a_peer(dist):
+def specs(chart, kind: str, *overrides: str) -> dict[str, dict]:
+    """Returns the specs of the rendered objects of a kind, by name."""
+    rendered = render(chart, *overrides)
+    assert rendered.returncode == 0, rendered.stderr
+    found = filter(None, yaml.safe_load_all(rendered.stdout))
+    return {o["metadata"]["name"]: o["spec"] for o in found if o["kind"] == kind}
+
+
+def test_set_in_another_cluster_is_only_a_peer(chart):
     edge = "role=replica", "region=edge", "firstNodeId=10", "count=1"
     remote = "nodeSets.voter.deploy=false", "nodeSets.voter.domain=home.example.org"
-    rendered = render(dist, *remote, *(f"nodeSets.edge.{value}" for value in edge))
+    rendered = render(chart, *remote, *(f"nodeSets.edge.{value}" for value in edge))
     found = {(o["kind"], o["metadata"]["name"]): o for o in yaml.safe_load_all(rendered.stdout)}
     assert [name for kind, name in found if kind == "StatefulSet"] == ["t-edge"]
     assert "sealing" not in rendered.stdout
     settings = tomllib.loads(found["ConfigMap", "t-edge"]["data"]["node.toml"])
     addresses = [peer["address"] for peer in settings["peers"]]
     assert addresses == [f"t-voter-{n}.home.example.org:7501" for n in range(3)]
+
+
+def test_prometheus_rule_has_the_alert_rules(chart):
+    values = "prometheusRule.enabled=true", "prometheusRule.runbookBaseUrl=https://example.org/"
+    rules = (REPOSITORY / "deploy/monitoring/alerts.yml").read_text()
+    expected = yaml.safe_load(rules.replace("url: docs/", "url: https://example.org/docs/"))
+    assert specs(chart, "PrometheusRule", *values) == {"t": expected}
+
+
+def test_pod_monitors_set_the_labels_of_the_example_configuration(chart):
+    example = yaml.safe_load((REPOSITORY / "deploy/monitoring/prometheus.yml").read_text())
+    jobs = {job["job_name"]: job["static_configs"][0] for job in example["scrape_configs"]}
+    values = GATEWAY, "podMonitor.enabled=true"
+    monitors = specs(chart, "PodMonitor", *values)
+    for monitor, kind, job in (
+        ("t-node", "StatefulSet", "tidegate"),
+        ("t-gateway", "Deployment", "tidegate-gateway"),
+    ):
+        (pod,) = (workload["template"] for workload in specs(chart, kind, *values).values())
+        (endpoint,) = monitors[monitor]["podMetricsEndpoints"]
+        selector = monitors[monitor]["selector"]["matchLabels"]
+        assert selector.items() <= pod["metadata"]["labels"].items()
+        assert endpoint["port"] in [port["name"] for port in pod["spec"]["containers"][0]["ports"]]
+        labels = {rule["targetLabel"]: rule.get("replacement") for rule in endpoint["relabelings"]}
+        assert (labels["job"], labels["cluster"]) == (job, "prod")
+        assert labels.keys() == {"job", "instance", *jobs[job]["labels"]}
+
+
+def test_network_policies_open_each_port_to_its_sources(chart):
+    def sources(*overrides):
+        found = {}
+        policies = specs(chart, "NetworkPolicy", GATEWAY, "networkPolicy.enabled=true", *overrides)
+        for rule in (rule for policy in policies.values() for rule in policy["ingress"] or []):
+            assert rule["from"] and rule["ports"], "an empty list admits everything"
+            for port, source in itertools.product(rule["ports"], rule["from"]):
+                labels = source.get("podSelector", {}).get("matchLabels", {})
+                name = labels.get("app.kubernetes.io/component")
+                name = name or source.get("ipBlock", {}).get("cidr", "all pods")
+                found.setdefault(port["port"], set()).add(name)
+        return found
+
+    assert sources() == {
+        7401: {"node", "gateway", "backup", "all pods"},
+        7480: {"all pods"},
+        7501: {"node"},
+        7701: {"gateway", "backup", "all pods"},
+        7801: {"all pods"},
+    }
+    lists = "clients", "gatewayClients", "peers", "metrics"
+    assert sources(*(f"networkPolicy.{name}[0].ipBlock.cidr={name}" for name in lists)) == {
+        7401: {"node", "gateway", "backup", "peers", "clients"},
+        7480: {"gatewayClients"},
+        7490: {"metrics"},
+        7501: {"node", "peers"},
+        7601: {"metrics"},
+        7701: {"gateway", "backup", "clients"},
+        7801: {"clients"},
+    }
+
+
+@pytest.mark.parametrize("required, action", [(False, "ScheduleAnyway"), (True, "DoNotSchedule")])
+def test_voters_are_spread_over_zones(chart, required, action):
+    sets = specs(chart, "StatefulSet", f"nodeSets.voter.requireZoneSpread={required}")
+    (spread,) = sets["t-voter"]["template"]["spec"]["topologySpreadConstraints"]
+    assert spread["topologyKey"] == "topology.kubernetes.io/zone"
+    assert spread["whenUnsatisfiable"] == action
+    assert spread["labelSelector"] == sets["t-voter"]["selector"]
+
+
+def test_restore_from_a_volume_uses_the_voters_settings(chart):
+    values = "restore.from=a/b,restore.claimName=c", r"nodeDefaults.settings.audit\.bytes_max=7"
+    (container,) = specs(chart, "Job", *values)["t-restore"]["template"]["spec"]["containers"]
+    assert container["args"][-1] == "/backups/a/b"
+    assert container["env"] == [{"name": "TIDEGATE_NODE_AUDIT__BYTES_MAX", "value": "7"}]
+
+
+def test_restore_cannot_stop_an_existing_release(chart):
+    rendered = render(chart, "restore.from=s3://a/b", flags=["--is-upgrade"])
+    assert "valid only in `helm install`" in rendered.stderr
 
 
 @pytest.mark.parametrize(
@@ -177,7 +302,16 @@ def test_set_in_another_cluster_is_only_a_peer(dist):
             "node ID 3 is in both nodeSets.voter and nodeSets.x",
         ),
         ("backup.enabled=true", "set exactly one of backup.s3Url and backup.claimName"),
+        ("nodeSets.voter.count=2", "must be 1, 3, 5 or 7"),
+        ("gatway.enabled=true", "'gatway' not allowed"),
+        ("gateway.enable=true", "'enable' not allowed"),
+        ("nodeSets.voter.storage.class=fast", "'class' not allowed"),
+        ("networkPolicy.metrics[0].podSelector.app=prometheus", "'app' not allowed"),
+        ("backup.enabled=no", "want boolean"),
+        ("networkPolicy.enabled=true,podMonitor.enabled=true", "must select Prometheus"),
+        ("networkPolicy.enabled=true,nodeSets.voter.deploy=false", "addresses of nodeSets.voter"),
+        ("restore.from=backup", "either an s3:// URL or a path in restore.claimName"),
     ],
 )
-def test_invalid_values_are_rejected(dist, override, message):
-    assert message in render(dist, override).stderr
+def test_invalid_values_are_rejected(chart, override, message):
+    assert message in render(chart, override).stderr

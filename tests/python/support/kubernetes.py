@@ -143,6 +143,7 @@ class Pod:
         for source in self.container.get("envFrom", []):
             data = self.kubelet.data["secret", source["secretRef"]["name"]]
             variables += [f"{name}={value.decode()}" for name, value in data.items()]
+        variables += [f"{v['name']}={v['value']}" for v in self.container.get("env", [])]
         chroot = shutil.which("chroot"), "--userspec={}:{}".format(*self.owner), self.root
         return ["ip", "netns", "exec", self.namespace, "env", "-i", *variables, *chroot, *args]
 
@@ -233,11 +234,19 @@ class Kubelet:
                 yield f"{name}-{index}", workload["spec"]["template"], None
 
     def sync(self, while_stopped: Callable[[Pod], None]) -> None:
-        """Updates volumes, starts new pods, and replaces outdated ones one at a time."""
+        """Updates volumes, runs jobs, starts new pods, and replaces outdated ones one at a time."""
         self.data = {}
         for kind, decode in (("secret", base64.b64decode), ("configMap", str.encode)):
             for name, item in objects(kind).items():
                 self.data[kind, name] = {key: decode(text) for key, text in item["data"].items()}
+        for job in objects("jobs").values():
+            # Volumes are kept by pod name, so the job shares those of the pod that it is named for.
+            template = job["spec"]["template"]
+            name = template["spec"]["hostname"]
+            assert {"claimName": f"data-{name}"} in [
+                volume.get("persistentVolumeClaim") for volume in template["spec"]["volumes"]
+            ]
+            self.run_to_completion(name, template)
         for name, template, subdomain in self.desired_pods():
             if not (pod := self.pods.get(name)):
                 self.start_pod(name, template, subdomain)
@@ -252,6 +261,21 @@ class Kubelet:
 
     def run_job(self, cron_job: str) -> None:
         template = objects("cronjobs")[cron_job]["spec"]["jobTemplate"]["spec"]["template"]
-        pod = self.start_pod(cron_job, template)
-        del self.pods[cron_job]
+        self.run_to_completion(cron_job, template)
+
+    def run_to_completion(self, name: str, template: dict) -> None:
+        pod = self.start_pod(name, template)
         assert pod.process.wait() == 0, pod.log.read_text()
+        self.remove(name)
+
+    def remove(self, name: str) -> None:
+        pod = self.pods.pop(name)
+        pod.process.kill()
+        pod.process.wait()
+        run("ip", "netns", "delete", pod.namespace)
+
+    def lose_everything(self) -> None:
+        """Kills all pods and deletes their volumes."""
+        for pod in list(self.pods.values()):
+            self.remove(pod.name)
+            shutil.rmtree(pod.root)

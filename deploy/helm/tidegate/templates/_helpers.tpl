@@ -34,7 +34,12 @@ host name of each pod.
   {{- if or (lt (int $set.firstNodeId) 1) (lt (int $set.count) 1) }}
     {{- fail (printf "nodeSets.%s needs a firstNodeId and a count of at least 1" $name) }}
   {{- end }}
-  {{- if eq $set.role "voter" }}{{ $voterSets = add1 $voterSets }}{{ end }}
+  {{- if eq $set.role "voter" }}
+    {{- $voterSets = add1 $voterSets }}
+    {{- if not (has (int $set.count) (list 1 3 5 7)) }}
+      {{- fail (printf "nodeSets.%s.count must be 1, 3, 5 or 7 for voters" $name) }}
+    {{- end }}
+  {{- end }}
   {{- $_ := set $set "domain" (default $domain $set.domain) }}
   {{- $nodes := list }}
   {{- range $ordinal := until (int $set.count) }}
@@ -102,6 +107,61 @@ terminationMessagePolicy: FallbackToLogsOnError
       - secret:
           name: {{ include "tidegate.clusterSecret" (first .) }}
           items: [{key: ca.pem, path: ca.pem}]
+{{- end }}
+
+{{/* A volume with a set's node.toml, keys and certificates. Takes (list $ NAME SET). */}}
+{{- define "tidegate.configVolume" -}}
+{{- $ := first . }}
+{{- $name := index . 1 }}
+{{- $set := last . -}}
+- name: config
+  projected:
+    defaultMode: 0440
+    sources:
+      - configMap: {name: {{ $name }}}
+      - secret:
+          name: {{ include "tidegate.clusterSecret" $ }}
+          items:
+            - {key: ca.pem, path: ca.pem}
+            - {key: cluster.key, path: cluster.key}
+            - {key: recovery.pub.pem, path: recovery.pub.pem}
+      {{- if ne $set.role "replica" }}
+      - secret:
+          name: {{ $.Values.secrets.sealing | default (printf "%s-sealing" $.Release.Name) }}
+          items: [{key: sealing.key, path: sealing.key}]
+      {{- end }}
+      {{- if eq $set.role "voter" }}
+      - secret:
+          name: {{ $.Values.secrets.bootstrap | default (printf "%s-bootstrap" $.Release.Name) }}
+          items: [{key: operator.secret, path: operator.secret}]
+          optional: true
+      {{- end }}
+      {{- with $.Values.secrets.clientTls }}
+      - secret:
+          name: {{ . }}
+          items: [{key: tls.crt, path: client.pem}, {key: tls.key, path: client.key}]
+      {{- end }}
+      {{- range $set.nodes }}
+      - secret:
+          name: {{ $.Release.Name }}-n{{ .id }}-tls
+          items: [{key: tls.crt, path: n{{ .id }}.pem}, {key: tls.key, path: n{{ .id }}.key}]
+      {{- end }}
+{{- end }}
+
+{{/* The spec of a node's PersistentVolumeClaim. Takes the node's set. */}}
+{{- define "tidegate.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .storage.className }}
+storageClassName: {{ . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .storage.size | default (eq .role "replica" | ternary "16Gi" "128Gi") }}
+{{- end }}
+
+{{/* The text of a node setting, as a flag or an environment variable gives it. */}}
+{{- define "tidegate.settingText" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
 {{- end }}
 
 {{/* The node.toml that all pods of a set share. Takes (list $ SET). */}}

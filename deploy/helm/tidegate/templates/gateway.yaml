@@ -21,10 +21,18 @@ spec:
       # The shutdown delay, plus the 25 seconds that requests get to finish.
       terminationGracePeriodSeconds: 40
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: *labels}
+      # Not a second constraint, which the scheduler would ignore on machines without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector: {matchLabels: *labels}
       containers:
         - name: gateway
           {{- include "tidegate.container" (list $ .) | nindent 10 }}

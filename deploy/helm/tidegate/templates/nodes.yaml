@@ -17,7 +17,7 @@ metadata:
   {{- include "tidegate.metadata" (list $ $name "node") | nindent 2 }}
 spec:
   serviceName: {{ $.Release.Name }}-nodes
-  replicas: {{ int $set.count }}
+  replicas: {{ empty $.Values.restore.from | ternary (int $set.count) 0 }}
   # No pod becomes ready before bootstrap, which needs them all. Updates still go one at a time.
   podManagementPolicy: Parallel
   selector:
@@ -33,6 +33,11 @@ spec:
     spec:
       {{- include "tidegate.pod" (list $ $set) | nindent 6 }}
       terminationGracePeriodSeconds: 90
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ $set.requireZoneSpread | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector: {matchLabels: *labels}
       {{- if $set.affinity }}
       affinity: {{ toJson $set.affinity }}
       {{- else if $set.requireSeparateHosts }}
@@ -49,7 +54,7 @@ spec:
             - node
             - --config=/etc/tidegate/node.toml
             {{- range $key, $value := $set.settings }}
-            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            - {{ printf "--set=%s=%s" $key (include "tidegate.settingText" $value) | quote }}
             {{- end }}
           env: {{ toJson $set.env }}
           ports:
@@ -89,49 +94,12 @@ spec:
             {{- with $set.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        - name: config
-          projected:
-            defaultMode: 0440
-            sources:
-              - configMap: {name: {{ $name }}}
-              - secret:
-                  name: {{ include "tidegate.clusterSecret" $ }}
-                  items:
-                    - {key: ca.pem, path: ca.pem}
-                    - {key: cluster.key, path: cluster.key}
-                    - {key: recovery.pub.pem, path: recovery.pub.pem}
-              {{- if ne $set.role "replica" }}
-              - secret:
-                  name: {{ $.Values.secrets.sealing | default (printf "%s-sealing" $.Release.Name) }}
-                  items: [{key: sealing.key, path: sealing.key}]
-              {{- end }}
-              {{- if eq $set.role "voter" }}
-              - secret:
-                  name: {{ $.Values.secrets.bootstrap | default (printf "%s-bootstrap" $.Release.Name) }}
-                  items: [{key: operator.secret, path: operator.secret}]
-                  optional: true
-              {{- end }}
-              {{- with $.Values.secrets.clientTls }}
-              - secret:
-                  name: {{ . }}
-                  items: [{key: tls.crt, path: client.pem}, {key: tls.key, path: client.key}]
-              {{- end }}
-              {{- range $set.nodes }}
-              - secret:
-                  name: {{ $.Release.Name }}-n{{ .id }}-tls
-                  items: [{key: tls.crt, path: n{{ .id }}.pem}, {key: tls.key, path: n{{ .id }}.key}]
-              {{- end }}
+        {{- include "tidegate.configVolume" (list $ $name $set) | nindent 8 }}
         {{- with $set.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $set.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ $set.storage.size | default (eq $set.role "replica" | ternary "16Gi" "128Gi") }}
+        {{- include "tidegate.claim" $set | nindent 8 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
