@@ -488,6 +488,7 @@ impl Backlog {
     /// Takes the events. Also returns the gap before them and the size to pass to
     /// [`Self::mark_written`].
     pub(crate) fn take(&mut self) -> (Vec<(Vec<u8>, Pool)>, u64, usize) {
+        self.shares.start_flush();
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 

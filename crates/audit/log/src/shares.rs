@@ -98,6 +98,8 @@ pub(crate) struct Shares {
     version: u64,
     /// The size of the events that are not in `stored` yet.
     pending: BTreeMap<(Pool, u64), u64>,
+    /// The part of `pending` that the writer has taken.
+    flushing: BTreeMap<(Pool, u64), u64>,
     /// On a window: the strained allowances of a voter that keeps the full log.
     at_voter: BTreeMap<(Pool, u64), Room>,
     /// The result of [`Self::strained`], unless the usage has changed since.
@@ -144,9 +146,19 @@ impl Shares {
         }
     }
 
-    /// Forgets the queued events, once the archive's usage includes them.
-    pub(crate) fn clear_pending(&mut self) {
-        self.pending.clear();
+    /// Notes that the writer has taken all queued events.
+    pub(crate) fn start_flush(&mut self) {
+        self.flushing.clone_from(&self.pending);
+    }
+
+    /// Forgets the events that the writer has taken, once the archive's usage includes them. Those
+    /// that were queued during the write still count.
+    pub(crate) fn finish_flush(&mut self) {
+        let flushed = core::mem::take(&mut self.flushing);
+        self.pending.retain(|key, bytes| {
+            *bytes = bytes.saturating_sub(flushed.get(key).copied().unwrap_or(0));
+            *bytes > 0
+        });
     }
 
     /// Replaces what a voter has reported.

@@ -63,6 +63,7 @@ struct State {
 
 impl State {
     fn flush(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
+        let is_retry = self.unwritten.1 > 0;
         self.write_unwritten(log)?;
         let (events, gap, bytes) = log.backlog.lock().take();
         *log.sequence.lock() += gap;
@@ -72,11 +73,11 @@ impl State {
         });
         self.unwritten = (prepare(log, events), bytes);
         self.write_unwritten(log)?;
-        if bytes > 0 {
+        if bytes > 0 || is_retry {
             log.measure()?;
         }
         let mut backlog = log.backlog.lock();
-        backlog.shares.clear_pending();
+        backlog.shares.finish_flush();
         backlog.reporting.clear();
         Ok(())
     }

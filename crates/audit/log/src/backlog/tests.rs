@@ -185,3 +185,19 @@ fn flood_is_rationed_before_it_exhausts_the_pool() {
     assert_eq!([flood("eve", 10), flood("ada", 10)], [0, 10]);
     assert_eq!(backlog.shares.room(Pool::Share, 1), Room::Ample);
 }
+
+#[test]
+fn events_queued_during_a_write_still_count_toward_the_share() {
+    let mut backlog = Backlog::new(DAILY_BYTES);
+    let queued = |backlog: &Backlog| backlog.shares.allowance(Pool::Share, 1, true).bytes;
+    send(&mut backlog, &event(1, "ada", 0), 1);
+    let each = queued(&backlog);
+    backlog.take();
+    send(&mut backlog, &event(1, "ada", 0), 2);
+    assert_eq!(queued(&backlog), 3 * each);
+    backlog.shares.finish_flush();
+    assert_eq!(queued(&backlog), 2 * each);
+    backlog.take();
+    backlog.shares.finish_flush();
+    assert_eq!(queued(&backlog), 0);
+}
