@@ -219,6 +219,19 @@ groups:
           summary: "A disk of {{ $labels.instance }} is almost full"
           runbook_url: docs/guides/monitoring.md#tidegatedisklow
 
+      # The value is the time left. `for` exceeds the range, so that a single jump does not count.
+      - alert: TidegateAuditLogFillingUp
+        expr: |
+          clamp_min(1 - tidegate_audit_log_used_ratio, 0)
+            / (deriv(tidegate_audit_log_used_ratio[24h]) > 0) < 60 * 86400
+        for: 36h
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            The audit log of {{ $labels.instance }} will run out of room in
+            {{ $value | humanizeDuration }}
+          runbook_url: docs/guides/monitoring.md#tidegateauditlogfillingup
+
       - alert: TidegateAuditLogNearLimit
         expr: tidegate_audit_log_bytes > 0.85 * tidegate_audit_log_limit_bytes
         for: 15m

@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 
 import pytest
 from botocore.exceptions import ClientError
@@ -14,6 +15,7 @@ from support.wait import wait_until
 LIMIT = 2 << 20
 SMALL = ["--set", f"audit.bytes_max={LIMIT}"]
 EXHAUSTED = "exhausted its share of the audit log"
+USED = "tidegate_audit_log_used_ratio"
 
 
 @pytest.fixture
@@ -77,6 +79,34 @@ def test_busy_account_stops_only_itself(cluster):
     cluster.wait_healthy()
     busy.iam.create_user(UserName="late")
     wait_until(lambda: not error_of(sts.get_session_token), "a session on the replica")
+
+
+def test_limit_is_raised_without_a_restart(tidegate):
+    with production_cluster(tidegate, ONE_VOTER, start=False) as cluster:
+        path = cluster.config_path(1)
+        settings = path.read_text() + "\n[audit]\nbytes_max = "
+
+        def reload(limit, message: str) -> None:
+            path.write_text(f"{settings}{limit}")
+            cluster.signal(1, signal.SIGHUP)
+            wait_until(lambda: message in cluster.logs(1), message)
+
+        path.write_text(f"{settings}{LIMIT}")
+        cluster.start()
+        busy = Tenant(cluster)
+        fill_share(busy)
+        wait_until(lambda: cluster.metric(1, USED) >= 1, "the share in the metric")
+
+        reload("many", "failed to reload the settings")
+        reload(LIMIT // 2, "requires a restart")
+        assert cluster.metric(1, "tidegate_audit_log_limit_bytes") == LIMIT
+        assert EXHAUSTED in error_of(busy.iam.create_user, UserName="late")
+
+        reload(4 * LIMIT, "raised audit.bytes_max")
+        wait_until(lambda: cluster.metric(1, USED) < 0.5, "a larger share")
+        busy.iam.create_user(UserName="late")
+        node = json.loads(cluster.tidegate("cluster", "node", "-o", "json").stdout)
+        assert int(node["audit_log"]["limit_bytes"]) == 4 * LIMIT
 
 
 def test_many_accounts_and_their_reserves_leave_room_for_the_others(cluster):

@@ -33,7 +33,7 @@ impl Window {
     /// Evicts what this node may evict, then calls [`AuditLog::measure`].
     pub(crate) fn enforce(&mut self, log: &AuditLog) -> Result<(), ArchiveError> {
         let (settings, archive) = (&log.cluster.config.audit, &log.archive);
-        let limit = settings.limit_bytes();
+        let limit = log.limit_bytes();
         // Eviction could overtake the cursor of a sink.
         if settings.keep == Keep::Window && !sinks::delivers_for_accounts(log) {
             self.growth += archive.size()?.saturating_sub(self.size);

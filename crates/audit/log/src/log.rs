@@ -22,7 +22,7 @@ use tidegate_authn::NodeKey;
 use tidegate_base::AccountId;
 use tidegate_cluster::{
     Cluster, ClusterHandle,
-    config::audit::{Keep, OnFailure},
+    config::audit::{AuditConfig, Keep, OnFailure},
 };
 use tidegate_net::{
     egress::Fetcher,
@@ -98,6 +98,8 @@ pub struct AuditLog {
     pub had_unclean_shutdown: bool,
     /// Whether writes to the archive are failing.
     pub(crate) is_failing: AtomicBool,
+    /// The current value of `audit.bytes_max`.
+    limit_bytes: AtomicU64,
     /// Whether the archive has reached `audit.bytes_max`.
     pub(crate) is_full: AtomicBool,
     /// Whether the archive has no room for the peers' blocks.
@@ -162,6 +164,7 @@ impl AuditLog {
             sequence: Mutex::new(sequence),
             had_unclean_shutdown,
             is_failing: AtomicBool::new(false),
+            limit_bytes: AtomicU64::new(settings.limit_bytes()),
             is_full: AtomicBool::new(false),
             is_pull_paused: AtomicBool::new(false),
             archived_row: AtomicU64::new(0),
@@ -183,10 +186,28 @@ impl AuditLog {
         Ok(log)
     }
 
+    /// Returns the size limit of the archive.
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes.load(Ordering::Acquire)
+    }
+
+    /// Applies a new value of `audit.bytes_max`, unless it is lower. A lower one could stop all
+    /// changes, and may be meant for a `keep` that takes effect only after a restart.
+    pub fn raise_limit(&self, bytes_max: Option<u64>) {
+        let new = AuditConfig { bytes_max, ..self.cluster.config.audit.clone() }.limit_bytes();
+        let old = self.limit_bytes.fetch_max(new, Ordering::AcqRel);
+        if new > old {
+            tracing::info!(old, new, "raised audit.bytes_max");
+            self.wake_writer.notify_one();
+        } else if new < old {
+            tracing::warn!(old, new, "lowering audit.bytes_max requires a restart");
+        }
+    }
+
     /// Publishes the archive's size, its usage and whether it has room. Returns the size.
     pub(crate) fn measure(&self) -> Result<u64, ArchiveError> {
         let (settings, metrics) = (&self.cluster.config.audit, &self.cluster.metrics);
-        let (size, limit) = (self.archive.size()?, settings.limit_bytes());
+        let (size, limit) = (self.archive.size()?, self.limit_bytes());
         metrics.audit_log_bytes.set(i64::try_from(size).unwrap_or(i64::MAX));
         metrics.audit_log_limit_bytes.set(i64::try_from(limit).unwrap_or(i64::MAX));
         let pressure = pressure(settings.keep, size, limit);

@@ -7,6 +7,7 @@ use tidegate_audit::{
     alarms::{Alarm, Rule},
 };
 use tidegate_base::units;
+use tidegate_cluster::config::audit::Keep;
 
 use crate::{
     backlog::DAY_MILLIS,
@@ -19,10 +20,16 @@ use crate::{
 pub(crate) struct ShareAlarms(BTreeMap<(u64, Room), u64>);
 
 impl ShareAlarms {
-    /// Updates the metric, and raises each alarm at most once a day.
+    /// Updates the metrics, and raises each alarm at most once a day.
     pub(crate) fn check(&mut self, log: &AuditLog) {
         let (shares, now, operator) = (log.strained_shares(), log.now(), log.operator());
         log.cluster.metrics.audit_shares_low.set(i64::try_from(shares.len()).unwrap_or(i64::MAX));
+        // A window levels off by itself, so its growth forecasts nothing.
+        if log.cluster.config.audit.keep == Keep::Full {
+            let view = log.cluster.views.load();
+            let ratio = log.backlog.lock().shares.used_ratio(|id| !view.directory.was_closed(id));
+            log.cluster.metrics.audit_log_used_ratio.set(ratio);
+        }
         self.0.retain(|_, raised| raised.abs_diff(now) < DAY_MILLIS);
         for share in shares {
             let (Allowance { account, bytes, limit_bytes, .. }, room) = (share, share.room());

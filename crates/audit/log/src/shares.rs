@@ -209,6 +209,21 @@ impl Shares {
         self.strained.insert(strained).clone()
     }
 
+    /// Returns the fraction in use of the log or of the largest share, whichever is higher.
+    #[expect(clippy::cast_precision_loss, reason = "an approximate ratio")]
+    pub(crate) fn used_ratio(&self, is_open: impl Fn(u64) -> bool) -> f64 {
+        let ratio = |bytes: u64, limit: u64| bytes as f64 / limit.max(1) as f64;
+        let mut largest = (0, 0);
+        for (&(_, account), &bytes) in self.stored.range((Pool::Share, 1)..=(Pool::Share, u64::MAX))
+        {
+            if bytes > largest.1 && is_open(account) {
+                largest = (account, bytes);
+            }
+        }
+        let share = ratio(largest.1, self.allowance(Pool::Share, largest.0, false).limit_bytes);
+        share.max(ratio(self.capacity.size, self.capacity.limit))
+    }
+
     /// Returns the reserve that pays for a request when its account's share cannot.
     pub(crate) fn reserve_for(&self, account: u64, purpose: Purpose) -> Option<Pool> {
         let Purpose { is_administrator, is_operator, is_revocation, is_session } = purpose;

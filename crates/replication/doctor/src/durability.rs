@@ -39,8 +39,7 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
     let advice = if usage.window {
         "a window evicts only what a voter with the full log has stored: check the voters' logs"
     } else {
-        "raise audit.bytes_max or lower audit.retention_days, and restart the node; a full node \
-         applies audit.on_failure"
+        "raise audit.bytes_max and send the node SIGHUP; a full node applies audit.on_failure"
     };
     findings.add(
         level(bytes >= limit, bytes >= limit / 100 * AUDIT_LOG_WARN_PERCENT),
@@ -57,7 +56,7 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
             share.account_id
         );
         let advice = "find the caller with `tidegate audit search --account`; to make room, raise \
-             audit.bytes_max or lower audit.retention_days, and restart the node";
+             audit.bytes_max and send the node SIGHUP";
         findings.add(Level::Warn, "audit log", &sample.name, message, advice);
     }
     let mut voters = cluster.groups.iter().flat_map(|group| &group.voters);

@@ -68,6 +68,11 @@ impl Node {
         self.cluster.health().certificates.request();
     }
 
+    /// Applies a new value of `audit.bytes_max`, unless it is lower.
+    pub fn raise_audit_limit(&self, bytes_max: Option<u64>) {
+        self.audit_log.raise_limit(bytes_max);
+    }
+
     async fn wait_for_view(&self, condition: impl Fn(&View) -> bool) {
         let mut changes = self.cluster.views.changes();
         while !condition(&self.cluster.views.load()) && changes.changed().await.is_ok() {}

@@ -47,10 +47,14 @@ pub(crate) struct NodeArgs {
     revoke_node: Option<u64>,
 }
 
-/// Reloads the node's certificates on every SIGHUP. Never returns.
-async fn reload_on_hangup(node: &Node, mut hangups: tokio::signal::unix::Signal) {
+/// Reloads the node's certificates and `audit.bytes_max` on every SIGHUP. Never returns.
+async fn reload_on_hangup(node: &Node, args: &NodeArgs, mut hangups: tokio::signal::unix::Signal) {
     while hangups.recv().await.is_some() {
         node.reload_certificates();
+        match settings::load(args.config.as_deref(), &args.set) {
+            Ok(config) => node.raise_audit_limit(config.audit.bytes_max),
+            Err(error) => tracing::warn!(%error, "failed to reload the settings"),
+        }
     }
     std::future::pending::<()>().await;
 }
@@ -86,7 +90,7 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
         signal = shutdown_signal() => signal?,
         reason = node.failed() => failed = Some(reason),
         () = node.evicted() => was_evicted = true,
-        () = reload_on_hangup(&node, hangups) => {}
+        () = reload_on_hangup(&node, &args, hangups) => {}
     }
     if failed.is_none() && !was_evicted {
         node.retire().await;

@@ -56,6 +56,16 @@ fn other_pools_do_not_reduce_a_share() {
 }
 
 #[test]
+fn used_ratio_follows_the_limit_that_is_reached_first() {
+    let mut shares = empty();
+    let usage = |account, bytes| Usage { version: account, pool: Pool::Share, account, bytes };
+    let capacity = Capacity { size: 27_000_000, ..shares.capacity };
+    shares.update(capacity, &[usage(2, 6_000_000), usage(3, 21_000_000)], |_| true);
+    let percent = |closed| format!("{:.0}", 100.0 * shares.used_ratio(|account| account != closed));
+    assert_eq!([percent(0), percent(3)], ["47", "27"]);
+}
+
+#[test]
 fn end_of_the_reserve_is_for_administrators() {
     let mut shares = empty();
     let revoke = Purpose { is_revocation: true, ..Purpose::default() };

@@ -183,6 +183,8 @@ pub struct Metrics {
     pub audit_log_bytes: Gauge,
     /// Size limit of this node's audit log.
     pub audit_log_limit_bytes: Gauge,
+    /// The fraction in use of the audit log or of its largest share, whichever is higher.
+    pub audit_log_used_ratio: Gauge<f64, AtomicU64>,
     /// Accounts that have used three quarters of their share of the audit log.
     pub audit_shares_low: Gauge,
     /// Audit alarms, by rule.
@@ -233,6 +235,7 @@ impl Metrics {
             audit_failing: Gauge::default(),
             audit_log_bytes: Gauge::default(),
             audit_log_limit_bytes: Gauge::default(),
+            audit_log_used_ratio: Gauge::default(),
             audit_shares_low: Gauge::default(),
             audit_alarms: Family::default(),
             audit_sink_failing: Family::default(),
@@ -416,6 +419,11 @@ impl Metrics {
             "audit_log_limit_bytes",
             "Size at which the audit log is full; a window stays near 75% of it",
             self.audit_log_limit_bytes.clone(),
+        );
+        registry.register(
+            "audit_log_used_ratio",
+            "Fraction in use of the audit log or of its largest share, whichever is higher",
+            self.audit_log_used_ratio.clone(),
         );
         registry.register(
             "audit_shares_low",

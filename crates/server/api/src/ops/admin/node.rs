@@ -44,7 +44,7 @@ pub(crate) async fn describe(
     let audit_log = pb::AuditLogUsage {
         low_shares: low_shares.collect(),
         bytes: cluster.metrics.audit_log_bytes.get().unsigned_abs(),
-        limit_bytes: cluster.config.audit.limit_bytes(),
+        limit_bytes: api.audit_log.limit_bytes(),
         window: cluster.config.audit.keep == Keep::Window,
     };
     let links = cluster.link().links().into_iter();
