@@ -14,6 +14,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from support.audit import FAST_DELIVERY, delivered_records, sink_settings
+from support.gateway import Tenant
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
@@ -77,7 +78,7 @@ def test_backup_and_restore(tidegate, tmp_path):
             profile = profile.replace(new.profile[field], old.profile[field])
         new.profile_path.write_text(profile)
         add_sink(new, drill)
-        new.tidegate(*restore)
+        assert "work again" in new.tidegate(*restore).stderr
         new.start()
         new.wait_healthy()
 
@@ -98,6 +99,41 @@ def test_backup_and_restore(tidegate, tmp_path):
         new.tidegate("sink", "resume")
         expected = {"CreateUser", "ResumeSinks"}
         wait_until(lambda: expected <= {r["eventName"] for r in delivered_records(drill)}, "files")
+
+
+def test_restore_lists_the_keys_that_were_revoked_since(tidegate, tmp_path):
+    trail = tmp_path / "trail"
+    with production_cluster(tidegate, ONE_VOTER, start=False) as cluster:
+        add_sink(cluster, trail)
+        cluster.start()
+        tenant = Tenant(cluster)
+        deleted, kept, earlier = tenant.user(), tenant.user(), tenant.user()
+        cluster.tidegate("user", "create", "ada")
+        inactive = cluster.client("iam").create_access_key(UserName="ada")["AccessKey"]
+        tenant.iam.delete_access_key(UserName=earlier.name, AccessKeyId=earlier.key_id)
+        create = ["backup", "create", "--to", tmp_path, "-o", "json"]
+        file = json.loads(cluster.tidegate(*create).stdout)["file"]
+
+        tenant.iam.delete_access_key(UserName=deleted.name, AccessKeyId=deleted.key_id)
+        with pytest.raises(ClientError, match="NoSuchEntity"):
+            tenant.iam.delete_access_key(UserName=deleted.name, AccessKeyId=kept.key_id)
+        cluster.tidegate("key", "set", inactive["AccessKeyId"], "Inactive", "--user", "ada")
+        verify = ["backup", "verify", file, "--cluster-key", cluster.safe / "cluster.key"]
+        verify += ["--audit-log", trail]
+        wait_until(lambda: "deactivated" in cluster.tidegate(*verify, code=None).stdout, "files")
+        cluster.stop()
+
+        shutil.rmtree(cluster.node_dir(1) / "data")
+        restore = ["restore", file, "--config", cluster.config_path(1), "--audit-log"]
+        assert "no log files" in cluster.tidegate(*restore, tmp_path, code=1).stderr
+        next(trail.glob("AWSLogs/*/CloudTrail")).joinpath("damaged.json.gz").write_text("?")
+        result = cluster.tidegate(*restore, trail, "-o", "json")
+        revoked = json.loads(result.stdout)["revoked_since"]
+        assert {key["access_key_id"]: key["change"] for key in revoked["access_keys"]} == {
+            deleted.key_id: "deleted",
+            inactive["AccessKeyId"]: "deactivated",
+        }
+        assert revoked["unreadable_files"] == 1 and "is not a log file" in result.stderr
 
 
 class Webhook(http.server.BaseHTTPRequestHandler):

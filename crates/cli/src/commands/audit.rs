@@ -23,7 +23,7 @@ use super::{
     output::{notice, print, print_structured, print_structured_item},
 };
 
-pub(super) use verify::find_signed_record;
+pub(super) use verify::{find_signed_record, minute_from_key};
 
 const COLUMNS: [&str; 7] = ["time", "principal", "event", "resource", "source", "outcome", "id"];
 

@@ -2,6 +2,7 @@
 
 mod fetch;
 pub(crate) mod location;
+mod revoked;
 
 use std::{
     io::BufReader,
@@ -19,6 +20,7 @@ use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 use self::{
     fetch::Fetcher,
     location::{BackupEntry, StorageLocation},
+    revoked::{LogFiles, RevokedKeys},
 };
 use super::{
     BoxError, GlobalOptions,
@@ -59,6 +61,9 @@ pub enum BackupCommand {
         /// Also check that these sealing keys decrypt every secret
         #[arg(long, value_name = "FILE")]
         sealing_key: Option<PathBuf>,
+        /// List the access keys that were revoked since the backup, from an audit sink's files
+        #[arg(long, value_name = "LOCATION")]
+        audit_log: Option<StorageLocation>,
     },
     /// List backups, newest first
     List {
@@ -83,6 +88,12 @@ pub struct RestoreArgs {
     /// The affected access keys, MFA devices and sinks won't work.
     #[arg(long)]
     allow_unreadable_secrets: bool,
+    /// List the access keys that were revoked since the backup, from an audit sink's files
+    ///
+    /// The directory or `s3://BUCKET/PREFIX` of an operator's sink. The restore does not revoke the
+    /// keys again.
+    #[arg(long, value_name = "LOCATION")]
+    audit_log: Option<StorageLocation>,
 }
 
 fn io_error(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> BoxError {
@@ -194,6 +205,7 @@ async fn verify(
     file: &str,
     key: &Path,
     sealing_key: Option<&Path>,
+    audit_log: Option<StorageLocation>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let text = files::read(key)?;
@@ -204,6 +216,7 @@ async fn verify(
             .map_err(|e| format!("`{}`: {e}", path.display()))?,
         None => key,
     };
+    let log_files = LogFiles::list(audit_log).await?;
     let source = location::open(file).await?;
     let backup = Backup::read(BufReader::new(source), &key)?;
     let contents = backup.contents(&key)?;
@@ -219,6 +232,7 @@ async fn verify(
     if contents.unreadable_secrets > 0 {
         notice!("{} secrets were not checked: pass --sealing-key", contents.unreadable_secrets);
     }
+    let revoked = RevokedKeys::find(log_files, backup.header(), &contents.access_keys).await;
     let coverage = backup.audit_coverage();
     let audit_since = (coverage.since > 0).then(|| format_millis(coverage.since));
     let head = backup.header();
@@ -230,7 +244,8 @@ async fn verify(
         "users": contents.users,
         "roles": contents.roles,
         "policies": contents.policies,
-        "access_keys": contents.access_keys,
+        "access_keys": contents.access_keys.len(),
+        "revoked_since": revoked,
         "audit_events": contents.audit_events,
         "audit_since": audit_since,
         "audit_until": format_millis(coverage.until),
@@ -248,7 +263,7 @@ async fn verify(
             contents.users,
             contents.roles,
             contents.policies,
-            contents.access_keys
+            contents.access_keys.len()
         ))?;
         print(&format!(
             "its audit log has {} events, and is complete {}until {}\n",
@@ -256,6 +271,7 @@ async fn verify(
             audit_since.map(|since| format!("from {since} ")).unwrap_or_default(),
             format_millis(coverage.until)
         ))?;
+        print(&revoked.as_ref().map(RevokedKeys::describe).unwrap_or_default())?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -289,8 +305,8 @@ pub(crate) async fn run(
         BackupCommand::Create { to, keep, audit_since } => {
             create(&to, keep, audit_since.unwrap_or(SystemTime::UNIX_EPOCH), globals).await
         }
-        BackupCommand::Verify { file, cluster_key, sealing_key } => {
-            verify(&file, &cluster_key, sealing_key.as_deref(), globals).await
+        BackupCommand::Verify { file, cluster_key, sealing_key, audit_log } => {
+            verify(&file, &cluster_key, sealing_key.as_deref(), audit_log, globals).await
         }
         BackupCommand::List { location } => list(&location, globals).await,
     }
@@ -302,14 +318,24 @@ pub(crate) async fn restore(
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let config: NodeConfig = super::settings::load(Some(&args.config), &[])?;
+    // A wrong location fails before anything is written.
+    let log_files = LogFiles::list(args.audit_log).await?;
     let source = location::open(&args.file).await?;
-    let backup =
+    let (backup, contents) =
         backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets).await?;
     warn_if_unconfirmed(&backup);
+    let revoked = RevokedKeys::find(log_files, backup.header(), &contents.access_keys).await;
+    if revoked.is_none() {
+        notice!(
+            "warning: access keys that were deleted or deactivated since the backup work again; \
+             list them with `tidegate backup verify --audit-log`"
+        );
+    }
     let json = serde_json::json!({
         "from": backup.header().cluster_id,
         "taken": created_at(&backup),
         "data": config.data,
+        "revoked_since": revoked,
     });
     if !print_structured(globals.output, &json)? {
         print(&format!(
@@ -319,6 +345,7 @@ pub(crate) async fn restore(
             created_at(&backup),
             config.node
         ))?;
+        print(&revoked.as_ref().map(RevokedKeys::describe).unwrap_or_default())?;
     }
     Ok(ExitCode::SUCCESS)
 }

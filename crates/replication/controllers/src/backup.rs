@@ -22,7 +22,7 @@ use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_consensus::Group;
 use tidegate_service::{Reason, ServiceError};
 
-pub use read::{Backup, BackupContents, BackupError};
+pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
 pub use restore::{RestoreError, restore};
 
 /// The first line of each part. It ends with the format number; only unreleased builds wrote 1.

@@ -225,7 +225,7 @@ impl SinkFiles<'_> {
 }
 
 /// Returns the timestamp in a file's name, if it matches the date of its directory.
-fn minute_from_key(key: &str) -> Option<String> {
+pub(crate) fn minute_from_key(key: &str) -> Option<String> {
     let [_, _, kind, _, year, month, day, name] =
         key.split('/').collect::<Vec<_>>().try_into().ok()?;
     let time = name.split('_').nth(if kind == "CloudTrail" { 3 } else { 5 })?.get(..13)?;

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, Read},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, DecodedBlock};
 use tidegate_authn::{ClusterKey, SealError};
 use tidegate_cluster::state_machine::{AnyGroupState, read_chunks};
-use tidegate_model::Key;
+use tidegate_model::{Key, record::AccessKey};
 use tidegate_replica::GroupId;
 
 use super::{
@@ -73,15 +74,22 @@ pub struct Backup {
     audit_events: usize,
 }
 
-/// Entity counts of a backup.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// An access key in a backup.
+#[derive(Clone, Debug)]
+pub struct BackupAccessKey {
+    pub account: u64,
+    pub key: Arc<AccessKey>,
+}
+
+/// A summary of a backup's entities.
+#[derive(Clone, Debug, Default)]
 pub struct BackupContents {
     pub accounts: usize,
     pub users: usize,
     pub roles: usize,
     /// Customer managed policies.
     pub policies: usize,
-    pub access_keys: usize,
+    pub access_keys: Vec<BackupAccessKey>,
     pub audit_events: usize,
     /// Access key secrets, MFA seeds and other sealed values.
     pub secrets: usize,
@@ -272,11 +280,14 @@ impl Backup {
                     Some(Key::User(..)) => contents.users += 1,
                     Some(Key::Role(..)) => contents.roles += 1,
                     Some(Key::Policy(..)) => contents.policies += 1,
-                    Some(Key::AccessKey(..)) => contents.access_keys += 1,
                     _ => {}
                 }
             }
             let AnyGroupState::Accounts(state) = state else { continue };
+            for account in state.accounts() {
+                let (keys, account) = (account.all_access_keys().cloned(), account.id().as_u64());
+                contents.access_keys.extend(keys.map(|key| BackupAccessKey { account, key }));
+            }
             for secret in state.accounts().flat_map(|account| account.sealed_secrets()) {
                 contents.secrets += 1;
                 contents.unreadable_secrets +=

@@ -31,7 +31,7 @@ use tidegate_store::{
     init_data_directory,
 };
 
-use super::{AuditCoverage, Backup, BackupError, read::GroupImage};
+use super::{AuditCoverage, Backup, BackupContents, BackupError, read::GroupImage};
 use crate::bootstrap::nodes;
 
 /// Records per write batch.
@@ -247,7 +247,7 @@ pub async fn restore(
     config: &NodeConfig,
     mut reader: impl Read + Seek,
     allow_unreadable: bool,
-) -> Result<Backup, RestoreError> {
+) -> Result<(Backup, BackupContents), RestoreError> {
     let platform = TokioPlatform::new();
     let key = read_keys(config)?;
     if config.audit.keep == Keep::Window {
@@ -298,7 +298,7 @@ pub async fn restore(
     }
     audit_log.finish()?;
     store.clear_wipe_mark().await?;
-    Ok(backup)
+    Ok((backup, contents))
 }
 
 #[cfg(test)]
