@@ -312,19 +312,6 @@ tests:
           - { labels: '{alertname="TidegateAuditShareLow"}', value: 1 }
           - { labels: '{alertname="TidegateAuditSinkFailing"}', value: 1 }
 
-  - name: an audit log fills up in 50 days; another grows slowly, and a new node catches up
-    interval: 5m
-    input_series:
-      - { series: 'tidegate_audit_log_used_ratio{instance="n1"}', values: 0.28+0.00005x480 }
-      - { series: 'tidegate_audit_log_used_ratio{instance="n2"}', values: 0.28+0.00001x480 }
-      - { series: 'tidegate_audit_log_used_ratio{instance="n3"}', values: 0 0.7x480 }
-    promql_expr_test:
-      - { expr: *firing, eval_time: 35h, exp_samples: [] }
-      - expr: group by (alertname, instance) (ALERTS{alertstate="firing", instance!=""})
-        eval_time: 37h
-        exp_samples:
-          - { labels: '{alertname="TidegateAuditLogFillingUp", instance="n1"}', value: 1 }
-
   - name: a routine audit alarm, then a suspicious one
     interval: 30s
     input_series:

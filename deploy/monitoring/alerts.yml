@@ -1,6 +1,6 @@
 # Alert rules for Tidegate. Page on `severity: critical`, and file a ticket for `warning`.
 # docs/guides/monitoring.md has a runbook entry for each alert. After a change, run
-# `promtool test rules alerts.test.yml`.
+# `promtool test rules *.test.yml`.
 groups:
   - name: tidegate-critical
     rules:

@@ -31,7 +31,9 @@ def cluster(tidegate):
         yield started
 
 
-@pytest.mark.parametrize("command", ["check config prometheus.yml", "test rules alerts.test.yml"])
+@pytest.mark.parametrize(
+    "command", ["check config prometheus.yml", "test rules alerts.test.yml forecasts.test.yml"]
+)
 def test_promtool(command):
     require("promtool")
     subprocess.run(["promtool", *command.split()], cwd=MONITORING, check=True)
@@ -40,7 +42,7 @@ def test_promtool(command):
 def test_every_alert_has_a_runbook_entry_and_a_unit_test():
     names = {rule["alert"] for rule in alert_rules()}
     assert set(re.findall(r"(?m)^### (Tidegate\w+)$", (REPOSITORY / GUIDE).read_text())) == names
-    tests = (MONITORING / "alerts.test.yml").read_text()
+    tests = "".join(file.read_text() for file in MONITORING.glob("*.test.yml"))
     assert set(re.findall(r'alertname="(\w+)"', tests)) == names
     for rule in alert_rules():
         assert rule["annotations"]["runbook_url"] == f"{GUIDE}#{rule['alert'].lower()}"
