@@ -74,13 +74,20 @@ fn issued_after_removal(view: &View, node: u64, issued_at: u64) -> bool {
     departed.is_some_and(|departed| issued_at > departed.removed_at)
 }
 
-/// Returns true if a session issued by `node` is also valid at other nodes.
-pub(crate) fn is_valid_everywhere(view: &View, node: u64, session: &Session) -> bool {
+/// Returns true if `node` can issue the session as a voter does: for all nodes, and with its full
+/// lifetime.
+pub(crate) fn is_full_issuer(view: &View, node: u64, session: &Session) -> bool {
     let directory = &view.directory;
     AccountId::from_u64(session.account).is_ok_and(|account| {
         directory.issues_everywhere(node, account)
             || directory.was_authoritative_for(node, account, session.issued, session.expires)
     })
+}
+
+/// Returns true if a session issued by `node` is also valid at other nodes. A standby can decrypt
+/// every access key, so accepting its sessions gives it no new power.
+fn is_valid_everywhere(view: &View, node: u64, session: &Session) -> bool {
+    is_full_issuer(view, node, session) || view.directory.standbys().any(|id| id == node)
 }
 
 /// Verifies that a cluster node issued the session. Every node can seal a token with the cluster

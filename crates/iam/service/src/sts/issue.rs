@@ -8,9 +8,7 @@ use tidegate_base::AccountId;
 use tidegate_model::ids;
 use tidegate_policy::{PolicyDocument, PolicyKind, aws, aws_managed};
 
-use crate::{
-    Reason, ServiceError, View, authenticate::is_valid_everywhere, sts::SESSION_SECONDS_MIN,
-};
+use crate::{Reason, ServiceError, View, authenticate::is_full_issuer, sts::SESSION_SECONDS_MIN};
 
 /// The parameters of a new session.
 #[derive(Debug)]
@@ -88,9 +86,9 @@ pub(crate) fn issue(
         },
         federation: spec.federation,
     };
-    if key.node().is_some_and(|node| !is_valid_everywhere(view, node, &session)) {
+    if key.node().is_some_and(|node| !is_full_issuer(view, node, &session)) {
         // A short expiration makes clients refresh soon and get a full session once a voter is
-        // reachable.
+        // reachable. It also limits what a standby can grant from an outdated view.
         session.expires = session.expires.min(spec.issued + u64::from(SESSION_SECONDS_MIN) * 1_000);
     }
     let mut nonce = [0; 12];

@@ -66,8 +66,8 @@ impl DirectoryState {
             .any(|group| self.is_trusted_voter(node, group))
     }
 
-    /// Returns `true` if every node accepts the sessions that this node currently issues for the
-    /// account.
+    /// Returns `true` if the node issues the account's sessions without asking a voter, and every
+    /// node accepts them.
     pub fn issues_everywhere(&self, node: u64, account: AccountId) -> bool {
         self.is_authoritative_for(node, account)
             || self.signing_keys_of(node).any(|key| key.everywhere)
