@@ -1,5 +1,6 @@
 """A standby outside the home region, and recovery with only the recovery key."""
 
+import datetime
 import json
 import secrets
 import tomllib
@@ -131,6 +132,49 @@ def test_home_region_is_lost(cluster):
     (record,) = wait_until(recorded, "the audit record of the recovery")
     assert record["userIdentity"]["type"] == "RecoveryKey"
     assert record["requestParameters"]["voters"] == [STANDBY]
+
+
+def test_only_a_standby_issues_sessions_for_other_nodes(cluster):
+    ada = create_key(cluster, "ada")
+
+    def issue(node: int) -> dict:
+        return cluster.client("sts", node, keys=ada).get_session_token()["Credentials"]
+
+    def accepted_at(session: dict, *nodes: int) -> list[int]:
+        def is_accepted(node: int) -> bool:
+            try:
+                cluster.client_for("sts", session, node=node).get_caller_identity()
+            except ClientError as error:
+                assert error.response["Error"]["Code"] == "InvalidClientTokenId", error
+                return False
+            return True
+
+        return [node for node in nodes if is_accepted(node)]
+
+    def is_short(session: dict) -> bool:
+        now = datetime.datetime.now(datetime.UTC)
+        return session["Expiration"] - now <= datetime.timedelta(minutes=15)
+
+    wait_until(lambda: roles(cluster)[1] == "standby", "the standby's announcement")
+    wait_until(lambda: not is_short(issue(STANDBY)), "a session from the voter")
+    # Every node has the directory's latest state once it has applied a later change to it.
+    cluster.tidegate("account", "create", "later", "later@example.com", "--wait")
+    cluster.kill(VOTER)
+    standbys, replicas = issue(STANDBY), issue(REPLICA)
+    assert is_short(standbys) and is_short(replicas)
+    assert accepted_at(standbys, STANDBY, REPLICA) == [STANDBY, REPLICA]
+    assert accepted_at(replicas, STANDBY, REPLICA) == [REPLICA]
+
+    report = cluster.tidegate("doctor", code=5).stdout
+    assert report.startswith("No voter in eu-central-1 is available (n1)."), report
+    assert "tidegate --at n2 cluster recover 2 --recovery-key FILE" in report
+    assert report.count("voters are reachable") == 1, report
+
+    cluster.start(VOTER)
+    assert accepted_at(standbys, VOTER) == [VOTER]
+    assert accepted_at(replicas, VOTER) == []
+    cluster.tidegate("cluster", "revoke-node", STANDBY, "--yes")
+    wait_until(lambda: not accepted_at(standbys, VOTER, REPLICA), "the revocation")
 
 
 def test_rotation_waits_for_the_standby_and_ignores_an_impostor(cluster):

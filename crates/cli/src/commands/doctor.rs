@@ -6,7 +6,9 @@ use std::{
 };
 
 use tidegate_client::Client;
-use tidegate_doctor::{Finding, Level, NodeInfo, Sample, check_profile, diagnose};
+use tidegate_doctor::{
+    Finding, Level, NodeInfo, Outage, Sample, check_profile, diagnose, explain_outage,
+};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest},
     propagation::v1::GetReplicationStatusRequest,
@@ -24,11 +26,13 @@ use crate::profile::{self, Endpoint, Profile};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between the two samples that show whether log positions advance.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The most subjects that one row names.
+const SUBJECTS_MAX: usize = 5;
 
 /// Arguments of `tidegate doctor`.
 #[derive(Debug, clap::Args)]
 pub struct DoctorArgs {
-    /// Also show checks that passed
+    /// Show every check on its own row, including those that passed
     #[arg(long)]
     all: bool,
 }
@@ -69,7 +73,7 @@ async fn sample_node(
     Ok((sample, cluster))
 }
 
-fn to_json(findings: &[Finding]) -> serde_json::Value {
+fn to_json(outage: Option<&Outage>, findings: &[Finding]) -> serde_json::Value {
     let worst = findings.iter().map(|f| f.level).max().unwrap_or(Level::Ok);
     let finding = |f: &Finding| {
         serde_json::json!({
@@ -80,10 +84,53 @@ fn to_json(findings: &[Finding]) -> serde_json::Value {
             "advice": f.advice,
         })
     };
+    let outage = outage
+        .map(|o| serde_json::json!({ "cause": o.cause, "advice": o.advice, "command": o.command }));
     serde_json::json!({
         "health": worst.as_str(),
+        "outage": outage,
         "findings": findings.iter().map(finding).collect::<Vec<_>>(),
     })
+}
+
+/// Merges the findings that differ only in their subjects.
+fn merge_subjects<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<(&'a Finding, String)> {
+    let key = |f: &'a Finding| (f.level, f.check, f.message.as_str(), f.advice);
+    let mut rows: Vec<(&Finding, Vec<&str>)> = Vec::new();
+    for finding in findings {
+        match rows.iter_mut().find(|(first, _)| key(first) == key(finding)) {
+            Some((_, subjects)) => subjects.push(&finding.subject),
+            None => rows.push((finding, vec![&finding.subject])),
+        }
+    }
+    let describe = |subjects: &[&str]| match subjects {
+        [first, rest @ ..] if rest.len() >= SUBJECTS_MAX => {
+            format!("{first} and {} more", rest.len())
+        }
+        _ => subjects.join(", "),
+    };
+    rows.into_iter().map(|(finding, subjects)| (finding, describe(&subjects))).collect()
+}
+
+/// Formats the outage, the findings and their totals. `all` lists every finding on its own row.
+fn render(outage: Option<&Outage>, findings: &[Finding], all: bool) -> String {
+    let lead = outage.map_or_else(String::new, |Outage { cause, advice, command }| {
+        let command = command.as_ref().map_or_else(String::new, |line| format!("    {line}\n\n"));
+        format!("{cause}\n{advice}\n\n{command}")
+    });
+    let rows = if all {
+        findings.iter().map(|f| (f, f.subject.clone())).collect()
+    } else {
+        merge_subjects(findings.iter().filter(|f| f.level != Level::Ok))
+    };
+    let mut table = new_table(&["", "check", "subject", "details", "suggested fix"]);
+    for (f, subjects) in &rows {
+        table.add_row([f.level.as_str(), f.check, subjects, &f.message, f.advice]);
+    }
+    let table = if rows.is_empty() { String::new() } else { render_table(&table) };
+    let count = |level| findings.iter().filter(|f| f.level == level).count();
+    let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
+    format!("{lead}{table}{ok} passed, {warn} warnings, {failed} failed\n")
 }
 
 /// Explains why read replicas were left out, in place of the finding that the profile lacks them.
@@ -145,25 +192,16 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
     if globals.at.is_empty() {
         explain_skipped(&mut findings, profile);
     }
-    if let Some(cluster) = cluster.filter(|_| clients.iter().any(|(e, _)| !e.untrusted)) {
-        let trusted = samples.iter().zip(&clients).filter(|(_, (endpoint, _))| !endpoint.untrusted);
-        findings.extend(trusted.filter_map(|(sample, _)| check_profile(&cluster, sample)));
+    let trusted = samples.iter().zip(&clients).filter(|(_, (endpoint, _))| !endpoint.untrusted);
+    let trusted: Vec<&Sample> = trusted.map(|(sample, _)| sample).collect();
+    let outage = cluster.as_ref().and_then(|c| explain_outage(c, &trusted, &unreachable));
+    if let Some(cluster) = &cluster {
+        findings.extend(trusted.iter().filter_map(|sample| check_profile(cluster, sample)));
         findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
     }
     let failed = findings.iter().any(|f| f.level == Level::Fail);
-    if !print_structured(globals.output, &to_json(&findings))? {
-        let mut findings_table = new_table(&["", "check", "subject", "details", "suggested fix"]);
-        for f in findings.iter().filter(|f| args.all || f.level != Level::Ok) {
-            findings_table.add_row([f.level.as_str(), f.check, &f.subject, &f.message, f.advice]);
-        }
-        let count = |level| findings.iter().filter(|f| f.level == level).count();
-        let (ok, warn, failed) = (count(Level::Ok), count(Level::Warn), count(Level::Fail));
-        let rows = if args.all || warn + failed > 0 {
-            render_table(&findings_table)
-        } else {
-            String::new()
-        };
-        print(&format!("{rows}{ok} passed, {warn} warnings, {failed} failed\n"))?;
+    if !print_structured(globals.output, &to_json(outage.as_ref(), &findings))? {
+        print(&render(outage.as_ref(), &findings, args.all))?;
     }
     Ok(if failed { ExitCode::from(exit_code::CHECK_FAILED) } else { ExitCode::SUCCESS })
 }

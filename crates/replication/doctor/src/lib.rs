@@ -13,7 +13,10 @@ use tidegate_proto::{
     propagation::v1::GetReplicationStatusResponse,
 };
 
-pub use self::reachability::check_profile;
+pub use self::{
+    outage::{Outage, explain_outage},
+    reachability::check_profile,
+};
 
 /// Warn about certificates that expire within this time.
 const CERTIFICATE_WARN_MS: i64 = 30 * 24 * 3_600 * 1_000;
@@ -380,6 +383,7 @@ mod cluster_keys;
 mod durability;
 mod forks;
 mod keys;
+mod outage;
 mod reachability;
 mod replication;
 mod trust_policies;

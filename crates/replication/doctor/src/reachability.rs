@@ -94,7 +94,7 @@ pub(super) fn check_reachability(
     const CATCHING_UP: &str =
         "keep the other nodes running until it responds; its log shows what it is waiting for";
     const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
-        lost,  run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
+        lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
     const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
     const WRONG_CLUSTER: &str =
         "another cluster is listening on this address; stop it or use different ports";

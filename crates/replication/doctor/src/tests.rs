@@ -449,3 +449,25 @@ fn does_not_describe_what_it_has_not_seen() {
     };
     assert_eq!(problems_after(redact), [(Level::Warn, "permissions")]);
 }
+
+#[test]
+fn outage_names_the_cause_and_a_trusted_node_to_recover_on() {
+    let mut cluster = cluster();
+    (cluster.groups[0].voters, cluster.standbys) = (vec![1, 2, 3], vec![4]);
+    let explain = |down: &[u64], trusted: &[u64]| {
+        let down: Vec<_> = down.iter().map(|id| (format!("n{id}"), "gone".to_owned())).collect();
+        let samples: Vec<Sample> = trusted.iter().copied().map(sample).collect();
+        explain_outage(&cluster, &samples.iter().collect::<Vec<_>>(), &down)
+    };
+    assert_eq!(explain(&[1, 4], &[2, 3]), None);
+
+    let majority = explain(&[1, 2], &[3, 4]).unwrap();
+    assert!(majority.cause.starts_with("Too many voters are unavailable (n1, n2)"), "{majority:?}");
+    assert_eq!(majority.command.unwrap(), "tidegate --at n3 cluster recover 3 --recovery-key FILE");
+
+    let region = explain(&[1, 2, 3], &[4]).unwrap();
+    assert!(region.cause.starts_with("No voter in a is available (n1, n2, n3)"), "{region:?}");
+    assert_eq!(region.command.unwrap(), "tidegate --at n4 cluster recover 4 --recovery-key FILE");
+
+    assert_eq!(explain(&[1, 2, 3], &[]).unwrap().command, None);
+}

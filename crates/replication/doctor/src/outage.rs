@@ -1,0 +1,66 @@
+//! Summarizes a loss of quorum, which makes many checks fail at once.
+
+use std::collections::BTreeSet;
+
+use tidegate_base::text::escape;
+use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
+
+use super::Sample;
+
+/// The cause of a loss of quorum, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// Which nodes are missing, and the consequence.
+    pub cause: String,
+    /// What to do next.
+    pub advice: &'static str,
+    /// The command that previews a recovery, if a voter or standby can run one.
+    pub command: Option<String>,
+}
+
+/// Returns the outage if a Raft group has no quorum without the `unreachable` nodes.
+///
+/// `trusted` has the samples of the nodes that the profile trusts. The command names only one of
+/// those, so that a read replica cannot direct the operator to itself.
+pub fn explain_outage(
+    cluster: &DescribeClusterResponse,
+    trusted: &[&Sample],
+    unreachable: &[(String, String)],
+) -> Option<Outage> {
+    let is_down = |id: &u64| unreachable.iter().any(|(name, _)| *name == format!("n{id}"));
+    let has_no_quorum = |group: &&Group| {
+        let down = group.voters.iter().filter(|id| is_down(id)).count();
+        down > 0 && down * 2 >= group.voters.len()
+    };
+    let groups: Vec<&Group> = cluster.groups.iter().filter(has_no_quorum).collect();
+    let region = &groups.first()?.region;
+    let voters = groups.iter().flat_map(|group| &group.voters).copied();
+    let (down, surviving): (BTreeSet<u64>, BTreeSet<u64>) = voters.partition(is_down);
+
+    let names = down.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ");
+    let missing = if surviving.is_empty() && groups.iter().all(|group| group.region == *region) {
+        format!("No voter in {} is available ({names})", escape(region))
+    } else {
+        format!("Too many voters are unavailable ({names})")
+    };
+    let cause = format!(
+        "{missing}. {} of {} Raft groups have no quorum, so their writes and strong reads fail.",
+        groups.len(),
+        cluster.groups.len()
+    );
+
+    let other_voters = cluster.groups.iter().flat_map(|group| &group.voters);
+    let command = surviving.iter().chain(&cluster.standbys).chain(other_voters).find_map(|id| {
+        let sample = trusted.iter().find(|sample| sample.name == format!("n{id}"))?;
+        let key =
+            if sample.info.node.recovery_key.is_empty() { "" } else { " --recovery-key FILE" };
+        Some(format!("tidegate --at n{id} cluster recover {id}{key}"))
+    });
+    let advice = if command.is_some() {
+        "Bring them back if you can. If they are lost, preview a recovery \
+         (docs/guides/recovery.md):"
+    } else {
+        "Bring them back if you can. If they are lost, see docs/guides/recovery.md#recovering."
+    };
+    Some(Outage { cause, advice, command })
+}
