@@ -94,7 +94,12 @@ pub struct GlobalOptions {
     #[arg(long, global = true, default_value_t = 100_000)]
     max_items: usize,
     /// Log filter, in `RUST_LOG` syntax
-    #[arg(long, global = true, env = "TIDEGATE_LOG", default_value = "warn,openraft=off")]
+    #[arg(
+        long,
+        global = true,
+        env = "TIDEGATE_LOG",
+        default_value = "warn,tidegate::commands::node=info,openraft=off"
+    )]
     pub log: String,
 }
 

@@ -214,7 +214,7 @@ async fn run_node(
                         NodeFailure::Store(error) => tracing::info!(%error, "node terminated"),
                         NodeFailure::Task(error) => return Err(format!("n{node}: {error}").into()),
                     },
-                    () = running.evicted() => tracing::info!("node was evicted and must resync"),
+                    () = running.restart_required() => tracing::info!("node must restart"),
                 }
                 break;
             }

@@ -106,10 +106,41 @@ pub enum NodeStatus {
     Serving,
     /// Being decommissioned; accepts no more requests.
     Leaving,
-    /// Evicted; its state is too old to serve requests from.
+    /// Serves no more requests in this run.
+    Excluded(StopReason),
+    /// Serves no more requests, and must restart now.
+    RestartRequired(StopReason),
+}
+
+/// The reason why a node has stopped serving requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopReason {
+    /// It was evicted, so its state is too old to merge.
     Evicted,
-    /// The node must restart, usually because its store is about to be wiped.
-    RestartRequired,
+    /// It was permanently removed.
+    Removed,
+    /// Its store has entries that a recovery discarded.
+    DiscardedEntries,
+    /// Its store is an old copy.
+    RolledBack,
+    /// Another node runs with the same ID.
+    DuplicateNode,
+    /// Its peers reject its cluster key.
+    WrongClusterKey,
+}
+
+impl StopReason {
+    /// Returns the text that follows the node's name in an error.
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Evicted => "was evicted while offline and must resync",
+            Self::Removed => "was permanently removed from the cluster",
+            Self::DiscardedEntries => "has changes that a recovery discarded and must resync",
+            Self::RolledBack => "was started from an old copy of its store and must resync",
+            Self::DuplicateNode => "is stopping because another node is running with its ID",
+            Self::WrongClusterKey => "is stopping because its peers use a different cluster key",
+        }
+    }
 }
 
 /// Health information about the local node.
@@ -161,20 +192,18 @@ impl Cluster {
             }
             NodeStatus::Serving => return Ok(()),
             NodeStatus::Leaving => "is leaving the cluster",
-            NodeStatus::Evicted | NodeStatus::RestartRequired => {
-                "was evicted while offline and must resync"
-            }
+            NodeStatus::Excluded(reason) | NodeStatus::RestartRequired(reason) => reason.describe(),
         };
         let message = format!("{} {reason}; try another node", self.me);
         Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
     }
 
-    /// Returns whether this node is serving, leaving or evicted.
+    /// Returns whether this node is serving, leaving or excluded.
     pub fn status(&self) -> NodeStatus {
         *self.status.borrow()
     }
 
-    /// Changes the node's status. An evicted node cannot return to serving or leaving.
+    /// Changes the node's status. An excluded node cannot return to serving or leaving.
     pub fn set_status(&self, new_status: NodeStatus) {
         let is_member = |status| matches!(status, NodeStatus::Serving | NodeStatus::Leaving);
         self.status.send_if_modified(|current| {
@@ -190,8 +219,9 @@ impl Cluster {
 
     /// Waits until the status is [`NodeStatus::RestartRequired`].
     pub async fn restart_required(&self) {
+        let is_required = |status: &NodeStatus| matches!(status, NodeStatus::RestartRequired(_));
         // The sender is a field of `self`, so waiting cannot fail.
-        let _ = self.status.subscribe().wait_for(|s| *s == NodeStatus::RestartRequired).await;
+        let _ = self.status.subscribe().wait_for(is_required).await;
     }
 
     /// Returns true if the store was wiped, and the directory's generation is not confirmed yet.

@@ -58,6 +58,6 @@ pub mod sealing;
 mod staleness;
 mod startup;
 
-pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus};
+pub use cluster::{Cluster, ClusterHandle, LocalHealth, NodeStatus, StopReason};
 pub use startup::GossipTask;
 pub use storage::{OpenError, Storage, read_keys};

@@ -21,7 +21,7 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_cluster::{Cluster, NodeStatus, forks};
+use tidegate_cluster::{Cluster, NodeStatus, StopReason, forks};
 use tidegate_consensus::Group;
 use tidegate_proto::peer::v1::{
     ReportStoreCounterRequest, ReportStoreCounterResponse, SignedHistory, SignedStoreCounter,
@@ -350,7 +350,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         // Two nodes have run with this ID concurrently. The one that the peers do not know
         // restarts, and fails to start if the other is still running.
         if !responses.is_connected {
-            cluster.set_status(NodeStatus::RestartRequired);
+            cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
         }
         return;
     }
@@ -363,7 +363,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
         "this node's store was restored from an old copy, which no peer could report at startup"
     );
     match counters.admissions.mark_rolled_back().await {
-        Ok(()) => cluster.set_status(NodeStatus::RestartRequired),
+        Ok(()) => cluster.set_status(NodeStatus::RestartRequired(StopReason::RolledBack)),
         Err(error) => tracing::error!(%error, "failed to mark the store as rolled back"),
     }
 }

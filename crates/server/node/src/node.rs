@@ -78,9 +78,9 @@ impl Node {
         while !condition(&self.cluster.views.load()) && changes.changed().await.is_ok() {}
     }
 
-    /// Waits until the node has been evicted and has handed over the data that only it had. It
-    /// must then be shut down, and resyncs on its next start.
-    pub async fn evicted(&self) {
+    /// Waits until the node must be shut down and started again, for example to resync after an
+    /// eviction.
+    pub async fn restart_required(&self) {
         self.cluster.restart_required().await;
     }
 

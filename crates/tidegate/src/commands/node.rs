@@ -82,22 +82,40 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
                 .into(),
         );
     }
+    // The default log filter includes this module's `info` events.
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        cluster = config.cluster,
+        region = config.region,
+        data = %config.data.display(),
+        "starting node n{}",
+        config.node
+    );
+    let listen = config.listen.clone();
     let node = Node::start(config, Arc::new(TokioPlatform::new())).await?;
-    tracing::info!(node = %node.id(), "node started");
-    let (mut failed, mut was_evicted) = (None, false);
+    tracing::info!(
+        node = %node.id(),
+        grpc = listen.grpc,
+        peer = listen.peer,
+        aws = listen.aws,
+        metrics = listen.metrics,
+        "node started"
+    );
+    let (mut failed, mut must_restart) = (None, false);
     tokio::select! {
         biased;
         signal = shutdown_signal() => signal?,
         reason = node.failed() => failed = Some(reason),
-        () = node.evicted() => was_evicted = true,
         () = reload_on_hangup(&node, &args, hangups) => {}
+        () = node.restart_required() => must_restart = true,
     }
-    if failed.is_none() && !was_evicted {
+    if failed.is_none() && !must_restart {
         node.retire().await;
     } else {
         node.shutdown().await;
     }
-    if was_evicted {
+    tracing::info!("node shut down");
+    if must_restart {
         return Err(replace_process().into());
     }
     match failed {
@@ -108,8 +126,7 @@ pub(crate) async fn run(args: NodeArgs, globals: &GlobalOptions) -> Result<ExitC
     }
 }
 
-/// Re-executes the current program so that no in-memory state of the evicted node survives. Returns
-/// only on failure.
+/// Re-executes the current program so that no in-memory state survives. Returns only on failure.
 fn replace_process() -> std::io::Error {
     use std::os::unix::process::CommandExt as _;
     match std::env::current_exe() {

@@ -189,12 +189,12 @@ async fn node_with_wrong_key_exits_once_its_peers_are_up() {
     fs::write(&key, "5a".repeat(32)).unwrap();
     replace_disk(&cluster, 5);
     set_path(&cluster, 5, "cluster_key", &key);
-    cluster.environment.push(("TIDEGATE_LOG".to_owned(), "info,openraft=off".to_owned()));
     let starts = cluster.logged(5, "node started");
     cluster.start(5);
     eventually("n5 starts alone", async || cluster.logged(5, "node started") > starts).await;
     cluster.start(1);
     assert_exits_with(&mut cluster, 5, "the other nodes use a different cluster key").await;
+    assert_eq!(cluster.logged(5, "evicted"), 0);
 }
 
 /// Applies each of `mistakes` once, in a random order, to a random voter.

@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use tidegate_cluster::{
-    Cluster, ClusterHandle, NodeStatus, gossip::GossipInput, peer_authz, peers::PeerCallError,
-    state_machine::generations,
+    Cluster, ClusterHandle, NodeStatus, StopReason, gossip::GossipInput, peer_authz,
+    peers::PeerCallError, state_machine::generations,
 };
 use tidegate_model::{
     CallerRef, Envelope,
@@ -68,7 +68,7 @@ impl Controller for Rejoin {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let result = step(cluster, cluster.store()).await;
-        if cluster.status() == NodeStatus::RestartRequired {
+        if matches!(cluster.status(), NodeStatus::RestartRequired(_)) {
             return Ok(Requeue::Done);
         }
         result.map_err(|error| ControllerError::Other(error.into()))?;
@@ -139,11 +139,11 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
             MembershipStatus::Unspecified => Err(RejoinError::NoVoterReachable),
             MembershipStatus::Member if has_discarded_entries(cluster, store)? => {
                 tracing::error!("this node has entries that a recovery discarded; resyncing");
-                mark_for_wiping(cluster, store).await
+                mark_for_wiping(cluster, store, StopReason::DiscardedEntries).await
             }
             MembershipStatus::Member => Ok(()),
             MembershipStatus::Removed => {
-                cluster.set_status(NodeStatus::Evicted);
+                cluster.set_status(NodeStatus::Excluded(StopReason::Removed));
                 return Err(RejoinError::Removed);
             }
             MembershipStatus::Evicted => resync(cluster, store, peer, &response.positions).await,
@@ -174,11 +174,15 @@ pub(crate) fn has_discarded_entries(
     Ok(false)
 }
 
-async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
-    cluster.set_status(NodeStatus::Evicted);
+async fn mark_for_wiping(
+    cluster: &Cluster,
+    store: &NodeStore,
+    reason: StopReason,
+) -> Result<(), RejoinError> {
+    cluster.set_status(NodeStatus::Excluded(reason));
     store.mark_for_wipe().await?;
     tracing::error!("wiping this node's store to resync");
-    cluster.set_status(NodeStatus::RestartRequired);
+    cluster.set_status(NodeStatus::RestartRequired(reason));
     Ok(())
 }
 
@@ -241,7 +245,7 @@ async fn resync(
         tracing::warn!(status = ?response.status(), "rejoining with an empty store");
         return Ok(());
     }
-    cluster.set_status(NodeStatus::Evicted);
+    cluster.set_status(NodeStatus::Excluded(StopReason::Evicted));
     tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
     cluster.local_log().incarnation().await;
@@ -257,7 +261,7 @@ async fn resync(
         )
         .await?;
     }
-    mark_for_wiping(cluster, store).await
+    mark_for_wiping(cluster, store, StopReason::Evicted).await
 }
 
 fn unavailable(error: &ServiceError) -> Status {

@@ -20,7 +20,7 @@ use std::{
 
 use futures::future::{join, join_all};
 use tidegate_cluster::{
-    Cluster, ClusterHandle, NodeStatus,
+    Cluster, ClusterHandle, NodeStatus, StopReason,
     gossip::max_staleness,
     peers::{PeerCallError, dial::WRONG_CLUSTER_KEY},
 };
@@ -204,7 +204,7 @@ impl Controller for VoterAdmission {
             self.last_key_check = now;
             if check_key(cluster, RESPONSE_TIMEOUT).await.is_err() {
                 // The next start fails with the reason.
-                cluster.set_status(NodeStatus::RestartRequired);
+                cluster.set_status(NodeStatus::RestartRequired(StopReason::WrongClusterKey));
             }
         }
         if let Err(reason) = &result
@@ -298,7 +298,7 @@ async fn discover_memberships(
     let check = rollback_detection::check_store(cluster, counters).await;
     if check == StoreCheck::DuplicateNode {
         // The next start knows the directory, and fails with the reason.
-        cluster.set_status(NodeStatus::RestartRequired);
+        cluster.set_status(NodeStatus::RestartRequired(StopReason::DuplicateNode));
         return Err(AdmissionBlocked::DuplicateNode);
     }
     let votes = view.directory.placements().filter(|p| p.members().any(|n| n == cluster.me.0));
