@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tidegate_client::{Client, ClientError, Credentials, Retries};
+use tidegate_client::{Client, ClientError, Credentials, Member, Members, Retries};
 
 use crate::redact;
 
@@ -204,6 +204,23 @@ pub fn endpoints<'a>(
     }
     warn_about_replicas(&all);
     Ok(all)
+}
+
+/// Returns the nodes of a gateway or an agent. If `targets` names only nodes, it is pinned to them.
+/// Otherwise it prefers the [`endpoints`] of `targets`, and falls back on any voter or standby.
+pub fn members(profile: &Profile, targets: &str) -> Result<Members, ProfileError> {
+    let selected = endpoints(profile, targets)?;
+    let is_pinned = targets.split(',').all(|name| selected.iter().any(|e| e.node == name));
+    let others = profile.endpoints.iter().filter(|e| !is_pinned && !e.untrusted);
+    let mut list: Vec<Member> = Vec::new();
+    for endpoint in selected.into_iter().chain(others) {
+        if list.iter().all(|member| member.address != endpoint.address) {
+            let Endpoint { node, region, address, aws, untrusted, .. } = endpoint.clone();
+            list.push(Member { name: node, region, address, aws, is_trusted: !untrusted });
+        }
+    }
+    let preferences = targets.split_terminator(',').map(str::to_owned).collect();
+    Ok(if is_pinned { Members::pinned(list) } else { Members::new(list, preferences) })
 }
 
 /// Returns whether a name in `targets` selects only untrusted endpoints.

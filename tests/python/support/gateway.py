@@ -369,12 +369,17 @@ class Gateway(Server):
             "TIDEGATE_UPSTREAM_SECRET_ACCESS_KEY": store.admin.secret,
         }
 
-    def start(self, args=(), tls=False) -> None:
+    def start(self, args=(), tls=False, at="n1", nodes=None) -> None:
+        """Starts the gateway. `nodes` limits its profile to the endpoints with those names."""
         self._create_user(args)
+        if nodes:
+            head, *endpoints = self.profile.read_text().split("[[endpoints]]")
+            endpoints = [e for e in endpoints if any(f'"{node}"' in e for node in nodes)]
+            self.profile.write_text("[[endpoints]]".join([head, *endpoints]))
         if tls:
             args = [*args, *self._create_certificate()]
         self.spawn(
-            *(self.cluster.program, "--profile", self.profile, "--at", "n1", "gateway"),
+            *(self.cluster.program, "--profile", self.profile, "--at", at, "gateway"),
             *("--upstream", self.store.url, "--listen", f"127.0.0.1:{self.port}"),
             *("--admin-listen", self.admin_url.removeprefix("http://")),
             *("--access-log", self.access_log, "--print-ready", *args),

@@ -1,8 +1,6 @@
 //! The settings of a gateway, and the errors that prevent it from starting.
 
-use std::{
-    collections::BTreeMap, fmt, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,
-};
+use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use http::{
     Uri,
@@ -10,7 +8,7 @@ use http::{
 };
 use serde_json::json;
 use tidegate_base::AccountId;
-use tidegate_client::Credentials;
+use tidegate_client::{Credentials, Members};
 pub(crate) use tidegate_gateway_protocol::registry::PARTITION;
 use tidegate_gateway_protocol::registry::domain_arn;
 use tidegate_gateway_protocol::{
@@ -175,10 +173,8 @@ pub(crate) fn split_url(url: &Uri, subject: &str) -> Result<(Scheme, Authority),
 /// The connection to a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// The nodes' gRPC addresses (`https://host:port`), in order of preference.
-    pub addresses: Vec<String>,
-    /// The nodes' AWS endpoints (`https://host:port`), by gRPC address. They serve IAM and STS.
-    pub aws_endpoints: BTreeMap<String, String>,
+    /// The nodes at startup. Unless they are pinned, a server follows the cluster's membership.
+    pub members: Members,
     /// The file of the CAs that issue the nodes' certificates. Defaults to the system's CAs.
     pub ca: Option<PathBuf>,
     /// The key of a user in the operator account that has the [`required_policy`].

@@ -1,20 +1,18 @@
 //! Calls to the cluster, with failover between nodes.
 //!
-//! All calls go to one node until another one answers a call that it failed. Only the tokens of
-//! registry writes are tracked. They all refer to the directory, so their number is constant and a
-//! lagging account group delays only its own accounts.
+//! All calls go to one node until another one answers a call that it failed, or a refresh of the
+//! members finds a better one. Only the tokens of registry writes are tracked. They all refer to
+//! the directory, so their number is constant and a lagging account group delays only its own
+//! accounts.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
+use std::{sync::Arc, time::Duration};
+
+use http::{
+    Uri,
+    uri::{Authority, Scheme},
 };
-
-use http::Uri;
 use parking_lot::RwLock;
-use tidegate_client::{CallError, Client, ClientError, Operation, Retries};
+use tidegate_client::{CallError, Client, ClientError, Member, Members, Operation, Retries};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_net::{
     log_throttle::LogThrottle,
@@ -26,7 +24,7 @@ use tidegate_proto::{
 };
 use tokio::time::Instant;
 
-use crate::{ClusterConfig, Config, StartError, telemetry::Metrics};
+use crate::{ClusterConfig, Config, StartError, config::split_url, telemetry::Metrics};
 
 /// Time for a decision or a read, which is divided among the nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
@@ -34,35 +32,37 @@ const READ_TIMEOUT: Duration = Duration::from_secs(4);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum time that a node gets, however many there are.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// Interval and timeout of HTTP/2 pings, which detect a connection that was silently dropped.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-struct Node {
+pub(crate) struct Node {
     address: String,
+    /// The AWS endpoint, for relayed requests.
+    pub(crate) aws: Option<Authority>,
     /// A client without tokens.
     blank: Client,
     /// A client with the tokens of this gateway's writes.
     session: RwLock<Client>,
 }
 
+fn https_authority(url: &str) -> Result<(Uri, Authority), StartError> {
+    let invalid = || StartError::Config(format!("`{url}` is not a node's HTTPS endpoint"));
+    let parsed = url.parse().map_err(|_| invalid())?;
+    let (scheme, authority) = split_url(&parsed, "a node")?;
+    if scheme == Scheme::HTTPS { Ok((parsed, authority)) } else { Err(invalid()) }
+}
+
 impl Node {
     fn new(
-        address: &str,
+        Member { address, aws, .. }: &Member,
         config: &ClusterConfig,
         connector: &GrpcConnector,
     ) -> Result<Self, StartError> {
-        let invalid = || StartError::Config(format!("invalid address of a node: `{address}`"));
-        let url = address.parse::<Uri>().ok().filter(|url| url.scheme_str() == Some("https"));
-        let channel = connector.channel(&url.ok_or_else(invalid)?, |endpoint| {
-            endpoint
-                .connect_timeout(READ_TIMEOUT)
-                .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(KEEP_ALIVE)
-        });
-        let channels = vec![(address.to_owned(), channel)];
-        let blank =
-            Client::from_channels(channels, config.credentials.clone()).map_err(|_| invalid())?;
-        Ok(Self { address: address.to_owned(), session: RwLock::new(blank.session()), blank })
+        let (url, _) = https_authority(address)?;
+        let aws = if aws.is_empty() { None } else { Some(https_authority(aws)?.1) };
+        let channels =
+            vec![(address.clone(), connector.channel(&url, tidegate_client::with_deadlines))];
+        let blank = Client::from_channels(channels, config.credentials.clone())
+            .map_err(|error| StartError::Config(error.to_string()))?;
+        Ok(Self { address: address.clone(), aws, session: RwLock::new(blank.session()), blank })
     }
 
     async fn call<O: Operation>(
@@ -85,14 +85,18 @@ impl Node {
     }
 }
 
+/// The nodes in order of preference, and the one that is tried first.
+struct Selection {
+    all: Vec<Arc<Node>>,
+    current: Arc<Node>,
+}
+
 /// The connections to all nodes.
 pub(crate) struct Nodes {
-    all: Vec<Node>,
+    selection: RwLock<Selection>,
     /// The node that takes all writes, if one is configured.
-    writer: Option<Node>,
+    writer: Option<Arc<Node>>,
     connector: GrpcConnector,
-    /// The index of the node that is tried first.
-    current: AtomicUsize,
     metrics: Arc<Metrics>,
     failure_log: LogThrottle,
 }
@@ -105,31 +109,96 @@ impl Nodes {
         reloader: &Reloader,
     ) -> Result<Self, StartError> {
         let connector = GrpcConnector::new(config.ca.as_deref(), reloader)?;
-        let node = |address: &String| Node::new(address, config, &connector);
-        let all = config.addresses.iter().map(node).collect::<Result<Vec<_>, _>>()?;
-        if all.is_empty() {
+        let node = |member| Node::new(member, config, &connector).map(Arc::new);
+        let all = config.members.list().iter().map(node).collect::<Result<Vec<_>, _>>()?;
+        let Some(current) = all.first().cloned() else {
             return Err(StartError::Config("the gateway needs at least one node".into()));
-        }
-        let (current, failure_log) = (AtomicUsize::new(0), LogThrottle::default());
-        Ok(Self { all, writer: None, connector, current, metrics, failure_log })
+        };
+        let selection = RwLock::new(Selection { all, current });
+        Ok(Self {
+            selection,
+            writer: None,
+            connector,
+            metrics,
+            failure_log: LogThrottle::default(),
+        })
     }
 
     /// Sends registry writes to [`Config::write_address`], if that is set.
     pub(crate) fn with_writer(self, config: &Config) -> Result<Self, StartError> {
-        let node = |address| Node::new(address, &config.cluster, &self.connector);
-        let writer = config.write_address.as_deref().map(node).transpose()?;
+        let Some(address) = config.write_address.clone() else { return Ok(self) };
+        let member = Member { address, ..Member::default() };
+        let writer = Some(Arc::new(Node::new(&member, &config.cluster, &self.connector)?));
         Ok(Self { writer, ..self })
     }
 
-    /// Returns the index in [`ClusterConfig::addresses`] of the node that decides requests.
-    pub(crate) fn current(&self) -> usize {
-        self.current.load(Ordering::Relaxed)
+    /// Keeps the nodes up to date with the cluster's membership, and moves to the most preferred
+    /// one that is not stale.
+    pub(crate) async fn follow_members(&self, config: &ClusterConfig) {
+        let mut members = config.members.clone();
+        loop {
+            tokio::time::sleep(Members::REFRESH_INTERVAL).await;
+            let (nodes, from, before) = (self.in_turn(), self.current(), members.list().to_vec());
+            let find = |address: &str| nodes.iter().find(|node| node.address == address);
+            let client = |address: &str| Some(find(address)?.blank.clone());
+            if let Some(best) = members.refresh(client, &from).await.and_then(|best| find(&best)) {
+                self.switch(&from, best);
+            }
+            if members.list() != before {
+                self.set_members(&before, members.list(), config);
+            }
+        }
     }
 
-    /// Makes the node at index `to` decide requests, unless that is no longer the node at `from`.
-    pub(crate) fn prefer(&self, from: usize, to: usize) {
-        if let Some(node) = self.all.get(to) {
-            self.switch(from, to, node);
+    fn set_members(&self, before: &[Member], members: &[Member], config: &ClusterConfig) {
+        // The lock keeps a concurrent write from missing a new node with its token.
+        let mut selection = self.selection.write();
+        let node = |member: &Member| {
+            let known = selection.all.iter().find(|node| node.address == member.address);
+            if let Some(node) = known.filter(|_| before.contains(member)) {
+                return Some(Arc::clone(node));
+            }
+            let node = Node::new(member, config, &self.connector).ok()?;
+            let tokens = selection.current.session.read().session();
+            *node.session.write() =
+                tokens.with_nodes([&*node.address], |_| Some(node.blank.channel()))?;
+            Some(Arc::new(node))
+        };
+        let all: Vec<_> = members.iter().filter_map(node).collect();
+        let current = all.iter().find(|node| node.address == selection.current.address);
+        if let Some(current) = current.or(all.first()).cloned() {
+            *selection = Selection { all, current };
+        }
+        drop(selection);
+        let names: Vec<_> = members.iter().map(|member| &member.name).collect();
+        tracing::warn!(nodes = ?names, "the cluster's members have changed");
+    }
+
+    /// Returns the address of the node that decides requests.
+    pub(crate) fn current(&self) -> String {
+        self.selection.read().current.address.clone()
+    }
+
+    /// Returns all nodes, starting with the one that decides requests.
+    pub(crate) fn in_turn(&self) -> Vec<Arc<Node>> {
+        let selection = self.selection.read();
+        let mut all = selection.all.clone();
+        let first = all.iter().position(|node| Arc::ptr_eq(node, &selection.current));
+        all.rotate_left(first.unwrap_or(0));
+        all
+    }
+
+    /// Makes `to` decide requests, unless that is no longer the node at the address `from`.
+    pub(crate) fn switch(&self, from: &str, to: &Arc<Node>) {
+        if from == to.address {
+            return;
+        }
+        let mut selection = self.selection.write();
+        if selection.current.address == from && selection.all.iter().any(|n| Arc::ptr_eq(n, to)) {
+            selection.current = Arc::clone(to);
+            drop(selection);
+            tracing::warn!(node = to.address, "failed over to another node");
+            self.metrics.failovers.inc();
         }
     }
 
@@ -151,7 +220,7 @@ impl Nodes {
             Some(writer) => writer.call(&request, retries).await?,
             None => self.call(&request, WRITE_TIMEOUT, retries.max_attempts).await?,
         };
-        for node in &self.all {
+        for node in &self.selection.read().all {
             node.session.read().observe_token(O::token(&response).unwrap_or_default());
         }
         Ok(response)
@@ -174,9 +243,8 @@ impl Nodes {
 
     /// Returns whether every member of the cluster has the state of `token` within `timeout`.
     pub(crate) async fn has_propagated(&self, token: &str, timeout: Duration) -> bool {
-        let Some(node) = self.writer.as_ref().or(self.all.get(self.current())) else {
-            return false;
-        };
+        let node =
+            self.writer.clone().unwrap_or_else(|| Arc::clone(&self.selection.read().current));
         let wait = node.blank.wait_for_propagation(token, None, timeout, drop);
         match tokio::time::timeout(timeout + READ_TIMEOUT, wait).await {
             Ok(Ok(result)) => result.covered,
@@ -208,15 +276,15 @@ impl Nodes {
         timeout: Duration,
         max_attempts: u32,
     ) -> Result<O::Response, CallError> {
-        let (first, count) = (self.current(), self.all.len());
+        let nodes = self.in_turn();
+        let (first, count) = (nodes.first().map_or("", |node| node.address.as_str()), nodes.len());
         let deadline = Instant::now() + timeout;
         let mut last_error = ClientError::NoEndpoint.into();
-        let order = self.all.iter().enumerate().cycle().skip(first).take(count);
-        for (tried, (index, node)) in order.enumerate() {
+        for (tried, node) in nodes.iter().enumerate() {
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 // There are more unresponsive nodes than one call can try.
-                self.switch(first, index, node);
+                self.switch(first, node);
                 break;
             }
             let share = remaining / u32::try_from(count - tried).unwrap_or(u32::MAX);
@@ -234,20 +302,12 @@ impl Nodes {
                     last_error = error;
                 }
                 result => {
-                    self.switch(first, index, node);
+                    self.switch(first, node);
                     return result;
                 }
             }
         }
         Err(last_error)
-    }
-
-    fn switch(&self, from: usize, to: usize, node: &Node) {
-        let order = Ordering::Relaxed;
-        if from != to && self.current.compare_exchange(from, to, order, order).is_ok() {
-            tracing::warn!(node = node.address, "failed over to another node");
-            self.metrics.failovers.inc();
-        }
     }
 }
 

@@ -57,7 +57,7 @@ pub(crate) async fn handle(
         "sts".clone_into(&mut cx.record.service);
     }
     own_services::check(head, &cx.record.service)?;
-    if !relay.has_endpoint() {
+    if gateway.nodes.in_turn().iter().all(|node| node.aws.is_none()) {
         let message = "The gateway's profile lists no node with an `aws` endpoint, so it cannot \
                        serve this service.";
         return Err(Error::new(ErrorKind::NotImplemented, message));

@@ -19,7 +19,6 @@ use tidegate_net::{
 
 use crate::{
     ClusterConfig, StartError, body,
-    config::split_url,
     nodes::Nodes,
     upstream::{HttpClient, http_client},
 };
@@ -36,8 +35,6 @@ const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The connections to the nodes' AWS endpoints.
 pub(crate) struct RelayClient {
-    /// The endpoint of each node that has one, in the order of the cluster's addresses.
-    endpoints: Vec<Option<Authority>>,
     client: Reloadable<HttpClient>,
     /// The relayed requests in progress.
     pub(crate) requests: Arc<ConnectionLimiter>,
@@ -47,23 +44,11 @@ pub(crate) struct RelayClient {
 impl RelayClient {
     /// Creates the client without connecting.
     pub(crate) fn new(config: &ClusterConfig, reloader: &Reloader) -> Result<Self, StartError> {
-        let parse = |url: &String| {
-            let invalid = || StartError::Config(format!("`{url}` is not a node's HTTPS endpoint"));
-            let (scheme, authority) = split_url(&url.parse().map_err(|_| invalid())?, "a node")?;
-            if scheme == Scheme::HTTPS { Ok(authority) } else { Err(invalid()) }
-        };
-        let urls = config.addresses.iter().map(|node| config.aws_endpoints.get(node));
         Ok(Self {
-            endpoints: urls.map(|url| url.map(parse).transpose()).collect::<Result<_, _>>()?,
             client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
             requests: ConnectionLimiter::new(RELAYED_REQUESTS_MAX),
             failure_log: LogThrottle::default(),
         })
-    }
-
-    /// Returns whether any node has an AWS endpoint.
-    pub(crate) fn has_endpoint(&self) -> bool {
-        self.endpoints.iter().any(Option::is_some)
     }
 
     /// Sends a request to the node that decides requests. Another node is tried only if the request
@@ -74,9 +59,8 @@ impl RelayClient {
         request: &Request<Bytes>,
     ) -> Result<http::Response<Incoming>, Error> {
         let first = nodes.current();
-        let order = self.endpoints.iter().enumerate().cycle().skip(first);
-        for (index, endpoint) in order.take(self.endpoints.len()) {
-            let Some(endpoint) = endpoint else { continue };
+        for node in nodes.in_turn() {
+            let Some(endpoint) = &node.aws else { continue };
             let response = self.client.get().request(address_to(endpoint, request)?);
             let response = tokio::select! {
                 biased;
@@ -97,7 +81,7 @@ impl RelayClient {
                 }
             };
             if !response.headers().contains_key(RELAY_HEADER) {
-                nodes.prefer(first, index);
+                nodes.switch(&first, &node);
                 return Ok(response);
             }
             // The node rejected the gateway's header. The reason is not the client's concern.

@@ -97,9 +97,15 @@ pub(crate) async fn handle(
     {
         return buckets::forward(cx, forward, signature, &decisions).await;
     }
-    let response =
-        execute(&gateway, &cx.peer, &mut forward, &decisions, payload, region(&gateway, signature))
-            .await?;
+    let response = Box::pin(execute(
+        &gateway,
+        &cx.peer,
+        &mut forward,
+        &decisions,
+        payload,
+        region(&gateway, signature),
+    ))
+    .await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
     let result = filter(&gateway, &forward, response).await;
     match existence {

@@ -46,7 +46,7 @@ pub struct Server {
     draining: watch::Sender<bool>,
     listeners: JoinSet<()>,
     health: JoinSet<()>,
-    /// The admin listener and the reloader, which run until the end of a shutdown.
+    /// The admin listener and the background tasks that run until the end of a shutdown.
     admin: JoinSet<()>,
 }
 
@@ -126,6 +126,8 @@ impl Server {
             let (sender, startup) = watch::channel(Startup::Waiting);
             let mut health = JoinSet::new();
             health.spawn(health::monitor(Arc::clone(&gateway), sender));
+            let shared = Arc::clone(&gateway);
+            admin.spawn(async move { shared.nodes.follow_members(&shared.config.cluster).await });
             Ok(Self {
                 gateway,
                 urls,

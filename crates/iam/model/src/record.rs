@@ -415,6 +415,9 @@ pub struct Node {
     /// True if the node is configured as a standby and has proved that it has the sealing key.
     #[prost(bool, tag = "184")]
     pub standby: bool,
+    /// Port of the AWS endpoint on the host of `client_address`, or 0 if none was announced.
+    #[prost(uint32, tag = "5")]
+    pub aws_port: u32,
 }
 
 /// Values of [`Node::state`].

@@ -90,10 +90,13 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
     let keys = || cluster.cluster_key().sealing_keys();
     let standby_proof = sealing::standby_proof(view, cluster.cluster_key(), cluster.me.0)
         .filter(|_| cluster.config.standby);
+    let aws_port = cluster.config.listen.aws.rsplit_once(':');
+    let aws_port: u32 = aws_port.and_then(|(_, port)| port.parse().ok()).unwrap_or(0);
     let is_outdated = |node: &Node| {
         node.apply_version_max != max
             || !node.sealing_keys.iter().copied().eq(keys())
             || node.standby != standby_proof.is_some()
+            || node.aws_port != aws_port
     };
     if view.directory.node(cluster.me.0).is_some_and(is_outdated) {
         let announce = AnnounceNode {
@@ -101,6 +104,7 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
             apply_version_max: max,
             sealing_keys: keys().collect(),
             standby_proof: standby_proof.unwrap_or_default(),
+            aws_port,
         };
         propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, Command::AnnounceNode(announce))
             .await?;

@@ -31,6 +31,7 @@ mod connect;
 mod decision;
 mod error;
 mod follow;
+mod members;
 mod operation;
 mod propagation;
 mod quarantine;
@@ -45,6 +46,7 @@ pub use call::request_id;
 pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
+pub use members::{Member, Members};
 pub use operation::Operation;
 pub use propagation::{
     Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope,

@@ -290,6 +290,7 @@ operations! {
 
     membership "tidegate.membership.v1.MembershipService" {
         read DescribeMembership DescribeMembershipRequest DescribeMembershipResponse;
+        plain ListEndpoints ListEndpointsRequest ListEndpointsResponse;
         plain CreateJoinToken CreateJoinTokenRequest CreateJoinTokenResponse;
         change DrainNode DrainNodeRequest DrainNodeResponse;
         change RetireNode RetireNodeRequest RetireNodeResponse;

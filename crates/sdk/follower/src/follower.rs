@@ -10,6 +10,7 @@ use tidegate_model::AccountState;
 use tidegate_proto::{common::v1::Consistency, decision::v1::AuthorizationRequest};
 use tidegate_service::{Reason, ServiceError};
 use tokio::sync::{mpsc, oneshot, watch};
+use tonic::transport::Channel;
 
 use crate::{
     decision::{DecideError, Decision, call_error},
@@ -205,9 +206,17 @@ impl Follower {
     /// Replaces the credentials and reconnects. Until a node has accepted or rejected them, the
     /// follower decides as its previous principal. Call this before temporary credentials expire.
     pub fn set_credentials(&self, credentials: Credentials) {
-        let client = self.shared.client.load().with_credentials(credentials);
-        self.shared.client.store(Arc::new(client));
+        self.shared.client.rcu(move |client| client.with_credentials(credentials.clone()));
         self.control.send_modify(|generation| *generation += 1);
+    }
+
+    /// Replaces the nodes, as [`Client::with_nodes`] does. The stream continues unless its node is
+    /// not among them.
+    pub fn set_nodes(&self, addresses: &[&str], connect: impl Fn(&str) -> Option<Channel>) {
+        self.shared.client.rcu(|client| {
+            let changed = client.with_nodes(addresses.iter().copied(), &connect);
+            changed.map_or_else(|| Arc::clone(client), Arc::new)
+        });
     }
 
     /// Returns the follower's health and counters.

@@ -60,6 +60,8 @@ pub(crate) struct Link {
 /// The progress of the current stream.
 #[derive(Debug)]
 struct Progress {
+    /// The address of the stream's node.
+    address: String,
     exchange: Exchange,
     opened: Instant,
     has_checkpoint: bool,
@@ -123,6 +125,7 @@ impl Task {
             let client = self.shared.client.load_full();
             let (node, started) = (client.current(), self.shared.now());
             let mut progress = Progress {
+                address: client.address(node).to_owned(),
                 exchange: Exchange::new(started),
                 opened: started.monotonic,
                 has_checkpoint: false,
@@ -248,6 +251,9 @@ impl Task {
     }
 
     fn receive(&mut self, response: FollowResponse, progress: &mut Progress) -> Result<(), Status> {
+        if !self.shared.client.load().has_node(&progress.address) {
+            return Err(Status::unavailable("the node has left the cluster"));
+        }
         match response.event {
             Some(Event::Changes(pb::Changes { starts_snapshot, entries })) => {
                 progress.is_snapshot |= starts_snapshot;

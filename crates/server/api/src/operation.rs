@@ -55,8 +55,8 @@ pub enum Kind {
     Write,
     /// Issues credentials, which are withheld unless the audit record is durable.
     Session,
-    /// Decides authorization requests. Only the decisions that `audit.decisions` selects are
-    /// recorded.
+    /// Decides authorization requests, or is polled by the clients that send them. Only the
+    /// decisions that `audit.decisions` selects are recorded.
     Decision,
 }
 

@@ -1,6 +1,6 @@
 //! `tidegate agent`: decides next to an application, from a local copy of its account's policies.
 
-use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc};
 
 use tidegate_agent::{Config, Server};
 use tidegate_cli::{
@@ -8,15 +8,17 @@ use tidegate_cli::{
     commands::{GlobalOptions, output, report::UsageError},
     profile::{self, Profile},
 };
-use tidegate_client::{AgentAddress, Client, Credentials, Retries};
+use tidegate_client::{AgentAddress, Client, Credentials, Members, Retries};
 use tidegate_follower::Follower;
 use tidegate_net::tls::{GrpcConnector, Reloader};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    task::JoinSet,
+};
+use tonic::transport::Channel;
 
 /// Enough for every client connection and the rest of the process.
 const OPEN_FILES: u64 = 2_048;
-/// Timeout of a connection attempt, and interval and timeout of HTTP/2 pings.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `tidegate agent`.
 #[derive(Debug, clap::Args)]
@@ -58,28 +60,44 @@ fn credentials(profile: &Profile) -> Result<Credentials, BoxError> {
     Ok(profile.access_key().ok_or("the agent needs a profile with an access key")?)
 }
 
+fn connect(connector: &GrpcConnector, address: &str) -> Option<Channel> {
+    let url = address.parse::<http::Uri>().ok().filter(|url| url.scheme_str() == Some("https"))?;
+    Some(connector.channel(&url, tidegate_client::with_deadlines))
+}
+
+/// Keeps the follower's nodes up to date with the cluster's membership.
+async fn follow_members(follower: Follower, mut members: Members, connector: GrpcConnector) {
+    loop {
+        tokio::time::sleep(Members::REFRESH_INTERVAL).await;
+        let (client, before) = (follower.client(), members.list().to_vec());
+        let only = |address: &str| client.with_nodes([address], |_| None);
+        members.refresh(only, client.address(client.current())).await;
+        if members.list() != before {
+            let (names, addresses): (Vec<_>, Vec<_>) =
+                members.list().iter().map(|member| (&member.name, &*member.address)).unzip();
+            follower.set_nodes(&addresses, |address| connect(&connector, address));
+            tracing::warn!(nodes = ?names, "the cluster's members have changed");
+        }
+    }
+}
+
+/// Returns the follower, and the task that updates its nodes until it is dropped.
 fn start_follower(
     args: &AgentArgs,
     globals: &GlobalOptions,
     certificates: &Reloader,
-) -> Result<Follower, BoxError> {
+) -> Result<(Follower, JoinSet<()>), BoxError> {
     if globals.consistency.0.is_some() {
         let message = "this command does not support --consistency; use --max-staleness";
         return Err(UsageError(message.to_owned()).into());
     }
     let profile = profile::read(&globals.profile)?;
-    let endpoints = profile::endpoints(&profile, &globals.at)?;
+    let members = profile::members(&profile, &globals.at)?;
     let connector = GrpcConnector::new(profile.ca.as_deref(), certificates)?;
     let mut channels = Vec::new();
-    for address in endpoints.iter().map(|endpoint| &endpoint.address) {
-        let url = address.parse::<http::Uri>().ok().filter(|url| url.scheme_str() == Some("https"));
-        let url = url.ok_or_else(|| format!("invalid address of a node: `{address}`"))?;
-        let channel = connector.channel(&url, |endpoint| {
-            endpoint
-                .connect_timeout(CONNECTION_TIMEOUT)
-                .http2_keep_alive_interval(CONNECTION_TIMEOUT)
-                .keep_alive_timeout(CONNECTION_TIMEOUT)
-        });
+    for address in members.list().iter().map(|member| &member.address) {
+        let channel = connect(&connector, address);
+        let channel = channel.ok_or_else(|| format!("invalid address of a node: `{address}`"))?;
         channels.push((address.clone(), channel));
     }
     let client = Client::from_channels(channels, credentials(&profile)?)?;
@@ -87,7 +105,10 @@ fn start_follower(
     let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
     let name = args.name.clone().or_else(host_name).unwrap_or_else(|| "agent".to_owned());
     let builder = Follower::builder(client.with_retries(retries));
-    Ok(builder.name(name.trim()).max_staleness(*args.max_staleness).start())
+    let follower = builder.name(name.trim()).max_staleness(*args.max_staleness).start();
+    let mut task = JoinSet::new();
+    task.spawn(follow_members(follower.clone(), members, connector));
+    Ok((follower, task))
 }
 
 /// Serves until SIGINT or SIGTERM. SIGHUP reloads the profile's credentials and CA file.
@@ -99,7 +120,7 @@ pub(crate) async fn run(args: AgentArgs, globals: &GlobalOptions) -> Result<Exit
         tracing::warn!("the limit on open files is below {OPEN_FILES}");
     }
     let certificates = Arc::new(Reloader::default());
-    let follower = start_follower(&args, globals, &certificates)?;
+    let (follower, _members_task) = start_follower(&args, globals, &certificates)?;
     let AgentArgs { listen, socket_mode, token_file, admin_listen, print_ready, .. } = args;
     let config = Config { listen, socket_mode, token_file, admin_listen, certificates };
     let server = Server::start(&config, follower.clone()).await?;

@@ -103,7 +103,7 @@ pub(crate) struct GatewayArgs {
     /// Log policy denials, but forward the requests anyway
     #[arg(long, env = "TIDEGATE_GATEWAY_AUDIT_ONLY")]
     audit_only: bool,
-    /// Fail requests if no node has state this recent, such as 30s [default: no limit]
+    /// Fail requests if no node has state this recent [default: the nodes' limit]
     #[arg(long, value_name = "DURATION", env = "TIDEGATE_GATEWAY_MAX_STALENESS")]
     max_staleness: Option<humantime::Duration>,
     /// File for the access log, or - for standard output; reopened on SIGHUP
@@ -231,14 +231,8 @@ fn cluster_config(globals: &GlobalOptions) -> Result<ClusterConfig, BoxError> {
     let profile = profile::read(&globals.profile)?;
     let credentials =
         profile.access_key().ok_or("the gateway needs a profile with an access key")?;
-    let endpoints = profile::endpoints(&profile, &globals.at)?;
-    let with_aws = endpoints.iter().filter(|endpoint| !endpoint.aws.is_empty());
-    Ok(ClusterConfig {
-        aws_endpoints: with_aws.map(|node| (node.address.clone(), node.aws.clone())).collect(),
-        addresses: endpoints.iter().map(|endpoint| endpoint.address.clone()).collect(),
-        ca: profile.ca.clone(),
-        credentials,
-    })
+    let members = profile::members(&profile, &globals.at)?;
+    Ok(ClusterConfig { members, ca: profile.ca.clone(), credentials })
 }
 
 fn config(args: &GatewayArgs, globals: &GlobalOptions) -> Result<Config, BoxError> {

@@ -457,6 +457,7 @@ def only_grpc(e: Entities) -> dict:
             "role_arn": e.arn(f"role/ops/{e.role()}")
         },
         "MembershipService/DescribeMembership": dict,
+        "MembershipService/ListEndpoints": dict,
         "MembershipService/CreateJoinToken": lambda: {
             **new_node,
             "region": "eu-central-1",

@@ -15,7 +15,7 @@ use tidegate_cli::{
     ports::free_ports,
     profile::{self, Endpoint},
 };
-use tidegate_client::Credentials;
+use tidegate_client::{Credentials, Member, Members};
 use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, Server, TlsIdentity,
     UpstreamConfig, required_policy,
@@ -115,10 +115,9 @@ impl DevGateways {
     }
 
     fn config(&self, site: &Site, credentials: Credentials) -> Result<Config, BoxError> {
-        let [grpc, aws] = site.local_urls.clone();
+        let [address, aws] = site.local_urls.clone();
         let cluster = ClusterConfig {
-            aws_endpoints: [(grpc.clone(), aws)].into(),
-            addresses: vec![grpc],
+            members: Members::pinned(vec![Member { address, aws, ..Member::default() }]),
             ca: self.ca.clone(),
             credentials,
         };

@@ -36,6 +36,39 @@ pub struct Member {
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
 }
+/// Request message for `ListEndpoints`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEndpointsRequest {}
+/// Response message for `ListEndpoints`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEndpointsResponse {
+    /// All members that are not revoked. A read replica returns none, but a compromised one can lie,
+    /// so use only the list of a node that is known to be a voter or standby.
+    #[prost(message, repeated, tag = "1")]
+    pub endpoints: ::prost::alloc::vec::Vec<Endpoint>,
+    /// The node's staleness bound for the directory. Unset until it has synced with the home region.
+    #[prost(message, optional, tag = "2")]
+    pub staleness_bound: ::core::option::Option<::prost_types::Duration>,
+}
+/// A member's client addresses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Endpoint {
+    /// Node ID.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Region.
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    /// The gRPC address, as `host:port`. Empty if it is unknown.
+    #[prost(string, tag = "3")]
+    pub client_address: ::prost::alloc::string::String,
+    /// The port of the AWS endpoint on the same host, or 0 if there is none.
+    #[prost(uint32, tag = "4")]
+    pub aws_port: u32,
+    /// True for a voter or standby.
+    #[prost(bool, tag = "5")]
+    pub trusted: bool,
+}
 /// An account migration in progress.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccountMigration {
@@ -461,6 +494,37 @@ pub mod membership_service_client {
                     GrpcMethod::new(
                         "tidegate.membership.v1.MembershipService",
                         "DescribeMembership",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the members' client addresses, for gateways and agents. Requires `tidegate:Follow` or
+        /// `tidegate:AuthorizeSignedRequest`, and is not audited.
+        pub async fn list_endpoints(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEndpointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEndpointsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.membership.v1.MembershipService/ListEndpoints",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.membership.v1.MembershipService",
+                        "ListEndpoints",
                     ),
                 );
             self.inner.unary(req, path, codec).await

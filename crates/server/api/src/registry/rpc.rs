@@ -240,6 +240,7 @@ operations! {
     }
     membership.MembershipService {
         Tidegate DescribeMembership => unary membership::describe, Read, Status;
+        Tidegate ListEndpoints => unary membership::list_endpoints, Decision;
         Tidegate CreateJoinToken => unary membership::create_join_token, Session;
         Tidegate DrainNode => unary membership::drain_node, Write;
         Tidegate RetireNode => unary membership::retire_node, Write;

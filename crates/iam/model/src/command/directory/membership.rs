@@ -61,7 +61,9 @@ impl ApplyToDirectory for RegisterNode {
         let apply_version_max = known.map_or(0, |n| n.apply_version_max);
         let sealing_keys = known.map(|n| n.sealing_keys.clone()).unwrap_or_default();
         let standby = known.is_some_and(|n| n.standby);
-        let node = Node { state, apply_version_max, sealing_keys, standby, ..node.clone() };
+        let aws_port = known.map_or(0, |n| n.aws_port);
+        let node =
+            Node { state, apply_version_max, sealing_keys, standby, aws_port, ..node.clone() };
         cx.changes.put(Key::Node(node.id), &node);
         Ok(Reply::Node(node))
     }
@@ -70,15 +72,15 @@ impl ApplyToDirectory for RegisterNode {
 }
 
 impl ApplyToDirectory for AnnounceNode {
-    /// Records the apply version, sealing keys and standby role that a node reports.
+    /// Records the apply version, sealing keys, standby role and AWS port that a node reports.
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let node = cx.directory.require_node(self.node)?;
         if self.sealing_keys.len() > SEALING_KEYS_MAX {
             return Err(Rejection::limit("SealingKeysPerNode", SEALING_KEYS_MAX));
         }
         let (apply_version_max, sealing_keys) = (self.apply_version_max, self.sealing_keys.clone());
-        let standby = !self.standby_proof.is_empty();
-        let announced = Node { apply_version_max, sealing_keys, standby, ..node.clone() };
+        let (standby, aws_port) = (!self.standby_proof.is_empty(), self.aws_port);
+        let announced = Node { apply_version_max, sealing_keys, standby, aws_port, ..node.clone() };
         if announced != *node {
             cx.changes.put(Key::Node(self.node), &announced);
         }
@@ -159,6 +161,8 @@ messages! {
         /// Set by a standby: its proof that it has the sealing key in use. The leader verifies it
         /// before proposing the command.
         standby_proof: Vec<u8> = (bytes = "vec", tag = "4");
+        /// The port of the node's AWS endpoint, or 0. A node cannot choose the host.
+        aws_port: u32 = (uint32, tag = "5");
     }
 
     /// Removes a node from the cluster.

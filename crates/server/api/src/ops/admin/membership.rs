@@ -69,6 +69,32 @@ fn to_member(view: &View, node: &record::Node) -> pb::Member {
     }
 }
 
+pub(crate) async fn list_endpoints(
+    cx: &ClusterContext,
+    _request: pb::ListEndpointsRequest,
+) -> Result<pb::ListEndpointsResponse, ApiError> {
+    if cx.authorize_operator("tidegate:AuthorizeSignedRequest", "*").is_err() {
+        cx.authorize("tidegate:Follow", "*")?;
+    }
+    let cluster = cx.cluster()?;
+    let view = ReadView::current(cluster);
+    let directory = &view.directory;
+    let to_endpoint = |node: &record::Node| pb::Endpoint {
+        id: node.id,
+        region: node.region.clone(),
+        client_address: node.client_address.clone(),
+        aws_port: node.aws_port,
+        trusted: node.standby || directory.placements().any(|p| p.members().any(|n| n == node.id)),
+    };
+    let members = directory.nodes().filter(|node| !directory.is_revoked(node.id));
+    let mut endpoints: Vec<_> = members.map(to_endpoint).collect();
+    if !endpoints.iter().any(|endpoint| endpoint.id == cluster.me.0 && endpoint.trusted) {
+        endpoints.clear();
+    }
+    let staleness_bound = view.staleness(cluster, &[GroupId::DIRECTORY]).map(wire::duration);
+    Ok(pb::ListEndpointsResponse { endpoints, staleness_bound })
+}
+
 fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMigration {
     let account = AccountId::from_u64(placement.account).ok();
     let group = account.and_then(|account| view.group_of(account).ok());

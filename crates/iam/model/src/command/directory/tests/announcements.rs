@@ -4,7 +4,13 @@ use super::*;
 use crate::command::AnnounceNode;
 
 fn announcement(node: u64) -> AnnounceNode {
-    AnnounceNode { node, apply_version_max: 2, sealing_keys: vec![7], standby_proof: vec![1] }
+    AnnounceNode {
+        node,
+        apply_version_max: 2,
+        sealing_keys: vec![7],
+        standby_proof: vec![1],
+        aws_port: 7701,
+    }
 }
 
 #[test]
@@ -16,6 +22,7 @@ fn registering_a_node_again_keeps_its_announcement() {
     let stored = directory.node(5).unwrap();
     assert_eq!((stored.apply_version_max, &*stored.sealing_keys), (2, [7].as_slice()));
     assert!(stored.standby);
+    assert_eq!(stored.aws_port, 7701);
 }
 
 #[test]

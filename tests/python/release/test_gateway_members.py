@@ -1,0 +1,46 @@
+"""A gateway leaves a stale node, returns to its preferred region, and drops a removed node."""
+
+import contextlib
+
+from support.cluster import dev_cluster
+from support.gateway import Gateway, Tenant, running_store
+from support.production import ONE_VOTER, production_cluster
+from support.wait import wait_until
+
+
+@contextlib.contextmanager
+def gateway_at(region: str, cluster, folder):
+    with running_store("moto") as store:
+        gateway = Gateway(folder, cluster, store)
+        try:
+            gateway.start(at=region)
+            yield gateway
+        finally:
+            gateway.stop()
+
+
+def test_a_revocation_reaches_a_gateway_whose_node_is_cut_off(tidegate, tmp_path):
+    with dev_cluster(tidegate, args=["--in-memory"]) as cluster:
+        tenant, remote = Tenant(cluster), cluster.endpoint("n5")
+        user = tenant.user({"Action": "s3:*"})
+        with gateway_at(remote["region"], cluster, tmp_path) as gateway:
+            wait_until(lambda: gateway.request(user, "GET", "/").status == 200, "the key works")
+            cluster.tidegate("cluster", "partition", remote["region"])
+            tenant.iam.delete_access_key(UserName=user.name, AccessKeyId=user.key_id)
+            wait_until(lambda: gateway.request(user, "GET", "/").status == 403, "the revocation")
+
+            before = len(gateway.log.read_text())
+            cluster.tidegate("cluster", "heal")
+            wait_until(lambda: remote["address"] in gateway.log.read_text()[before:], "the return")
+
+
+def test_a_gateway_drops_the_nodes_that_a_recovery_evicts(tidegate, tmp_path):
+    with production_cluster(tidegate, (*ONE_VOTER, "--standby", "us-east-1")) as cluster:
+        root = Tenant(cluster).root
+        with gateway_at("eu-central-1", cluster, tmp_path) as gateway:
+            cluster.tidegate("user", "create", "marker", "--wait")
+            cluster.kill(1)
+            key = cluster.safe / "recovery.pem"
+            cluster.tidegate("--at", "n2", "cluster", "recover", 2, "--recovery-key", key, "--yes")
+            wait_until(lambda: 'nodes=["n2"]' in gateway.log.read_text(), "n1 is dropped")
+            gateway.create_bucket(root)
