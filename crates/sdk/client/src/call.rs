@@ -152,7 +152,7 @@ impl Client {
             grpc.ready().await.map_err(|e| Status::from_error(Box::new(e)))?;
             grpc.unary(request, method, RawCodec).await
         };
-        Ok(match node.wait(timeout, call).await {
+        Ok(match node.wait(timeout, Box::pin(call)).await {
             Ok(response) => {
                 let joined = response.metadata().get(JOINED_HEADER).and_then(|v| v.to_str().ok());
                 if let (Some(sent), Some(joined)) = (sent, joined) {
