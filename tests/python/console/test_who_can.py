@@ -22,8 +22,8 @@ XSS = "<img src=x id=injected>"
 class Account:
     def __init__(self, cluster):
         self.cluster, self.connection = cluster, Connection(cluster)
-        self.id, keys = cluster.create_account("who-can")
-        self.iam = cluster.client("iam", path="/read-your-writes", keys=keys)
+        self.id, self.keys = cluster.create_account("who-can")
+        self.iam = cluster.client("iam", path="/read-your-writes", keys=self.keys)
         self.arn = f"arn:aws:iam::{self.id}"
 
     def user(self, name: str, *statements: dict, **options) -> str:
@@ -162,6 +162,8 @@ def test_public_access(account, mia, is_blocked):
 def test_organization_condition_includes_the_accounts_own_users(account, mia):
     arn, member = "arn:aws:s3:::who-org", {"Null": {"aws:PrincipalOrgID": "false"}}
     account.bucket(arn, OBJECTS | {"Principal": "*", "Resource": f"{arn}/*", "Condition": member})
+    assert "writer" not in rows(ask(mia, "who-org"))
+    account.cluster.client("organizations", keys=account.keys).create_organization()
     assert "Allowed" in rows(ask(mia, "who-org"))["writer"]
 
 

@@ -55,7 +55,8 @@ def test_source_ip_ignores_forwarding_headers(env):
 
 @both_protocols
 def test_data_perimeter_keys_are_present(env):
-    """The keys that AWS recommends for data perimeters are set in every request."""
+    """The keys that AWS recommends for data perimeters are set in every request of a member."""
+    env.organization()
     keys = (
         "PrincipalOrgID",
         "PrincipalOrgPaths",

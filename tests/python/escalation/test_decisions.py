@@ -106,6 +106,7 @@ def test_deny_on_role_covers_own_session(env):
 @grpc_only
 def test_decisions_apply_resource_owner_keys(env):
     """A deny on resources of other accounts or organizations applies to decisions."""
+    env.organization()
     service, topic = env.decision_client(), f"arn:aws:sns:eu-central-1:{OTHER_ACCOUNT}:news"
     allowed = []
     for key, own, other in (
@@ -151,6 +152,7 @@ def test_decisions_respect_session_policies_and_tags(env):
 @boto3_only
 def test_simulation_applies_time_and_organization_keys(env):
     """SimulatePrincipalPolicy applies denies by current time and by organization."""
+    env.organization()
     wrong = []
     for key, operator, value in (
         ("aws:CurrentTime", "DateGreaterThan", "2020-01-01T00:00:00Z"),

@@ -5,7 +5,7 @@ use tidegate_audit::{Attribute, Filter, LoggedEvent, SinkStatus};
 use tidegate_authn::{Mac, merkle};
 use tidegate_aws_protocol::Code;
 use tidegate_base::AccountId;
-use tidegate_service::{Caller, Reason, ServiceError, account_arn, check, is_operator};
+use tidegate_service::{Caller, Reason, ServiceError, account_arn, check, check_in, is_operator};
 
 use crate::{
     coverage::{self, Caveat},
@@ -83,7 +83,7 @@ impl AuditReader {
             check(caller, action, resource)?;
         } else if is_operator(&view, caller) {
             // The events of a closed account remain readable.
-            check(caller, "tidegate:ReadAuditLog", &account_arn(&view, account))?;
+            check_in(&view, caller, "tidegate:ReadAuditLog", &account_arn(&view, account))?;
         } else {
             return Err(ServiceError::new(
                 Reason::AccessDenied,

@@ -128,7 +128,11 @@ impl RequiredPermission {
     /// case: see [`Context::add`].
     pub fn context(&self, request_context: &Context) -> Context {
         let mut context = request_context.clone();
-        context.mark_iam_tag_keys(self.target.tag_key_case());
+        context.mark_iam_tag_keys(if self.action.starts_with("organizations:") {
+            tidegate_policy::TagKeyCase::Distinct
+        } else {
+            self.target.tag_key_case()
+        });
         for tag in self.target.tags() {
             context.add(&format!("aws:ResourceTag/{}", tag.key), tag.value.as_str());
             if self.target.has_iam_tags() {
@@ -162,25 +166,16 @@ impl RequiredPermission {
         &self,
         principal: &Principal,
         request_context: &Context,
-        organization_from_context: Option<&Organization>,
         evaluate: impl FnOnce(&Request<'_>) -> R,
     ) -> Result<R, tidegate_policy::ActionError> {
         let action = Action::parse(&self.action)?;
-        let mut context = self.context(request_context);
-        if let Some(organization_from_context) = organization_from_context {
-            // All accounts in a cluster belong to the same organization.
-            context.insert("aws:ResourceOrgID", organization_from_context.id());
-            context.insert("aws:ResourceOrgPaths", organization_from_context.paths().to_vec());
-        }
-        let request = Request {
-            organization: organization_from_context,
-            ..Request::new(principal, &action, self.resource(), &context)
-        };
-        Ok(evaluate(&request))
+        let context = self.context(request_context);
+        Ok(evaluate(&Request::new(principal, &action, self.resource(), &context)))
     }
 }
 
 /// Authorizes a command again when it is applied, using the request context from the Raft log.
+/// SCPs and RCPs are in the directory, so only the serving node checks them.
 ///
 /// # Errors
 ///
@@ -200,16 +195,17 @@ fn reauthorize_within(
     context: &Context,
     budget: Budget<'_>,
 ) -> Result<(), Rejection> {
-    let organization_from_context = organization_from_context(context);
+    let organization = organization_from_context(context);
+    let organization = organization.as_ref();
     for permission in permissions {
         permission.check_root(caller)?;
         let evaluate = |request: &Request<'_>| {
             // Not `ResolvedCaller::authorize`: its step count depends on this node's cache.
-            authorize(&caller.policies, &Request { budget, ..*request })
+            authorize(&caller.policies, &Request { organization, budget, ..*request })
                 .access_denied_message(request)
         };
         let denial = permission
-            .with_request(&caller.principal, context, organization_from_context.as_ref(), evaluate)
+            .with_request(&caller.principal, context, evaluate)
             .map_err(|error| Rejection::invalid(error.to_string()))?;
         budget
             .check()

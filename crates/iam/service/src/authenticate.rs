@@ -8,10 +8,10 @@ use tidegate_authn::{
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
-    AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
+    AccountState, CallerRef, Membership, RequiredPermission, ResolvedCaller, TargetResource,
     command::caller_kind, ids::is_long_term_key_id, record::Tag,
 };
-use tidegate_policy::{Budget, Context, Organization, Request, WorkLimit};
+use tidegate_policy::{Budget, Context, Request, WorkLimit};
 use tidegate_replica::GroupId;
 
 use crate::{
@@ -39,8 +39,8 @@ pub struct Caller {
     pub resolved: Arc<ResolvedCaller>,
     /// The request's condition keys.
     pub context: Context,
-    /// The account's organization, which is the whole cluster.
-    pub organization: Option<Arc<Organization>>,
+    /// The account's place in its organization, from the same view as `state`.
+    pub membership: Option<Arc<Membership>>,
     /// Collects the decisions about the caller's own permissions, for the audit record.
     pub checks: Option<CheckLog>,
 }
@@ -268,9 +268,10 @@ impl Caller {
     ) -> Result<Self, ServiceError> {
         let resolved = state.resolve(&reference, now.0)?;
         check_caller_status(view, state, &reference, &resolved, now)?;
-        let (account, state, organization) = (state.id(), Arc::clone(state), view.organization());
+        let (account, state) = (state.id(), Arc::clone(state));
+        let membership = view.membership(account);
         let group = view.group_of(account)?;
-        Ok(Self { reference, account, group, state, resolved, context, organization, checks: None })
+        Ok(Self { reference, account, group, state, resolved, context, membership, checks: None })
     }
 
     /// Updates the time condition keys. Returns true if they changed.
@@ -290,6 +291,7 @@ impl Caller {
     pub fn revalidate(&mut self, view: &View, now: UnixMillis) -> Result<(), ServiceError> {
         let state = view.account(self.account)?;
         self.group = view.group_of(self.account)?;
+        self.membership = view.membership(self.account);
         let is_unexpired = (self.reference.expires == 0 || now.0 < self.reference.expires)
             && !state.have_credentials_lapsed(&self.reference, now.0);
         // Policies can depend on the time since MFA authentication.
@@ -302,7 +304,8 @@ impl Caller {
     }
 }
 
-/// Checks that the caller's policies grant every required permission.
+/// Checks that the caller's policies grant every required permission, and that its organization's
+/// policies allow it.
 ///
 /// # Errors
 ///
@@ -324,7 +327,7 @@ pub(crate) fn check_permissions_within(
     for permission in required {
         permission.check_root(&caller.resolved)?;
         let evaluate = |request: &Request<'_>| -> Result<(), ServiceError> {
-            let decision = caller.resolved.authorize(&Request { budget, ..*request });
+            let decision = caller.authorize(&Request { budget, ..*request });
             budget.check()?;
             if let Some(checks) = &caller.checks {
                 checks.record(permission.action(), permission.resource(), &decision);
@@ -333,10 +336,8 @@ pub(crate) fn check_permissions_within(
             let denial = Denial::new(request, &decision);
             Err(ServiceError::new(Reason::AccessDenied, message).with_denial(denial))
         };
-        let (principal, organization) =
-            (&caller.resolved.principal, caller.organization.as_deref());
         let result = permission
-            .with_request(principal, &caller.context, organization, evaluate)
+            .with_request(&caller.resolved.principal, &caller.context, evaluate)
             .unwrap_or_else(|error| Err(ServiceError::new(Reason::Internal, error.to_string())));
         tracing::debug!(
             target: "tidegate::needs",
@@ -360,6 +361,17 @@ pub fn check(caller: &Caller, action: &str, resource: &str) -> Result<(), Servic
     )
 }
 
+/// Like [`check`], for a resource that may be in another account.
+pub fn check_in(
+    view: &View,
+    caller: &Caller,
+    action: &str,
+    resource: &str,
+) -> Result<(), ServiceError> {
+    let permission = RequiredPermission::new(action, TargetResource::from_trusted_arn(resource));
+    check_permissions(caller, &[view.with_resource_organization(permission)])
+}
+
 /// Like [`check`], for an entity in any account, including its tags.
 pub(crate) fn check_entity(
     view: &View,
@@ -374,7 +386,10 @@ pub(crate) fn check_entity(
         || TargetResource::from_trusted_arn(arn),
         |state| TargetResource::entity_by_arn(state, arn),
     );
-    check_permissions(caller, &[RequiredPermission::new(action, subject)])
+    check_permissions(
+        caller,
+        &[view.with_resource_organization(RequiredPermission::new(action, subject))],
+    )
 }
 
 /// Like [`check`], for a resolved principal. A session is checked against its role's ARN, so a deny

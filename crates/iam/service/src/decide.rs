@@ -44,6 +44,7 @@ use crate::{
     Caller, Denial, Reason, ServiceError, View,
     authenticate::{check_permissions_within, check_principal},
     error::invalid,
+    guardrails::without_organization_keys,
     quarantine_status::{check_caller_status, find_quarantine, quarantine_message},
 };
 
@@ -72,11 +73,10 @@ pub fn detail_level(caller: &Caller, budget: Budget<'_>) -> Result<DetailLevel, 
     let action = ACTION.as_ref().map_err(ServiceError::internal)?;
     let principal = &caller.resolved.principal;
     let request = Request {
-        organization: caller.organization.as_deref(),
         budget,
         ..Request::new(principal, action, &principal.principal_arn, &caller.context)
     };
-    let decision = caller.resolved.authorize(&request);
+    let decision = caller.authorize(&request);
     budget.check()?;
     match decision.effect {
         Effect::Allow => Ok(DetailLevel::Reasons),
@@ -392,7 +392,7 @@ fn evaluation<'a>(
         stated_owner: request.stated_owner()?,
         resource_owner,
         resource_policy,
-        context: &request.context,
+        context: without_organization_keys(&request.context),
         now,
         budget,
         is_explained: false,

@@ -1,5 +1,5 @@
 //! Role sessions for identities that an external provider has authenticated. There is no IAM
-//! caller, so only the role's trust policy is evaluated.
+//! caller, so only the role's trust policy and its account's RCPs are evaluated.
 
 use tidegate_authn::{
     ClusterKey, FederatedIdentity, SessionAttributes, SessionFederation, SessionKind, SessionTag,
@@ -14,14 +14,13 @@ use tidegate_model::{
     record::{Role, Tag},
     resource::{OidcProvider, ResourceBody},
 };
-use tidegate_policy::{
-    Action, Budget, Context, PolicySet, Principal, Request, WorkLimit, authorize,
-};
+use tidegate_policy::{Action, Budget, Context, PolicySet, Principal, Request, WorkLimit};
 
 use crate::{
     AssumedRole, Reason, ServiceError, View,
     authenticate::ENFORCEMENT_STEPS,
     error::invalid,
+    guardrails::role_guardrails,
     quarantine_status::check_caller_status,
     quarantine_status::check_not_quarantined,
     sts::{
@@ -146,7 +145,9 @@ pub(crate) fn check_trust(
     let role_arn = state.arn(tidegate_model::EntityKind::Role, &role.path, &role.name);
     let principal = Principal::federated(assertion.provider);
     let mut context = trust_context(context, assertion.identity);
-    let facts = role_facts(view.organization(), role, &mut context);
+    let facts = role_facts(role, &mut context);
+    let membership = view.membership(state.id());
+    let guardrails = role_guardrails(membership.as_deref(), role);
     let required = [
         Some(assertion.action),
         (!assertion.identity.tags.is_empty()).then_some("sts:TagSession"),
@@ -159,7 +160,7 @@ pub(crate) fn check_trust(
             budget,
             ..Request::new(&principal, &parsed, &role_arn, &context)
         };
-        let decision = authorize(&set, &request);
+        let decision = guardrails.authorize(&set, &request);
         budget.check()?;
         if !decision.is_allowed() {
             return Err(not_authorized(action));

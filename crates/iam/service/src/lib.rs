@@ -28,6 +28,7 @@ mod federation;
 pub mod follower;
 #[cfg(test)]
 mod golden;
+mod guardrails;
 pub mod inactivity;
 mod quarantine;
 mod quarantine_status;
@@ -39,7 +40,9 @@ mod token;
 mod trusted;
 mod view;
 
-pub use authenticate::{Caller, authenticate, check, check_permissions, unknown_key_error};
+pub use authenticate::{
+    Caller, authenticate, check, check_in, check_permissions, unknown_key_error,
+};
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck};
@@ -56,6 +59,7 @@ pub use external_access::{ExternalGrant, external_grant, policy_authors};
 pub use federation::{
     AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
 };
+pub use guardrails::guardrails;
 pub use quarantine::{
     QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list, is_operator,
     lift, list_quarantines, quarantine, revoke_sessions_before,
@@ -67,10 +71,10 @@ pub use quarantine_status::{
 pub use residual_access::{RESIDUAL_ACCESS_MAX, ResidualAccess, residual_access};
 pub use session_rules::check_session;
 pub use sts::{
-    AssumeRole, AssumeRoleAsService, AssumeRoot, AssumedRole, GetFederationToken,
+    AssumeRole, AssumeRoleAsService, AssumeRoot, AssumedRole, GetFederationToken, Impersonation,
     InstanceCredentials, IssuedSession, add_session_context_keys, assume_role,
     assume_role_as_service, assume_root, check_can_assume_roles, check_tags, get_federation_token,
-    get_session_token, instance_credentials,
+    get_session_token, impersonate, instance_credentials,
 };
 pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};

@@ -19,7 +19,7 @@ use tidegate_replica::NodeId;
 
 use crate::{
     Caller, Reason, ServiceError, View,
-    authenticate::{check, check_entity},
+    authenticate::{check_entity, check_in},
     claim_validator,
     error::invalid,
 };
@@ -317,7 +317,7 @@ pub fn check_list(
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
-    check(caller, "tidegate:ListQuarantines", &resource)?;
+    check_in(view, caller, "tidegate:ListQuarantines", &resource)?;
     // A fenced account would appear to have no quarantines.
     listed_accounts(view, account).into_iter().try_for_each(|id| view.find_account(id).map(drop))
 }

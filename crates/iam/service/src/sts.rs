@@ -12,7 +12,7 @@ mod workload;
 use std::{sync::Arc, time::Duration};
 
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind};
-use tidegate_base::{Arn, UnixMillis};
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     AccountState,
     command::caller_kind,
@@ -20,8 +20,8 @@ use tidegate_model::{
     record::{Role, Tag},
 };
 use tidegate_policy::{
-    Action, Context, Organization, Principal, PrincipalKind, Request, ResourceFacts,
-    SessionContext, WorkLimit, authorize,
+    Action, Context, Decision, PolicyType, Principal, PrincipalKind, Request, ResourceFacts,
+    SessionContext, WorkLimit,
 };
 
 use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};
@@ -31,17 +31,17 @@ pub use self::{
     instance::{InstanceCredentials, instance_credentials},
     issue::IssuedSession,
     user::{GetFederationToken, get_federation_token, get_session_token},
-    workload::{AssumeRoleAsService, assume_role_as_service},
+    workload::{AssumeRoleAsService, Impersonation, assume_role_as_service, impersonate},
 };
 pub(crate) use self::{
-    assume_root::{check_root_target, find_task},
+    assume_root::{check_root_target, find_task, root_access},
     attributes::attributes,
     issue::{SessionSpec, check_policies, issue},
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS,
-    check_caller_status, claim_validator, error::invalid, quarantine_status::check_not_quarantined,
-    quarantine_status::rebase_lineage,
+    check_caller_status, claim_validator, error::invalid, guardrails::Memberships,
+    quarantine_status::check_not_quarantined, quarantine_status::rebase_lineage,
 };
 
 /// The parameters of `AssumeRole`.
@@ -133,12 +133,12 @@ fn enforce(
     trust: &TrustCheck<'_>,
     action: &str,
     steps: u64,
-    record: impl FnOnce(&str, &tidegate_policy::Decision),
+    record: impl FnOnce(&str, &Decision),
 ) -> Result<(), ServiceError> {
     let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
     let limit = WorkLimit::new(steps);
     let request = trust.request(&parsed, limit.budget());
-    let decision = authorize(&trust.policies, &request);
+    let decision = trust.authorize(&request);
     limit.budget().check()?;
     let is_granted = is_granted(&decision);
     if is_granted || !decision.is_allowed() {
@@ -147,29 +147,39 @@ fn enforce(
     if is_granted {
         return Ok(());
     }
-    let error = denied(&request.principal.arn, action, request.resource);
-    Err(error.with_denial(Denial::new(&request, &decision)))
+    Err(denied_by(&request, &decision))
+}
+
+/// Returns the error for a denied request. It gives a reason only if that is an SCP or an RCP.
+fn denied_by(request: &Request<'_>, decision: &Decision) -> ServiceError {
+    let mut error = denied(&request.principal.arn, request.action.as_str(), request.resource);
+    if decision.policy_type.is_some_and(PolicyType::is_guardrail)
+        && let Some(message) = decision.access_denied_message(request)
+    {
+        error.message = message;
+    }
+    error.with_denial(Denial::new(request, decision))
 }
 
 /// Returns a denial that reveals nothing about the role, not even whether it exists. Used for
 /// missing roles and roles in other accounts.
-fn opaque_denial(caller: &Caller, request: &AssumeRole, action: &str) -> ServiceError {
-    let principal = &caller.resolved.principal;
-    let error = denied(&principal.arn, action, &request.role_arn);
+fn opaque_denial(
+    view: &View,
+    caller: &Caller,
+    principal: &Principal,
+    context: &Context,
+    action: &str,
+    role_arn: &str,
+) -> ServiceError {
+    let error = denied(&principal.arn, action, role_arn);
     let Ok(action) = Action::parse(action) else { return error };
-    let context = caller.context.clone().with("sts:RoleSessionName", &*request.session_name);
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    let policy_request = Request {
-        organization: caller.organization.as_deref(),
-        budget: limit.budget(),
-        ..Request::new(principal, &action, &request.role_arn, &context)
-    };
-    let decision = authorize(&caller.resolved.policies, &policy_request);
-    if limit.budget().is_exhausted() {
-        error
-    } else {
-        error.with_denial(Denial::new(&policy_request, &decision))
-    }
+    let request =
+        Request { budget: limit.budget(), ..Request::new(principal, &action, role_arn, context) };
+    let memberships = Memberships::new(view, Some(caller), AccountId::in_arn(role_arn));
+    let guardrails = memberships.guardrails(&action).without_foreign_rcps();
+    let decision = guardrails.authorize(&caller.resolved.policies, &request);
+    if limit.budget().is_exhausted() { error } else { denied_by(&request, &decision) }
 }
 
 /// Returns the error for a role ARN that does not parse. AWS does not validate the account field:
@@ -260,16 +270,17 @@ pub fn assume_role(
     let (tags, transitive) = (&request.tags, &request.transitive_tag_keys);
     let attributes = attributes(&caller.reference, tags, transitive, &request.source_identity)?;
     let principal = principal_with_mfa(caller, request.mfa_at, now);
-    let target = TargetRole::find(view, caller.account, &principal, &request.role_arn)?
-        .ok_or_else(|| opaque_denial(caller, request, "sts:AssumeRole"))?;
-    let (state, role, account) = (target.state, target.role, target.state.id());
     let mut context = caller.context.clone().with("sts:RoleSessionName", name);
     if !request.external_id.is_empty() {
         context.insert("sts:ExternalId", request.external_id.as_str());
     }
     add_session_context_keys(&mut context, tags, transitive, &attributes.source_identity);
-    let organization = caller.organization.clone();
-    let trust = target.check(&principal, &caller.resolved.policies, context, organization);
+    let opaque =
+        |action| opaque_denial(view, caller, &principal, &context, action, &request.role_arn);
+    let target = TargetRole::find(view, caller.account, &principal, &request.role_arn)?
+        .ok_or_else(|| opaque("sts:AssumeRole"))?;
+    let (state, role, account) = (target.state, target.role, target.state.id());
+    let trust = target.check(view, caller, &principal, &caller.resolved.policies, context.clone());
     let is_same_account = account == caller.account;
     let steps = if is_same_account { ENFORCEMENT_STEPS } else { u64::from(CROSS_ACCOUNT_STEPS) };
     for action in required_actions(&attributes) {
@@ -279,9 +290,7 @@ pub fn assume_role(
             Some(checks) => checks.add_to_history(action, role, decision),
             None => {}
         })
-        .map_err(|error| {
-            if is_same_account { error } else { opaque_denial(caller, request, action) }
-        })?;
+        .map_err(|error| if is_same_account { error } else { opaque(action) })?;
     }
     let duration_seconds = session_seconds(caller, request.duration_seconds, role)?;
     let lineage = checked_lineage(view, caller, &target, now)?;
@@ -307,16 +316,12 @@ pub fn assume_role(
 }
 
 /// Returns the facts about a role that its trust policy can test, and adds its tags to `context`.
-pub(crate) fn role_facts(
-    organization: Option<Arc<Organization>>,
-    role: &Role,
-    context: &mut Context,
-) -> ResourceFacts {
+pub(crate) fn role_facts(role: &Role, context: &mut Context) -> ResourceFacts {
     for tag in &role.tags {
         context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
     }
     let tags = role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into()));
-    ResourceFacts { organization, tags: tags.collect(), ..ResourceFacts::default() }
+    ResourceFacts { tags: tags.collect(), ..ResourceFacts::default() }
 }
 
 /// Checks that neither the caller nor the role is quarantined, and returns the new session's

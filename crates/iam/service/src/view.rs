@@ -1,16 +1,12 @@
 //! A snapshot of all replicated state at a node, with its log positions.
 
 use imbl::{OrdMap, OrdSet};
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tidegate_base::AccountId;
 use tidegate_model::{
-    AccountState, BadRecord, DirectoryState, GroupState, node_local::NodeLocalState,
+    AccountState, BadRecord, DirectoryState, GroupState, Membership, node_local::NodeLocalState,
     record::Placement,
 };
-use tidegate_policy::Organization;
 use tidegate_replica::{Clock, Dot, GroupId, Origin, Record};
 
 use crate::{Reason, ServiceError};
@@ -40,8 +36,8 @@ pub struct View {
     pub replaying: OrdMap<GroupId, Dot>,
     /// When the view was published, on the node's monotonic clock.
     pub published_at: Duration,
-    /// The cached organization, with the id that it was derived from.
-    pub organization: OnceLock<(String, Arc<Organization>)>,
+    /// In a follower's view, its account's membership. Its directory has no organizations.
+    pub followed: Option<(AccountId, Arc<Membership>)>,
 }
 
 impl View {
@@ -202,27 +198,19 @@ impl View {
         }
     }
 
-    /// Returns the cluster as an organization: the operator's account is the management account,
-    /// and all others are members directly under the root. Returns `None` before bootstrap.
-    pub fn organization(&self) -> Option<Arc<Organization>> {
-        let cluster = self.directory.cluster()?;
-        let restored = Some(&cluster.organization).filter(|id| !id.is_empty());
-        let id = restored.unwrap_or(&cluster.id);
-        let (cached_id, cached) = self.organization.get_or_init(|| (id.clone(), organization(id)));
-        Some(if cached_id == id { Arc::clone(cached) } else { organization(id) })
+    /// Returns an account's place in its organization and the policies in effect there, or `None`
+    /// if it is in no organization.
+    pub fn membership(&self, account: AccountId) -> Option<Arc<Membership>> {
+        match &self.followed {
+            Some((followed, membership)) if *followed == account => Some(Arc::clone(membership)),
+            _ => self.directory.membership(account),
+        }
     }
 
     /// Returns this view's positions for the given Raft groups.
     pub fn positions_of(&self, groups: &[GroupId]) -> Clock {
         groups.iter().filter_map(|group| self.positions.latest_of_group(*group)).collect()
     }
-}
-
-fn organization(cluster: &str) -> Arc<Organization> {
-    let part = |range| cluster.get(range).unwrap_or_default();
-    let organization = format!("o-{}", part(0..10));
-    let path = format!("{organization}/r-{}/", part(10..14));
-    Arc::new(Organization::new(&organization, &path))
 }
 
 fn account_not_found(account: AccountId) -> ServiceError {

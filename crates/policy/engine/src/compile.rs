@@ -45,6 +45,18 @@ impl CompiledPolicy {
         policy
     }
 
+    /// Returns a stand-in that has only this policy's source.
+    pub(crate) fn without_text(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            kind: self.kind,
+            text: Arc::default(),
+            statements: Box::default(),
+            estimated_bytes: 0,
+            index: OnceLock::new(),
+        }
+    }
+
     /// Builds the index now, so that the first evaluation does not pay for it.
     pub fn prepare(&self) {
         self.index();

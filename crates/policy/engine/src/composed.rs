@@ -4,7 +4,7 @@ use core::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, Decision, Effect, PolicySet, PolicyType, Request,
+    CompiledPolicy, Decision, Effect, Guardrails, PolicySet, PolicyType, Request,
     combine::applies_to_caller,
     decide::{apply_rules, combine},
     index::StatementIndex,
@@ -189,6 +189,19 @@ impl ComposedPolicies {
         let mut results = TypeResults::new(resource);
         self.evaluate(&mut results, resource, request);
         combine(&results, request)
+    }
+
+    /// Like [`Self::authorize_with_resource_policy`], within `guardrails`.
+    pub fn authorize_within(
+        &self,
+        guardrails: &Guardrails<'_>,
+        resource: Option<&Arc<CompiledPolicy>>,
+        request: &Request<'_>,
+    ) -> Decision {
+        let request = &guardrails.request(request);
+        let mut results = TypeResults::new(resource);
+        self.evaluate(&mut results, resource, request);
+        guardrails.decide(&mut results, self.set.eval_context(request))
     }
 
     /// Returns only the effect, which is slightly faster than [`ComposedPolicies::authorize`].

@@ -39,13 +39,14 @@ impl StatementRef {
         self.policy.statements().get(self.index).and_then(|s| s.sid.as_deref())
     }
 
-    /// Returns the one-based line and column at which the statement starts.
+    /// Returns the one-based line and column at which the statement starts, or zeros if it is
+    /// [concealed](Self::conceal_guardrail).
     pub fn start(&self) -> (usize, usize) {
         let found = self.policy.statements().get(self.index).map(|statement| {
             let start = || line_and_column(self.policy.text(), statement.span.start);
             *statement.start.get_or_init(start)
         });
-        found.unwrap_or((1, 1))
+        found.unwrap_or_default()
     }
 
     /// Returns the one-based line and column of the statement's start and end.

@@ -9,7 +9,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Decision, PolicySet, Request, decide::combine};
+use crate::{
+    Decision, Guardrails, PolicySet, Request, authorize, decide::combine, guardrails::omit_allows,
+};
 
 mod change;
 mod check;
@@ -66,6 +68,36 @@ pub fn explain(set: &PolicySet, request: &Request<'_>) -> Explanation {
         decision,
         checks,
         suggestion,
+    }
+}
+
+impl Guardrails<'_> {
+    /// Like [`explain`], within these guardrails. Unless `is_disclosed`, their checks have only an
+    /// outcome, and nothing else is derived from their text.
+    pub fn explain(
+        &self,
+        set: &PolicySet,
+        request: &Request<'_>,
+        is_disclosed: bool,
+    ) -> Explanation {
+        let (all, request) = (self.add_to(set), &self.request(request));
+        if is_disclosed || self.is_empty() {
+            let mut explanation = explain(&all, request);
+            omit_allows(&mut explanation.decision);
+            return explanation;
+        }
+        let Explanation { mut checks, missing_keys, suggestion, .. } = explain(set, request);
+        for (check, (_, outcome)) in checks.iter_mut().zip(check::outcomes(&all, request)) {
+            check.outcome = outcome;
+        }
+        let suggestion = suggestion.filter(|suggestion| {
+            change::WhatIf::new(&all, request, &suggestion.changes).is_some_and(|changed| {
+                authorize(&changed.set, &changed.request(request)).is_allowed()
+            })
+        });
+        let decision = self.authorize(set, request);
+        let message = decision.access_denied_message(request);
+        Explanation { decision, message, checks, missing_keys, suggestion }
     }
 }
 

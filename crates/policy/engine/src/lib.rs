@@ -130,6 +130,7 @@ mod decide;
 pub mod explain;
 mod grantees;
 mod grants;
+mod guardrails;
 mod injected_bugs;
 pub mod internals;
 mod logic;
@@ -154,6 +155,7 @@ pub use document::{
 pub use error::PolicyError;
 pub use explain::{Explanation, explain};
 pub use grants::grants_service;
+pub use guardrails::Guardrails;
 pub use lint_code::{LintCode, LintLevel};
 pub use operator::Operator;
 pub use organization::Organization;

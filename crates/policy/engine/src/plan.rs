@@ -75,6 +75,9 @@ fn describe(statement: &StatementRef) -> String {
     let sid = statement.sid().map(|sid| format!(" `{sid}`")).unwrap_or_default();
     let (line, column) = statement.start();
     let (policy, number) = (statement.policy.source(), statement.index + 1);
+    if line == 0 {
+        return format!("{policy} statement {number}");
+    }
     format!("{policy} statement {number}{sid} (line {line}, column {column})")
 }
 

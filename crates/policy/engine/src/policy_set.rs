@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, PolicyType, Request, StatementEffect,
-    combine::applies_to_caller,
-    type_results::{EvalContext, LevelResults, TypeResult, TypeResults},
+    CompiledPolicy, Guardrails, PolicyDocument, PolicyKind, PolicySource, PolicyType, Request,
+    StatementEffect,
+    type_results::{EvalContext, TypeResult, TypeResults},
 };
 
 /// All policies that apply to a request, by type.
@@ -127,15 +127,12 @@ impl PolicySet {
 
     pub(crate) fn evaluate<'a>(&'a self, request: &'a Request<'a>) -> TypeResults<'a> {
         let eval = self.eval_context(request);
-        let levels = |levels: &'a [Vec<_>], policy_type| {
-            (!levels.is_empty() && applies_to_caller(policy_type, request))
-                .then(|| LevelResults::evaluate_each(levels, eval))
-        };
         let mut results = TypeResults::new(self.resource.as_ref());
         results.identity = TypeResult::evaluate_each(&self.identity, eval);
         results.boundary = self.boundary.as_ref().map(|policy| evaluate_one(policy, eval));
-        results.service_control = levels(&self.service_control, PolicyType::ServiceControl);
-        results.resource_control = levels(&self.resource_control, PolicyType::ResourceControl);
+        let (service_control, resource_control) = (&*self.service_control, &*self.resource_control);
+        Guardrails { service_control, resource_control, ..Guardrails::default() }
+            .evaluate(&mut results, eval);
         results.session =
             self.session.as_ref().map(|policies| TypeResult::evaluate_each(policies, eval));
         self.evaluate_resource(&mut results, self.resource.as_ref(), eval);

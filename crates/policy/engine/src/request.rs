@@ -23,6 +23,9 @@ pub struct Request<'a> {
     pub resource_facts: Option<&'a ResourceFacts>,
     /// The caller's position in its organization, used if the principal does not specify one.
     pub organization: Option<&'a Organization>,
+    /// The position of the resource's account in its organization. If set, it overrides
+    /// [`Request::resource_facts`] and the context.
+    pub owner_organization: Option<&'a Organization>,
     /// Condition keys that cannot be derived from the other fields.
     pub context: &'a Context,
     /// The limit on evaluation work; unlimited by default.
@@ -31,7 +34,7 @@ pub struct Request<'a> {
     pub services: Option<&'a ServiceDefinitions>,
 }
 
-/// Attributes of a resource. When present, they are the only source of `aws:ResourceTag/*`,
+/// Attributes of a resource. When present, the context cannot supply `aws:ResourceTag/*`,
 /// `aws:ResourceOrgID` and `aws:ResourceOrgPaths`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourceFacts {
@@ -85,6 +88,7 @@ impl<'a> Request<'a> {
             owner: None,
             resource_facts: None,
             organization: None,
+            owner_organization: None,
             context,
             budget: Budget::UNLIMITED,
             services: None,
@@ -120,6 +124,7 @@ impl<'a> Request<'a> {
     pub(crate) fn resource_organization(&self) -> Option<&'a Organization> {
         let is_own = || self.owner() == self.principal.account.as_ref().map(AccountId::as_str);
         match self.resource_facts {
+            _ if self.owner_organization.is_some() => self.owner_organization,
             Some(facts) => facts.organization.as_deref(),
             None if !is_own() => None,
             None => self.principal_organization(),

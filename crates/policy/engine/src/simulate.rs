@@ -80,7 +80,10 @@ pub use response::{
     Position, ResourceSpecificResult, SimulationResponse,
 };
 
-use crate::Budget;
+use crate::{AccountId, Action, Budget, Guardrails};
+
+/// Returns the guardrails for an action on a resource of an account, or else of the caller's.
+pub type GuardrailLookup<'f, 'g> = &'f dyn Fn(&Action, Option<AccountId>) -> Guardrails<'g>;
 
 /// Simulates the policies in the request (`SimulateCustomPolicy`).
 ///
@@ -98,7 +101,8 @@ pub fn custom_within(
 ) -> Result<SimulationResponse, SimulationError> {
     let policies = input::custom(request)?;
     let caller = caller::resolve(request, None)?;
-    simulation::Simulation::new(request, policies, &caller)?.run(budget)
+    simulation::Simulation::new(request, policies, &caller)?
+        .run(&|_, _| Guardrails::default(), budget)
 }
 
 /// Simulates a principal's policies together with those in the request (`SimulatePrincipalPolicy`).
@@ -113,18 +117,22 @@ pub fn principal(
     request: &SimulationRequest,
     source: &SimulationSource,
 ) -> Result<SimulationResponse, SimulationError> {
-    principal_within(request, source, Budget::UNLIMITED)
+    principal_within(request, source, &|_, _| Guardrails::default(), Budget::UNLIMITED)
 }
 
 /// Like [`principal`], but fails with [`SimulationError::Exhausted`] if `budget` runs out.
+///
+/// As in AWS, `guardrails` affect the decision and `OrganizationsDecisionDetail`, but their
+/// statements and condition keys are not listed.
 pub fn principal_within(
     request: &SimulationRequest,
     source: &SimulationSource,
+    guardrails: GuardrailLookup<'_, '_>,
     budget: Budget<'_>,
 ) -> Result<SimulationResponse, SimulationError> {
     let policies = input::principal(request, source)?;
     let caller = caller::resolve(request, source.principal.as_ref())?;
-    simulation::Simulation::new(request, policies, &caller)?.run(budget)
+    simulation::Simulation::new(request, policies, &caller)?.run(guardrails, budget)
 }
 
 #[cfg(test)]

@@ -48,7 +48,10 @@ pub struct Metadata {
 impl From<AuthorizationResponse> for Outcome {
     fn from(response: AuthorizationResponse) -> Self {
         let statements = response.decision.statements.iter().map(|statement| Statement {
-            policy: statement.policy.source().to_string(),
+            policy: {
+                let source = statement.policy.source();
+                source.arn().map_or_else(|| source.to_string(), str::to_owned)
+            },
             index: statement.index,
             sid: statement.sid().map(str::to_owned),
         });

@@ -5,10 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidegate_base::{AccountId, UnixMillis};
-use tidegate_model::{AccountState, Collection, EntityKind};
+use tidegate_model::{
+    AccountState, Collection, EntityKind, OrganizationState, RequiredPermission, TargetResource,
+    organization, record::AccountPlacement,
+};
 use tidegate_policy::{Explanation, Organization, Principal, catalog::ServiceDefinitions};
 use tidegate_service::{
-    AuthorizationRequest, AuthorizationResponse, ServiceError, View,
+    AuthorizationRequest, AuthorizationResponse, Caller, ServiceError, View, check_permissions,
     inactivity::{AccountActivity, Coverage, LastUse},
 };
 
@@ -66,6 +69,13 @@ pub trait Node: Sync {
         collection: Option<Collection>,
     ) -> BoxFuture<'_, Result<Snapshot, ConsoleError>>;
 
+    /// Returns the organization of the user's account if the user may perform `read`, or `None` if
+    /// the account is in none. The page must not reveal more than that read would.
+    fn organization(
+        &self,
+        read: OrganizationRead,
+    ) -> BoxFuture<'_, Result<Option<OrganizationSnapshot>, ConsoleError>>;
+
     /// Performs the `Explain` operation, and also evaluates the request at the given earlier log
     /// positions.
     fn explain<'a>(
@@ -113,6 +123,8 @@ pub struct Viewer {
     pub has_own_sign_in: bool,
     /// The number of MFA devices that the user must keep.
     pub mfa_devices_min: usize,
+    /// The account's place in its organization. Pages must not show its policies or its path.
+    pub membership: Option<Arc<tidegate_model::Membership>>,
     /// True if this is the operator account.
     pub is_operator: bool,
     /// True if the cluster is in development mode.
@@ -127,6 +139,18 @@ pub struct Viewer {
     pub switched_role: Option<SwitchedRole>,
     /// The console's origin, for links that users share.
     pub console_url: String,
+}
+
+impl Viewer {
+    /// Returns the caveat for an analysis of only the account's own policies, if others apply too.
+    pub(crate) fn guardrail_caveat(&self) -> Option<String> {
+        let member = self.membership.as_ref()?;
+        (!member.service_control.is_empty() || !member.resource_control.is_empty()).then(|| {
+            "The organization’s service control policies and resource control policies were not \
+             examined, and may deny some of this access. The simulator applies them."
+                .to_owned()
+        })
+    }
 }
 
 /// A long-term access key.
@@ -280,9 +304,9 @@ impl Snapshot {
         Self { account, view, coverage, now }
     }
 
-    /// Returns the account's organization, which is the whole cluster.
+    /// Returns the account's position in its organization.
     pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
-        self.view.organization()
+        Some(Arc::clone(&self.view.membership(self.account.id())?.organization))
     }
 
     /// Returns `true` if the user, role or access key with this ID and creation time has no
@@ -297,6 +321,59 @@ impl Snapshot {
     pub(crate) fn last_used(&self, id: &str) -> Option<UnixMillis> {
         let used = self.view.region.usage(self.now.0).last_used(self.account.id().as_u64(), id)?;
         Some(UnixMillis(used.minute.saturating_mul(60_000)))
+    }
+}
+
+/// The operations of AWS Organizations that a read of the organization is authorized as.
+#[derive(Debug)]
+pub enum OrganizationRead {
+    /// `DescribeOrganization`, which every member can call.
+    Summary,
+    /// All of [`Self::TREE_OPERATIONS`]. It is audited as `ListAccounts`.
+    Tree,
+    /// `DescribePolicy` for the policy with this ID.
+    Policy(String),
+}
+
+impl OrganizationRead {
+    /// The operations on `*` that the tree requires. Each parent's units are authorized separately.
+    pub const TREE_OPERATIONS: [&'static str; 2] = ["ListAccounts", "ListRoots"];
+}
+
+/// A point-in-time snapshot of an organization.
+#[derive(Debug)]
+pub struct OrganizationSnapshot {
+    pub(crate) state: OrganizationState,
+    // Private because it also contains other organizations.
+    view: Arc<View>,
+    caller: Caller,
+}
+
+impl OrganizationSnapshot {
+    /// Returns the organization of the caller's account, if it is in one.
+    pub fn new(view: Arc<View>, caller: &Caller) -> Option<Self> {
+        let state = view.directory.organization_of(caller.account)?.clone();
+        Some(Self { state, view, caller: Caller { checks: None, ..caller.clone() } })
+    }
+
+    /// Returns whether the user is allowed `action` on the root, unit or account with this ID.
+    pub(crate) fn is_allowed(
+        &self,
+        action: &str,
+        id: &str,
+        policy_type: Option<organization::ControlPolicyType>,
+    ) -> bool {
+        let target = TargetResource::from_trusted_arn(&self.state.record().target_arn(id));
+        let mut needed = RequiredPermission::new(action, target.with_tags(self.state.tags(id)));
+        if let Some(policy_type) = policy_type {
+            needed = needed.with("organizations:PolicyType", policy_type.aws_name());
+        }
+        check_permissions(&self.caller, &[self.view.with_resource_organization(needed)]).is_ok()
+    }
+
+    /// Returns a member's directory entry, which has its name and state.
+    pub(crate) fn placement(&self, member: &organization::Member) -> Option<&AccountPlacement> {
+        self.view.directory.account(AccountId::from_u64(member.account).ok()?)
     }
 }
 

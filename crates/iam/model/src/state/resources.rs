@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use tidegate_policy::{
-    Action, Context, PolicySet, Principal, Request, authorize, catalog::ServiceDefinitions,
+    Action, Context, Guardrails, PolicySet, Principal, Request, catalog::ServiceDefinitions,
 };
 
 use crate::{
@@ -60,7 +60,7 @@ pub fn instance_role<'a>(
 }
 
 /// Returns `true` if the role's trust policy allows `service` to assume it on behalf of the
-/// resource with the ARN `source`.
+/// resource with the ARN `source`, and `guardrails` do not deny it.
 ///
 /// `request_context` provides any additional condition keys.
 pub fn trusts_service(
@@ -69,6 +69,7 @@ pub fn trusts_service(
     service: &str,
     source: &str,
     request_context: Context,
+    guardrails: &Guardrails<'_>,
 ) -> bool {
     let Some(trust) = account.trust(&role.name) else { return false };
     let Ok(action) = Action::parse("sts:AssumeRole") else { return false };
@@ -78,7 +79,7 @@ pub fn trusts_service(
         .with("aws:SourceArn", source);
     let principal = Principal::service(service);
     let arn = account.arn(EntityKind::Role, &role.path, &role.name);
-    authorize(&policies, &Request::new(&principal, &action, &arn, &context)).is_allowed()
+    guardrails.authorize(&policies, &Request::new(&principal, &action, &arn, &context)).is_allowed()
 }
 
 /// Kinds of sealed secrets, as encoded in commands.

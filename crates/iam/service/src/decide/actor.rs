@@ -52,7 +52,7 @@ impl Actor {
             owner: None,
             missing_keys: Vec::new(),
         };
-        let (resolved, organization) = if self.role.is_empty() {
+        let (resolved, membership) = if self.role.is_empty() {
             self.add_source_keys(view, &mut request.context);
             let principal = Principal::service(&self.service);
             (Arc::new(ResolvedCaller::new(principal, PolicySet::default())), None)
@@ -65,7 +65,7 @@ impl Actor {
                 Ok(_) if request.action == ASSUME_ROLE && request.resource == self.role => {
                     return Ok(outcome(Effect::Allow, None));
                 }
-                Ok(session) => (session, view.organization()),
+                Ok(session) => (session, view.membership(self.account)),
             }
         };
         resolved.charge_compilation(budget);
@@ -80,7 +80,7 @@ impl Actor {
             state: Arc::clone(state),
             resolved,
             context: Context::default(),
-            organization,
+            membership,
             checks: None,
         };
         decide_for_gateway(view, Some(&caller), request, unknown_keys, None, now, budget)
@@ -92,10 +92,7 @@ impl Actor {
         }
         context.insert("aws:SourceArn", self.source_arn.as_str());
         context.insert("aws:SourceAccount", self.account.as_str());
-        if let Some(organization) = view.organization() {
-            context.insert("aws:SourceOrgID", organization.id());
-            context.insert("aws:SourceOrgPaths", organization.paths().to_vec());
-        }
+        view.add_source_organization(self.account, context);
     }
 
     /// Returns the role's session, or the reason why the service gets none.
@@ -109,11 +106,12 @@ impl Actor {
         let missing = || format!("The role {arn} does not exist in the account {account}");
         let found = state.find_entity_by_arn(arn).filter(|(kind, _)| *kind == EntityKind::Role);
         let role = &found.and_then(|(_, name)| state.role(name)).ok_or_else(missing)?.value;
-        let mut context = default_context_keys(now)
+        let context = default_context_keys(now)
             .with("aws:SecureTransport", true)
             .with("sts:RoleSessionName", session_name.as_str());
-        self.add_source_keys(view, &mut context);
-        if !service_can_assume(state, role, service, source_arn, context) {
+        if !service_can_assume(view, state, role, service, source_arn, context)
+            .map_err(|error| error.message)?
+        {
             return Err(format!(
                 "The trust policy of {arn} does not allow {service} to perform {ASSUME_ROLE}"
             ));

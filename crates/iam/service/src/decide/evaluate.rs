@@ -13,17 +13,18 @@ use tidegate_model::{
     CallerRef, RegisteredResource, RequiredPermission, ResolvedCaller, TargetResource,
 };
 use tidegate_policy::{
-    Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
-    Principal, Request, SessionContext, authorize,
+    Action, Budget, CompiledPolicy, Context, Decision, Effect, Explanation, Guardrails, PolicySet,
+    PolicyType, Principal, Request, SessionContext,
     explain::{Check, Suggestion},
 };
 
 use super::registered;
 use crate::{
     Caller, ServiceError, View, check_session,
+    guardrails::{Memberships, can_read},
     quarantine::is_operator,
     sts::{
-        check_root_target, find_task,
+        check_root_target, find_task, root_access,
         trust::{ASSUME_ROLE, TRUST_ACTIONS},
     },
 };
@@ -58,7 +59,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) resource_owner: Option<AccountId>,
     /// The policy that the caller supplied for an external resource.
     pub(super) resource_policy: Option<Arc<CompiledPolicy>>,
-    pub(super) context: &'a Context,
+    pub(super) context: Cow<'a, Context>,
     pub(super) now: UnixMillis,
     pub(super) budget: Budget<'a>,
     pub(super) is_explained: bool,
@@ -132,15 +133,18 @@ pub fn other_account(
     action: &str,
     resource: &str,
 ) -> Option<AccountId> {
+    let owner = || AccountId::in_arn(resource).filter(|owner| *owner != caller.account);
+    if action.eq_ignore_ascii_case("sts:AssumeRoot") {
+        return owner().filter(|owner| root_access(view, caller.account, *owner).is_ok());
+    }
     let is_operator_action = || {
         let service = action.split_once(':').map_or("", |(service, _)| service);
-        (service.eq_ignore_ascii_case("tidegate") || action.eq_ignore_ascii_case("sts:AssumeRoot"))
-            && is_operator(view, caller)
+        service.eq_ignore_ascii_case("tidegate") && is_operator(view, caller)
     };
     if trust_action(action, resource).is_none() && !is_operator_action() {
         return None;
     }
-    AccountId::in_arn(resource).filter(|owner| *owner != caller.account)
+    owner()
 }
 
 impl Evaluation<'_> {
@@ -169,10 +173,16 @@ impl Evaluation<'_> {
             && self.action.lower() != "sts:assumeroot"
     }
 
-    /// Evaluates `policies`, or else the subject's own.
+    /// Looks up the organizations of the subject and of the resource's `owner`.
+    pub(super) fn memberships(&self, owner: Option<AccountId>) -> Memberships<'_> {
+        Memberships::new(self.view, self.subject.principal.account.and(Some(self.caller)), owner)
+    }
+
+    /// Evaluates `policies`, or else the subject's own, within `guardrails`.
     pub(super) fn evaluate(
         &self,
         policies: Option<&PolicySet>,
+        guardrails: &Guardrails<'_>,
         request: &Request<'_>,
     ) -> Result<Verdict, ServiceError> {
         let services = Some(self.caller.state.service_definitions());
@@ -186,12 +196,14 @@ impl Evaluation<'_> {
         };
         let verdict = match policies {
             _ if self.is_explained => {
+                let is_disclosed = can_read(self.view, self.caller, guardrails, self.budget)?;
+                let policies = policies.unwrap_or(&self.subject.policies);
                 let Explanation { decision, message, checks, missing_keys, suggestion } =
-                    tidegate_policy::explain(policies.unwrap_or(&self.subject.policies), request);
+                    guardrails.explain(policies, request, is_disclosed);
                 Verdict { decision, is_unknown: false, message, checks, missing_keys, suggestion }
             }
-            Some(policies) => verdict(authorize(policies, request)),
-            None => verdict(self.subject.authorize(request)),
+            Some(policies) => verdict(guardrails.authorize(policies, request)),
+            None => verdict(self.subject.authorize_within(guardrails, None, request)),
         };
         self.budget.check()?;
         Ok(verdict)
@@ -239,12 +251,14 @@ impl Evaluation<'_> {
 
     fn on_owned_resource(&self) -> Result<Verdict, ServiceError> {
         let permission = RequiredPermission::new(self.action.as_str(), self.owned_resource()?);
-        let mut context = self.context.clone();
+        let mut context = Context::clone(&self.context);
         context.retain(|key| !permission.derives(key));
-        let (principal, organization) = (self.principal(&context), &self.caller.organization);
-        let evaluate = |request: &Request<'_>| self.evaluate(None, request);
+        let principal = self.principal(&context);
+        let memberships = self.memberships(AccountId::in_arn(self.resource));
+        let guardrails = memberships.guardrails(&self.action);
+        let evaluate = |request: &Request<'_>| self.evaluate(None, &guardrails, request);
         let verdict = permission
-            .with_request(&principal, &context, organization.as_deref(), evaluate)
+            .with_request(&principal, &context, evaluate)
             .map_err(ServiceError::internal)??;
         let verdict = verdict.require(permission.check_root(self.subject).map_err(Into::into));
         // Other services check `iam:PassRole`, without a request to IAM.
@@ -258,7 +272,7 @@ impl Evaluation<'_> {
         let verdict = self.on_external_resource()?;
         let target = AccountId::in_arn(self.resource).filter(|_| verdict.decision.is_allowed());
         let Some(target) = target else { return Ok(verdict) };
-        let policy = first_value(self.context, "sts:TaskPolicyArn");
+        let policy = first_value(&self.context, "sts:TaskPolicyArn");
         let Self { view, caller, subject, resource, now, .. } = *self;
         let task = if policy.is_empty() {
             Ok(String::new())
@@ -272,28 +286,22 @@ impl Evaluation<'_> {
     }
 
     fn on_external_resource(&self) -> Result<Verdict, ServiceError> {
-        self.with_external_request(|policies, request| self.evaluate(policies, request))
+        self.with_external_request(|policies, guardrails, request| {
+            self.evaluate(policies, guardrails, request)
+        })
     }
 
     /// Calls `evaluate` with the request for a resource that Tidegate has no record of, and with
     /// the policies if they are not just the subject's own.
     pub(super) fn with_external_request<T>(
         &self,
-        evaluate: impl FnOnce(Option<&PolicySet>, &Request<'_>) -> T,
+        evaluate: impl FnOnce(Option<&PolicySet>, &Guardrails<'_>, &Request<'_>) -> T,
     ) -> T {
         // The caller may name the owner of a resource whose ARN has no account, such as a bucket.
         let owner =
             self.resource_owner.or_else(|| AccountId::in_arn(self.resource)).or(self.stated_owner);
-        let other = owner.filter(|owner| *owner != self.caller.account);
-        let is_member = other.is_some_and(|other| self.view.directory.account(other).is_some());
-        let organization = self.caller.organization.as_deref();
-        let mut context = Cow::Borrowed(self.context);
-        if let Some(organization) = organization.filter(|_| is_member) {
-            context.to_mut().insert("aws:ResourceOrgID", organization.id());
-            context.to_mut().insert("aws:ResourceOrgPaths", organization.paths().to_vec());
-        }
-        let principal = self.principal(self.context);
-        let request = Request::new(&principal, &self.action, self.resource, &context);
+        let principal = self.principal(&self.context);
+        let request = Request::new(&principal, &self.action, self.resource, &self.context);
         // Without either, the application enforces the resource's side of the decision itself.
         let is_described = self.resource_owner.is_some() || self.resource_policy.is_some();
         let resource_account = owner.filter(|_| is_described);
@@ -301,8 +309,8 @@ impl Evaluation<'_> {
             resource: Some(Arc::clone(policy)),
             ..self.subject.policies.clone()
         });
-        let request = Request { resource_account, owner, organization, ..request };
-        evaluate(policies.as_ref(), &request)
+        let request = Request { resource_account, owner, ..request };
+        evaluate(policies.as_ref(), &self.memberships(owner).guardrails(&self.action), &request)
     }
 }
 

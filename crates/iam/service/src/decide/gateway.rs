@@ -9,8 +9,8 @@ use tidegate_authn::is_own_service;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{RegisteredResource, registered_resource::ResourceArn};
 use tidegate_policy::{
-    Action, Assumption, Budget, CompiledPolicy, Context, Decision, PolicySet, PolicyType,
-    Principal, PrincipalKind, Request, ResourceFacts, UnknownKeys, authorize, catalog,
+    Action, Assumption, Budget, CompiledPolicy, Context, Decision, Guardrails, PolicySet,
+    PolicyType, Principal, PrincipalKind, Request, ResourceFacts, UnknownKeys, catalog,
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     evaluate::{Verdict, implicit_deny},
     evaluation, invalid,
 };
-use crate::{Caller, Reason, ServiceError, View, trusted::is_foreign_id};
+use crate::{Caller, Reason, ServiceError, View, guardrails::Memberships, trusted::is_foreign_id};
 
 const PASS_ROLE: &str = "iam:passrole";
 const CREATE_BUCKET: &str = "s3:createbucket";
@@ -143,28 +143,27 @@ fn decide_once(
     let mut context = request.context.clone();
     context.retain(|key| key != "s3:resourceaccount");
     set_account_keys(&mut context, &action, owner, principal);
-    let is_member = owner.is_some_and(|owner| view.directory.account(owner).is_some());
+    let memberships = Memberships::new(view, signer, owner);
+    let guardrails = memberships.guardrails(&action);
     let facts = ResourceFacts {
-        organization: view.organization().filter(|_| is_member),
         tags: resource_tags(&context),
         policy_must_allow: target.is_kms_key && target.registered.is_some(),
+        ..ResourceFacts::default()
     };
     let request = Request {
         resource_account: owner,
         resource_facts: Some(&facts),
-        organization: signer.and_then(|signer| signer.organization.as_deref()),
         budget,
         ..Request::new(principal, &action, request.resource, &context)
     };
     let policy =
         target.registered.and_then(|found| applicable_policy(view, found, principal, &action));
     let mut decision = match signer {
-        Some(signer) => signer.resolved.authorize_with_resource_policy(policy, &request),
-        None => {
-            authorize(&PolicySet { resource: policy.cloned(), ..PolicySet::default() }, &request)
-        }
+        Some(signer) => signer.resolved.authorize_within(&guardrails, policy, &request),
+        None => guardrails
+            .authorize(&PolicySet { resource: policy.cloned(), ..PolicySet::default() }, &request),
     };
-    let missing_keys = missing_keys(signer, policy, &request, &decision);
+    let missing_keys = missing_keys(signer, &guardrails, policy, &request, &decision);
     // A key without a policy is denied to everyone. That is the reason only if there is no other,
     // so a gateway can tell whether the caller may learn that the key does not exist.
     if target.is_kms_key && target.registered.is_none() && decision.is_allowed() {
@@ -178,6 +177,7 @@ fn decide_once(
 
 fn missing_keys(
     signer: Option<&Caller>,
+    guardrails: &Guardrails<'_>,
     policy: Option<&Arc<CompiledPolicy>>,
     request: &Request<'_>,
     decision: &Decision,
@@ -186,8 +186,8 @@ fn missing_keys(
         return Vec::new();
     }
     let none = PolicySet::default();
-    let mut keys =
-        signer.map_or(&none, |signer| &signer.resolved.policies).missing_keys(policy, request);
+    let policies = guardrails.add_to(signer.map_or(&none, |signer| &signer.resolved.policies));
+    let mut keys = policies.missing_keys(policy, &guardrails.request(request));
     // One key of each family, such as `aws:resourcetag/`, is enough to cause its look-up.
     if keys.len() > MISSING_KEYS_MAX {
         keys.dedup_by(|a, b| a.split('/').next() == b.split('/').next());
@@ -238,7 +238,9 @@ fn pass_role(
     let principal = &signer.resolved.principal;
     let request =
         Request { budget, ..Request::new(principal, action, request.resource, &request.context) };
-    let missing_keys = missing_keys(Some(signer), None, &request, &decision);
+    let memberships = Memberships::new(view, Some(signer), None);
+    let missing_keys =
+        missing_keys(Some(signer), &memberships.guardrails(action), None, &request, &decision);
     budget.check()?;
     Ok(GatewayDecision { decision, message, owner: None, missing_keys })
 }

@@ -66,22 +66,34 @@ pub fn plan_resources(
     let absent: BTreeSet<_> = absent_keys.iter().map(|key| key.to_ascii_lowercase()).collect();
     // A claim describes the principal, so it cannot differ between resources.
     let is_absent = |key: &str| absent.contains(key) || is_provider_claim(&caller.state, key);
-    let filter = evaluation.with_external_request(|policies, request| {
-        let policies = policies.unwrap_or(&resolved.policies);
-        plan::plan(policies, &Request { budget, ..*request }, &is_absent)
-            .map_err(|e| to_service_error(&e))
+    let filter = evaluation.with_external_request(|policies, guardrails, request| {
+        let request = guardrails.request(&Request { budget, ..*request });
+        let is_own = request.owner.is_none_or(|owner| owner == caller.account);
+        // The filter would quote policies that are not in effect for the caller's account.
+        if !is_own && guardrails.rcps_may_deny(&request) {
+            let message = "the result depends on another account's resource control policies: use \
+                           BatchAuthorize";
+            return Err(ServiceError::new(Reason::UnsupportedPolicy, message));
+        }
+        let policies = guardrails.add_to(policies.unwrap_or(&resolved.policies));
+        plan::plan(&policies, &request, &is_absent).map_err(to_service_error)
     })?;
     Ok(Plan { filter, outcome })
 }
 
-fn to_service_error(error: &PlanError) -> ServiceError {
+fn to_service_error(mut error: PlanError) -> ServiceError {
+    if let PlanError::Unsupported { statement, .. } | PlanError::UndeclaredKey { statement, .. } =
+        &mut error
+    {
+        statement.conceal_guardrail();
+    }
     match error {
         PlanError::Unsupported { .. } => {
             ServiceError::new(Reason::UnsupportedPolicy, error.to_string())
         }
         PlanError::UndeclaredKey { .. } => invalid(error.to_string()),
         PlanError::TooLarge => ServiceError::new(Reason::LimitExceeded, error.to_string()),
-        PlanError::Exhausted(exhausted) => (*exhausted).into(),
+        PlanError::Exhausted(exhausted) => exhausted.into(),
     }
 }
 

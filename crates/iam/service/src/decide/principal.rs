@@ -123,6 +123,7 @@ fn check_query(
     // An audited request must record its checks.
     let is_allowed = permission == AUTHORIZE
         && caller.checks.is_none()
+        && !caller.has_scps()
         && caller.resolved.can_always_query(&resolved.principal.principal_arn, budget);
     if is_allowed { Ok(()) } else { check_principal(caller, permission, resolved, budget) }
 }

@@ -2,12 +2,12 @@
 //!
 //! The caller chooses the context, so it could use decisions to probe another account's policy.
 //! That policy is therefore not evaluated, and an allow in the principal's own policies leaves the
-//! result unknown.
+//! result unknown. The same applies to the RCPs of another organization.
 
 use tidegate_base::AccountId;
 use tidegate_model::{RegisteredResource, ResolvedCaller};
 use tidegate_policy::{
-    Action, PolicySet, PolicyType, Principal, Request, ResourceFacts,
+    Action, Context, PolicySet, PolicyType, Principal, Request, ResourceFacts,
     explain::{Check, CheckOutcome, Exemption},
 };
 
@@ -67,22 +67,20 @@ impl Evaluation<'_> {
         &self,
         resource: &RegisteredResource,
     ) -> Result<Verdict, ServiceError> {
-        let (owner, principal) = (resource.owner(), self.principal(self.context));
-        let mut context = self.context.clone();
+        let (owner, principal) = (resource.owner(), self.principal(&self.context));
+        let mut context = Context::clone(&self.context);
         set_account_keys(&mut context, &self.action, Some(owner), &principal);
-        let mut facts = ResourceFacts {
-            organization: self.view.organization(),
-            tags: resource_tags(&context),
-            policy_must_allow: false,
-        };
+        let mut facts = ResourceFacts { tags: resource_tags(&context), ..ResourceFacts::default() };
+        let memberships = self.memberships(Some(owner));
+        let guardrails = memberships.guardrails(&self.action);
         let request = Request {
             owner: Some(owner),
-            organization: principal.account.and(self.caller.organization.as_deref()),
             ..Request::new(&principal, &self.action, self.resource, &context)
         };
         if owner != self.caller.account && !self.can_read_all_policies() {
             let request = Request { resource_facts: Some(&facts), ..request };
-            return Ok(self.without_policy(self.evaluate(None, &request)?));
+            let verdict = self.evaluate(None, &guardrails.without_foreign_rcps(), &request)?;
+            return Ok(self.without_policy(verdict));
         }
         facts.policy_must_allow = self.action.service() == "kms";
         let policies = PolicySet {
@@ -91,7 +89,7 @@ impl Evaluation<'_> {
         };
         let request =
             Request { resource_account: Some(owner), resource_facts: Some(&facts), ..request };
-        let mut verdict = self.evaluate(Some(&policies), &request)?;
+        let mut verdict = self.evaluate(Some(&policies), &guardrails, &request)?;
         let is_restricted = principal.account != Some(owner) && resource.restricts_public_access();
         if is_restricted {
             let message = "Denied: the bucket's policy is public and RestrictPublicBuckets is set, \
@@ -111,11 +109,10 @@ impl Evaluation<'_> {
         is_operator(self.view, caller)
             && Action::parse("tidegate:GetResource").is_ok_and(|action| {
                 let request = Request {
-                    organization: caller.organization.as_deref(),
                     budget: self.budget,
                     ..Request::new(&caller.resolved.principal, &action, "*", &caller.context)
                 };
-                caller.resolved.authorize(&request).is_allowed()
+                caller.authorize(&request).is_allowed()
             })
     }
 

@@ -10,7 +10,7 @@ use tidegate_model::{
     CallerRef, RequiredPermission, TargetResource, permissions::is_resource_tag, record::Tag,
 };
 use tidegate_policy::{
-    Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
+    Action, Context, Effect, PolicyType, Principal, Request, WorkLimit,
     explain::{Check, CheckOutcome, Exemption},
 };
 
@@ -66,8 +66,13 @@ impl Evaluation<'_> {
         }
         let target = TargetRole::find(self.view, self.caller.account, &principal, self.resource)?;
         let trust = target.as_ref().map(|target| {
-            let organization = self.caller.organization.clone();
-            target.check(&principal, &self.subject.policies, context.clone(), organization)
+            target.check(
+                self.view,
+                self.caller,
+                &principal,
+                &self.subject.policies,
+                context.clone(),
+            )
         });
         let mut verdict = match &trust {
             Some(trust) if is_disclosed => self.disclosed(trust, &actions, action)?,
@@ -91,21 +96,13 @@ impl Evaluation<'_> {
     fn can_read_role(&self) -> Result<bool, ServiceError> {
         let Self { caller, resource, budget, .. } = *self;
         let role = TargetResource::by_arn(&caller.state, resource);
-        let (principal, organization) =
-            (&caller.resolved.principal, caller.organization.as_deref());
-        let decide =
-            |request: &Request<'_>| caller.resolved.authorize(&Request { budget, ..*request });
-        let decision = RequiredPermission::new("iam:GetRole", role)
-            .with_request(principal, &caller.context, organization, decide)
-            .map_err(ServiceError::internal)?;
-        budget.check()?;
-        Ok(decision.is_allowed())
+        caller.is_allowed(&RequiredPermission::new("iam:GetRole", role), budget)
     }
 
     /// Returns the condition keys of the request, without the role's tags.
     fn role_context(&self, is_own: bool) -> Context {
         if is_own {
-            let mut context = self.context.clone();
+            let mut context = Context::clone(&self.context);
             context.retain(|key| !is_resource_tag(key));
             return context;
         }
@@ -147,16 +144,17 @@ impl Evaluation<'_> {
         let mut reported = parse(requested)?;
         for action in actions {
             let action = parse(action)?;
-            if !is_granted(&authorize(&trust.policies, &trust.request(&action, self.budget))) {
+            if !is_granted(&trust.authorize(&trust.request(&action, self.budget))) {
                 reported = action;
                 break;
             }
         }
-        self.evaluate(Some(&trust.policies), &trust.request(&reported, self.budget))
+        let guardrails = trust.memberships.guardrails(&reported);
+        self.evaluate(Some(&trust.policies), &guardrails, &trust.request(&reported, self.budget))
     }
 
-    /// Builds a verdict from `is_granted` and the subject's own policies alone, evaluated without
-    /// the role's tags.
+    /// Builds a verdict from `is_granted` and the policies of the subject and its organization,
+    /// evaluated without the role's tags.
     fn undisclosed(
         &self,
         principal: &Principal,
@@ -165,11 +163,10 @@ impl Evaluation<'_> {
         is_granted: bool,
     ) -> Result<Verdict, ServiceError> {
         let action = parse(action)?;
-        let request = Request {
-            organization: self.caller.organization.as_deref(),
-            ..Request::new(principal, &action, self.resource, context)
-        };
-        let mut verdict = self.evaluate(None, &request)?;
+        let request = Request::new(principal, &action, self.resource, context);
+        let memberships = self.memberships(AccountId::in_arn(self.resource));
+        let guardrails = memberships.guardrails(&action).without_foreign_rcps();
+        let mut verdict = self.evaluate(None, &guardrails, &request)?;
         // A suggestion claims to have been tried, which would reveal the trust policy.
         verdict.suggestion = None;
         let outcome = match (is_granted, verdict.decision.is_allowed()) {
@@ -211,7 +208,7 @@ fn first_denied_in_private(
     for &name in actions {
         let (action, limit) = (parse(name)?, WorkLimit::new(u64::from(CROSS_ACCOUNT_STEPS)));
         let grants = |trust: &TrustCheck<'_>| {
-            is_granted(&authorize(&trust.policies, &trust.request(&action, limit.budget())))
+            is_granted(&trust.authorize(&trust.request(&action, limit.budget())))
         };
         if !trust.is_some_and(grants) {
             return Ok(Some(name));

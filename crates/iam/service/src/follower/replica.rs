@@ -25,7 +25,8 @@ pub enum NeedsNode {
     Token,
     /// The action is one of STS. A follower has no trust policies.
     Sts,
-    /// The resource belongs to another account, or is a bucket that another account may own.
+    /// The resource belongs to another account, or is a bucket that another account may own. A
+    /// follower has neither that account's resource policies nor its organization's RCPs.
     OtherAccount,
 }
 
@@ -114,7 +115,7 @@ impl Replica {
             state: Arc::clone(&self.state),
             resolved,
             context: self.context.clone().with_fallback(Arc::new(default_context_keys(now))),
-            organization: self.view.organization(),
+            membership: self.view.membership(self.state.id()),
             checks: None,
         })
     }

@@ -172,7 +172,7 @@ impl Fixture {
             state,
             resolved,
             context,
-            organization: None,
+            membership: None,
             checks: None,
         }
     }

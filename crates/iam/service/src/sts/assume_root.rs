@@ -1,19 +1,20 @@
 //! `AssumeRoot`: task-scoped sessions for the root user of a member account.
 //!
-//! A cluster is one organization. The operator's account is the management account, and all others
-//! are members.
+//! The caller is a user or role of the organization's management account, or of IAM's delegated
+//! administrator. The session is the member's root user, so the member's SCPs apply to it.
 
 use std::sync::Arc;
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
-    AccountState,
+    AccountState, OrganizationState,
     node_local::{QuarantineSubject, ROOT_ENTITY},
+    organization::IAM_SERVICE_PRINCIPAL,
 };
 use tidegate_policy::{
-    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Request,
-    authorize,
+    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
+    Request,
     aws_managed::{self, ManagedPolicy},
 };
 
@@ -25,6 +26,7 @@ use super::{
 use crate::{
     Caller, Denial, Reason, ServiceError, View, check_caller_status,
     error::invalid,
+    guardrails::Memberships,
     quarantine_status::lineage_subject,
     quarantine_status::{find_quarantine, quarantine_error},
 };
@@ -35,6 +37,7 @@ const SECONDS_MAX: u32 = 900;
 const TASK_POLICY_PREFIX: &str = "arn:aws:iam::aws:policy/root-task/";
 /// Tasks that act on the account's resources. All other tasks manage the root user's credentials.
 const SESSION_TASKS: [&str; 2] = ["S3UnlockBucketPolicy", "SQSUnlockQueuePolicy"];
+const NOT_A_MEMBER: &str = "the target is not a member account";
 
 /// Task policies only deny what is outside the task, so the session also needs an allow.
 const ALLOW_ALL: &str =
@@ -51,7 +54,7 @@ pub struct AssumeRoot {
     pub duration_seconds: u32,
 }
 
-/// Returns a member account's implicit trust policy, which trusts only the management account.
+/// Returns a member account's implicit trust policy. [`root_access`] limits who can be `manager`.
 fn member_trust_policy(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
     let manager = manager.root_arn();
     let text = format!(
@@ -66,34 +69,36 @@ fn member_trust_policy(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
     Some(Arc::new(CompiledPolicy::compile(source, &document)))
 }
 
-/// Returns the target account if it is a member, the caller is in the management account, and the
-/// task's feature is enabled.
-fn find_member<'v>(
-    view: &'v View,
-    caller: &Caller,
+/// Returns the organization in which `manager` manages root access to `target`, or else the reason
+/// that it does not. The reason reveals nothing about accounts outside that organization.
+pub(crate) fn root_access(
+    view: &View,
+    manager: AccountId,
     target: AccountId,
-    task: &str,
-) -> Result<&'v Arc<AccountState>, String> {
-    let manager = view.directory.cluster().map(|c| c.operator);
-    if manager != Some(caller.account.as_u64()) {
-        return Err("the account is not the management account of the organization".to_owned());
+) -> Result<&OrganizationState, &'static str> {
+    let organization = view.directory.organization_of(manager);
+    let organization = organization.filter(|found| found.can_manage_root_access(manager)).ok_or(
+        "the account is neither the management account of an organization nor the delegated \
+         administrator for IAM",
+    )?;
+    if target == organization.management_account() {
+        return Err("the target is the management account");
     }
-    if target == caller.account {
-        return Err("the target is the management account itself".to_owned());
+    organization.member(target).map(|_| organization).ok_or(NOT_A_MEMBER)
+}
+
+/// Checks that the organization has enabled what `task` requires.
+fn check_enabled(organization: &OrganizationState, task: &str) -> Result<(), &'static str> {
+    if !organization.record().has_service_access(IAM_SERVICE_PRINCIPAL) {
+        return Err("trusted access for IAM is not enabled in the organization");
     }
-    let member_state =
-        view.account(target).map_err(|_| "the target is not a member account".to_owned())?;
-    let features = view.directory.features();
-    let enabled = if SESSION_TASKS.contains(&task) {
+    let features = organization.record().features;
+    let is_enabled = if SESSION_TASKS.contains(&task) {
         features.root_sessions
     } else {
         features.root_credentials
     };
-    if enabled {
-        Ok(member_state)
-    } else {
-        Err("the feature required for the task is not enabled".to_owned())
-    }
+    is_enabled.then_some(()).ok_or("the feature required for the task is not enabled")
 }
 
 /// Checks that `principal`, of the caller's account, can assume the root user `arn` of `target` for
@@ -110,34 +115,49 @@ pub(crate) fn check_root_target(
     task: &str,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
-    let member_state = find_member(view, caller, target, task).map_err(|reason| {
+    let denied = |reason: &str| {
         let caller_arn = &principal.arn;
         let message = format!(
             "User: {caller_arn} is not authorized to perform: sts:AssumeRoot on resource: {arn} \
              because {reason}"
         );
         ServiceError::new(Reason::AccessDenied, message)
-    })?;
+    };
+    if principal.kind == PrincipalKind::Root {
+        return Err(denied("root user credentials cannot call it"));
+    }
+    let organization = root_access(view, caller.account, target).map_err(denied)?;
+    check_enabled(organization, task).map_err(denied)?;
+    let member_state = view.find_account(target)?.ok_or_else(|| denied(NOT_A_MEMBER))?;
     let root = QuarantineSubject { is_root: true, ..lineage_subject(target.as_u64(), &[]) };
     find_quarantine(view, member_state, &root, now)
         .map_or(Ok(()), |matched| Err(quarantine_error(matched)))
 }
 
-/// Checks that the caller's own policies allow `sts:AssumeRoot` on the target.
-fn check_allowed(caller: &Caller, request: &AssumeRoot, arn: &str) -> Result<(), ServiceError> {
+/// Checks that the caller's policies, its SCPs and the RCPs allow `sts:AssumeRoot` on the target.
+fn check_allowed(
+    view: &View,
+    caller: &Caller,
+    request: &AssumeRoot,
+    arn: &str,
+) -> Result<(), ServiceError> {
     let action = Action::parse("sts:AssumeRoot").map_err(|e| invalid(e.to_string()))?;
     let context = caller.context.clone().with("sts:TaskPolicyArn", request.task_policy.as_str());
     let limit = tidegate_policy::WorkLimit::new(crate::authenticate::ENFORCEMENT_STEPS);
     let policy_request = Request {
         budget: limit.budget(),
-        organization: caller.organization.as_deref(),
         ..Request::new(&caller.resolved.principal, &action, arn, &context)
     };
     let set = PolicySet {
         resource: member_trust_policy(&caller.state),
         ..caller.resolved.policies.clone()
     };
-    let decision = authorize(&set, &policy_request);
+    // Any other target is rejected afterward, and its RCPs would reveal that it exists.
+    let owner = Some(request.target).filter(|id| root_access(view, caller.account, *id).is_ok());
+    let memberships = Memberships::new(view, Some(caller), owner);
+    // A target in another organization is rejected later, without revealing its RCPs.
+    let decision =
+        memberships.guardrails(&action).without_foreign_rcps().authorize(&set, &policy_request);
     limit.budget().check()?;
     match decision.access_denied_message(&policy_request) {
         Some(message) => Err(ServiceError::new(Reason::AccessDenied, message)
@@ -164,9 +184,9 @@ pub(crate) fn find_task(
 ///
 /// # Errors
 ///
-/// `AccessDenied` unless the caller is in the management account, its policies allow the action,
-/// the target is a member, and the task's feature is enabled. `ValidationError` if the policy is
-/// not a task policy or the duration is too long.
+/// `AccessDenied` unless the caller is a user or role of an account that manages root access to the
+/// target, its policies allow the action, and the task's feature is enabled. `ValidationError` if
+/// the policy is not a task policy or the duration is too long.
 pub fn assume_root(
     view: &View,
     caller: &Caller,
@@ -175,10 +195,8 @@ pub fn assume_root(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
-    let arn = match view.account(request.target) {
-        Ok(target) => target.root_arn(),
-        Err(_) => format!("arn:{}:iam::{}:root", caller.state.partition(), request.target),
-    };
+    // All members of an organization are in the same partition.
+    let arn = format!("arn:{}:iam::{}:root", caller.state.partition(), request.target);
     let (task, policy) = find_task(caller, &request.task_policy)?;
     let seconds =
         if request.duration_seconds == 0 { SECONDS_MAX } else { request.duration_seconds };
@@ -189,7 +207,7 @@ pub fn assume_root(
     }
     check_caller_status(view, &caller.state, &caller.reference, &caller.resolved, now)?;
     // Authorize first, so that errors do not reveal which accounts exist.
-    check_allowed(caller, request, &arn)?;
+    check_allowed(view, caller, request, &arn)?;
     check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task, now)?;
     let subject = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
     let spec = SessionSpec {

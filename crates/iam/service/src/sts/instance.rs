@@ -86,7 +86,7 @@ pub fn instance_credentials(
         .ok_or_else(|| denied(format!("the instance {} has no role", proof.instance)))?;
     let role = &role.value;
     let arn = ResourceKind::Instance.arn(state, &found.value.path, &found.value.name);
-    if !service_can_assume(state, role, EC2, &arn, default_context_keys(now)) {
+    if !service_can_assume(view, state, role, EC2, &arn, default_context_keys(now))? {
         let message =
             format!("the trust policy of role {} does not allow {EC2} to assume it", role.name);
         return Err(denied(message));

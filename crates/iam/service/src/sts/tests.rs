@@ -12,6 +12,7 @@ use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 mod decisions;
 mod denied;
+mod guardrails;
 mod lineage;
 mod predecessor;
 mod residual_access;
@@ -178,7 +179,7 @@ impl Fixture {
             state,
             resolved,
             context,
-            organization: None,
+            membership: self.view.membership(account),
         }
     }
 
@@ -261,6 +262,11 @@ fn issues_sessions_as_a_service_only_in_development_mode() {
         let result =
             assume_role_as_service(&fixture.view, request, NOW, &mut |bytes| bytes.fill(9), &key());
         assert_eq!(result.map(drop).map_err(|error| error.reason), expected);
+        for resource in ["root", "role/function"] {
+            let arn = format!("arn:aws:iam::{ACCOUNT:012}:{resource}");
+            let result = impersonate(&fixture.view, &arn, NOW, &mut |bytes| bytes.fill(9), &key());
+            assert_eq!(result.map(drop).map_err(|error| error.reason), expected);
+        }
     }
 }
 

@@ -8,11 +8,15 @@ use tidegate_authn::SessionAttributes;
 use tidegate_base::{AccountId, Arn};
 use tidegate_model::{AccountState, EntityKind, record::Role, resource::trusts_service};
 use tidegate_policy::{
-    Action, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet, PolicySource,
+    Action, Budget, CompiledPolicy, Context, Decision, Guardrails, PolicySet, PolicySource,
     Principal, Request, ResourceFacts,
 };
 
-use crate::{Reason, ServiceError, View, trusted::is_foreign_id};
+use crate::{
+    Caller, Reason, ServiceError, View,
+    guardrails::{Memberships, role_guardrails},
+    trusted::is_foreign_id,
+};
 
 /// The action that every `AssumeRole` request requires.
 pub(crate) const ASSUME_ROLE: &str = "sts:AssumeRole";
@@ -43,18 +47,37 @@ pub(crate) fn is_granted(decision: &Decision) -> bool {
 }
 
 /// Returns true if the role's trust policy allows `service` to assume it for the resource `source`.
-/// The role's tags are added to `context`.
+/// The role's tags and the source's keys are added to `context`.
+///
+/// # Errors
+///
+/// `AccessDenied` if the trust policy allows it, but an RCP does not.
 pub(crate) fn service_can_assume(
+    view: &View,
     state: &AccountState,
     role: &Role,
     service: &str,
     source: &str,
     mut context: Context,
-) -> bool {
-    for (key, value) in super::role_facts(None, role, &mut context).tags {
+) -> Result<bool, ServiceError> {
+    for (key, value) in super::role_facts(role, &mut context).tags {
         context.insert(&format!("aws:ResourceTag/{key}"), &*value);
     }
-    trusts_service(state, role, service, source, context)
+    view.add_source_organization(state.id(), &mut context);
+    let membership = view.membership(state.id());
+    let guardrails = role_guardrails(membership.as_deref(), role);
+    let trusts =
+        |guardrails| trusts_service(state, role, service, source, context.clone(), &guardrails);
+    let is_trusted = trusts(Guardrails { resource_control: &[], ..guardrails });
+    if is_trusted && !guardrails.is_empty() && !trusts(guardrails) {
+        let arn = state.arn(EntityKind::Role, &role.path, &role.name);
+        let message = format!(
+            "{service} is not authorized to perform: {ASSUME_ROLE} on resource: {arn} with an \
+             explicit deny in a resource control policy"
+        );
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    Ok(is_trusted)
 }
 
 /// The role that a principal is trying to assume.
@@ -102,19 +125,22 @@ impl<'a> TargetRole<'a> {
     }
 
     /// Combines the role's trust policy and tags with a principal's policies and request context.
+    /// The principal belongs to the account of `caller`.
     pub(crate) fn check(
         &self,
+        view: &View,
+        caller: &'a Caller,
         principal: &'a Principal,
         policies: &PolicySet,
         mut context: Context,
-        organization: Option<Arc<Organization>>,
     ) -> TrustCheck<'a> {
         TrustCheck {
             policies: PolicySet { resource: Some(Arc::clone(&self.trust)), ..policies.clone() },
+            memberships: Memberships::new(view, Some(caller), Some(self.state.id())),
             principal,
             role_arn: self.arn,
             role_account: self.state.id(),
-            facts: super::role_facts(organization, self.role, &mut context),
+            facts: super::role_facts(self.role, &mut context),
             context,
         }
     }
@@ -124,6 +150,7 @@ impl<'a> TargetRole<'a> {
 pub(crate) struct TrustCheck<'a> {
     /// The principal's policies, with the trust policy as the resource policy.
     pub(crate) policies: PolicySet,
+    pub(crate) memberships: Memberships<'a>,
     principal: &'a Principal,
     role_arn: &'a str,
     role_account: AccountId,
@@ -132,13 +159,16 @@ pub(crate) struct TrustCheck<'a> {
 }
 
 impl TrustCheck<'_> {
+    /// Decides a [request](Self::request), with the principal's SCPs and the role's RCPs.
+    pub(crate) fn authorize(&self, request: &Request<'_>) -> Decision {
+        self.memberships.guardrails(request.action).authorize(&self.policies, request)
+    }
+
     /// Returns the request to evaluate [`Self::policies`] against.
     pub(crate) fn request<'r>(&'r self, action: &'r Action, budget: Budget<'r>) -> Request<'r> {
         Request {
             resource_account: Some(self.role_account),
             resource_facts: Some(&self.facts),
-            // All accounts of a cluster belong to one organization.
-            organization: self.facts.organization.as_deref(),
             budget,
             ..Request::new(self.principal, action, self.role_arn, &self.context)
         }

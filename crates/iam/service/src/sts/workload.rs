@@ -1,4 +1,4 @@
-//! Role sessions for tests that run as a workload, in development mode only.
+//! Credentials for tests that run as a workload or as any principal, in development mode only.
 //!
 //! Nobody can authenticate as a service principal, so without this a test would have to change the
 //! trust policy that it is testing.
@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use tidegate_authn::{ClusterKey, SessionAttributes, SessionKind};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind, record::Role};
 use tidegate_policy::{Assumption, PolicyDocument, UnknownKeys};
 
@@ -23,8 +23,6 @@ use crate::{
 
 /// The longest duration of a role session in AWS.
 const SESSION_MILLIS: u64 = 12 * 60 * 60 * 1000;
-/// The condition keys that describe the workload. A test has none, so it may stand for any.
-const WORKLOAD_KEYS: [&str; 2] = ["aws:SourceArn", "aws:SourceOrg*"];
 
 /// The parameters of [`assume_role_as_service`].
 #[derive(Clone, Copy, Debug)]
@@ -51,15 +49,82 @@ pub fn assume_role_as_service(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
-    let Some(cluster) = view.directory.cluster().filter(|cluster| cluster.development) else {
-        let message = "only a cluster in development mode issues sessions as a service";
-        return Err(ServiceError::new(Reason::DevelopmentOnly, message));
+    let (state, role) = find_role(view, development_operator(view)?, request.role)?;
+    let name = session_name(role, request.session_name)?;
+    check_trust(view, state, role, request.service, &name, now)?;
+    issue_for_role(view, (state, role), name, now, entropy, key)
+}
+
+/// How a test can act as a principal.
+#[derive(Debug)]
+pub enum Impersonation {
+    /// With this session of a role.
+    Session(Box<AssumedRole>),
+    /// With an access key of the user, whose name is empty for the root user. A user's session
+    /// would get other decisions, and cannot call IAM.
+    AccessKey(AccountId, String),
+}
+
+/// Finds the root user, user, role or role session that `arn` names. For a role, issues a session
+/// without evaluating any policy.
+///
+/// # Errors
+///
+/// Fails outside development mode, if the principal does not exist, or if the role is quarantined.
+pub fn impersonate(
+    view: &View,
+    arn: &str,
+    now: UnixMillis,
+    entropy: &mut dyn FnMut(&mut [u8]),
+    key: &ClusterKey,
+) -> Result<Impersonation, ServiceError> {
+    development_operator(view)?;
+    let account = Arn::parse(arn).ok().and_then(|arn| arn.account_id());
+    let account = account.ok_or_else(|| invalid(format!("`{arn}` is not a principal's ARN")))?;
+    let missing = || {
+        let message = format!("the principal `{arn}` does not exist; an ARN includes the path");
+        ServiceError::new(Reason::NoSuchEntity, message)
     };
-    let (state, role) = find_role(view, cluster.operator, request.role)?;
+    let state: &AccountState = view.find_account(account)?.ok_or_else(missing)?;
+    if arn == state.root_arn() {
+        return Ok(Impersonation::AccessKey(account, String::new()));
+    }
+    let id = state.id_of_principal(arn).ok_or_else(missing)?;
+    if let Some(user) = state.user_by_id(&id) {
+        return Ok(Impersonation::AccessKey(account, user.name.clone()));
+    }
+    let session = id.split_once(':').map(|(_, session)| session);
+    let name = arn.rsplit('/').nth(usize::from(session.is_some()));
+    let role = &name.and_then(|name| state.role(name)).ok_or_else(missing)?.value;
+    let name = session_name(role, session)?;
+    let issued = issue_for_role(view, (state, role), name, now, entropy, key)?;
+    Ok(Impersonation::Session(Box::new(issued)))
+}
+
+/// Returns the operator account's ID, or fails outside development mode.
+fn development_operator(view: &View) -> Result<u64, ServiceError> {
+    let cluster = view.directory.cluster().filter(|cluster| cluster.development);
+    cluster.map(|cluster| cluster.operator).ok_or_else(|| {
+        let message = "only a cluster in development mode issues credentials without a caller";
+        ServiceError::new(Reason::DevelopmentOnly, message)
+    })
+}
+
+fn session_name(role: &Role, requested: Option<&str>) -> Result<String, ServiceError> {
     // A role's name can be shorter than a session's.
-    let name = request.session_name.map_or_else(|| format!("{:_<2}", role.name), str::to_owned);
+    let name = requested.map_or_else(|| format!("{:_<2}", role.name), str::to_owned);
     check_session_name(&name)?;
-    check_trust(state, role, request.service, &name, now)?;
+    Ok(name)
+}
+
+fn issue_for_role(
+    view: &View,
+    (state, role): (&AccountState, &Role),
+    name: String,
+    now: UnixMillis,
+    entropy: &mut dyn FnMut(&mut [u8]),
+    key: &ClusterKey,
+) -> Result<AssumedRole, ServiceError> {
     check_not_quarantined(view, state, &role.id, now)?;
     let (partition, account) = (state.partition(), state.id());
     let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.name);
@@ -117,6 +182,7 @@ fn find_role<'v>(
 
 /// Checks that the role trusts `service`, or exactly one service if that is not specified.
 fn check_trust(
+    view: &View,
     state: &AccountState,
     role: &Role,
     service: Option<&str>,
@@ -126,14 +192,21 @@ fn check_trust(
     let mut context = default_context_keys(now)
         .with("aws:SecureTransport", true)
         .with("sts:RoleSessionName", session_name);
-    let undetermined = WORKLOAD_KEYS.map(str::to_owned).into();
+    // A test has no workload, so it may stand for any. Outside an organization, its policies may
+    // also name the one that they are deployed in.
+    let mut undetermined = vec!["aws:SourceArn".to_owned()];
+    if view.membership(state.id()).is_none() {
+        undetermined.push("aws:SourceOrg*".to_owned());
+    }
     let unknown = UnknownKeys { undetermined, inherited: Vec::new() };
     context.set_unknown_keys(Arc::new(unknown), Assumption::Best);
-    let trusts = |service: &str| service_can_assume(state, role, service, "", context.clone());
+    let trusts =
+        |service: &str| service_can_assume(view, state, role, service, "", context.clone());
 
     let document = state.trust(&role.name).and_then(|trust| trust.document());
     let named: BTreeSet<_> = document.iter().flat_map(PolicyDocument::service_principals).collect();
-    let trusted: Vec<_> = named.iter().copied().filter(|service| trusts(service)).collect();
+    let trusted: Vec<_> =
+        named.iter().copied().filter(|service| trusts(service).unwrap_or(true)).collect();
     let arn = role_arn(state, role);
     let service = match (service, trusted.as_slice(), named.first()) {
         (Some(service), ..) if !service.contains('.') => format!("{service}.amazonaws.com"),
@@ -143,7 +216,8 @@ fn check_trust(
         (None, [], None) => {
             let message = format!(
                 "the trust policy of {arn} allows no service to perform sts:AssumeRole: add the \
-                 workload's service, such as lambda.amazonaws.com, or call AssumeRole instead"
+                 workload's service, such as lambda.amazonaws.com, or bypass the trust policy with \
+                 `tidegate dev env --principal`"
             );
             return Err(ServiceError::new(Reason::AccessDenied, message));
         }
@@ -154,7 +228,7 @@ fn check_trust(
             )));
         }
     };
-    if trusts(&service) {
+    if trusts(&service)? {
         return Ok(());
     }
     let others = if trusted.is_empty() { "no service".to_owned() } else { trusted.join(", ") };

@@ -34,8 +34,15 @@ pub struct Check {
     pub policy_type: PolicyType,
     pub outcome: CheckOutcome,
     /// The results: one entry, or one per organization level. Empty if the type is absent and not
-    /// required, or does not apply to the caller.
+    /// required, does not apply to the caller, or is not disclosed.
     pub groups: Vec<PolicyGroupResult>,
+}
+
+impl Check {
+    /// Returns `true` if SCPs or RCPs that are not disclosed deny the request.
+    pub fn is_hidden_guardrail(&self) -> bool {
+        self.policy_type.is_guardrail() && self.outcome.blocks() && self.groups.is_empty()
+    }
 }
 
 /// The result for a group of policies that are evaluated together.
@@ -121,7 +128,7 @@ pub(super) fn count_blockers(set: &PolicySet, request: &Request<'_>) -> (usize, 
 }
 
 /// Returns the outcome of every policy type. A decision reports only the first that denies.
-fn outcomes(set: &PolicySet, request: &Request<'_>) -> [(PolicyType, CheckOutcome); 7] {
+pub(super) fn outcomes(set: &PolicySet, request: &Request<'_>) -> [(PolicyType, CheckOutcome); 7] {
     let results = set.evaluate(request);
     let relation = results.relation(request);
     evaluation_order(results.resource_type).map(|policy_type| {

@@ -60,6 +60,7 @@ impl Explanation {
         let mut outcomes = self.checks.iter().map(|check| check.outcome);
         outcomes
             .any(|outcome| matches!(outcome, CheckOutcome::NotRequired(OtherAccount | Undisclosed)))
+            || self.checks.iter().any(Check::is_hidden_guardrail)
     }
 
     fn write_decision(&self, text: &mut LineBuffer) {
@@ -322,6 +323,10 @@ impl Check {
             }
         };
         text.line(style, format!("  {mark}  {policy_type}: {summary}"));
+        if self.is_hidden_guardrail() {
+            let note = "not shown, because you are not allowed to read the organization's policies";
+            text.line(LineStyle::Plain, format!("        {note}"));
+        }
         for group in &self.groups {
             if let Some(level) = group.level {
                 let summary = match group.effect {

@@ -9,7 +9,7 @@ use super::{
     simulation::{Resource, SimulatedPolicy, Simulation},
 };
 use crate::{
-    Action, Budget, Effect, PolicyType, Request,
+    Action, Budget, Effect, Guardrails, PolicyType, Request,
     decide::combine,
     document::StatementEffect,
     rules::Rules,
@@ -41,14 +41,17 @@ impl Simulation<'_> {
         &self,
         action: &Action,
         resource: &Resource<'_>,
+        guardrails: &Guardrails<'_>,
         budget: Budget<'_>,
     ) -> ResourceEvaluation {
         let mut request = Request::new(&resource.caller, action, resource.name, &self.context);
         request.resource_account = resource.owner;
         request.budget = budget;
+        let request = guardrails.request(&request);
         // A caller without an account depends only on the resource-based policy.
         let is_cross_account = request.is_cross_account() && resource.caller.account.is_some();
         let set = if is_cross_account { &self.cross_account_policies } else { &self.policies };
+        let set = guardrails.add_to(set);
         let results = set.evaluate(&request);
         let decision = combine(&results, &request).effect;
         let eval = set.eval_context(&request);

@@ -3,17 +3,21 @@
 use std::sync::{Arc, LazyLock};
 
 use super::{
-    SimulationError, SimulationRequest, SimulationResponse, aggregate, entries, handling,
+    GuardrailLookup, SimulationError, SimulationRequest, SimulationResponse, aggregate, entries,
+    evaluate::ResourceEvaluation,
+    exclusion, handling,
     keys::{self, NamedKey},
     page::Page,
 };
 use crate::{
-    AccountId, Action, Arn, Budget, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
-    PolicySource, PolicyType, Principal,
+    AccountId, Action, Arn, Budget, CompiledPolicy, Context, Guardrails, PolicyDocument,
+    PolicyKind, PolicySet, PolicySource, PolicyType, Principal,
 };
 
 /// Maximum number of actions times resources per response.
 const DECISIONS_MAX: usize = 100_000;
+/// The cost of comparing one policy with one exclusion.
+const STEPS_PER_EXCLUSION: usize = 16;
 /// Maximum resource name length in characters.
 const RESOURCE_MAX: usize = 2048;
 
@@ -88,13 +92,39 @@ impl<'a> Simulation<'a> {
         })
     }
 
+    /// Evaluates one action on one resource, within the guardrails that are not excluded.
+    fn evaluate_within(
+        &self,
+        lookup: GuardrailLookup<'_, '_>,
+        action: &Action,
+        resource: &Resource<'_>,
+        budget: Budget<'_>,
+    ) -> Result<ResourceEvaluation, SimulationError> {
+        let (guardrails, none) = (lookup(action, resource.owner), PolicySet::default());
+        let mut kept = guardrails.add_to(&none);
+        if !guardrails.is_empty() {
+            let excluded = &self.request.policy_exclusion_list;
+            budget.spend(STEPS_PER_EXCLUSION * (1 + excluded.len()) * kept.all().count());
+            exclusion::apply(kept.to_mut(), excluded)?;
+        }
+        let (service_control, resource_control) = (&*kept.service_control, &*kept.resource_control);
+        let guardrails = Guardrails { service_control, resource_control, ..guardrails };
+        let evaluated = self.evaluate(action, resource, &guardrails, budget);
+        budget.check()?;
+        Ok(evaluated)
+    }
+
     /// Evaluates every action on the page.
-    pub(super) fn run(&self, budget: Budget<'_>) -> Result<SimulationResponse, SimulationError> {
+    pub(super) fn run(
+        &self,
+        lookup: GuardrailLookup<'_, '_>,
+        budget: Budget<'_>,
+    ) -> Result<SimulationResponse, SimulationError> {
         let actions = self.actions.get(self.page.start..self.page.end).unwrap_or_default();
         let result = |action: &Action| {
             let evaluate = |resource| {
-                let evaluated = self.evaluate(action, resource, budget);
-                budget.check().map(|()| (resource, evaluated))
+                self.evaluate_within(lookup, action, resource, budget)
+                    .map(|found| (resource, found))
             };
             let evaluated = self.resources.iter().map(evaluate).collect::<Result<_, _>>()?;
             Ok::<_, SimulationError>(aggregate::result(action, evaluated))

@@ -48,10 +48,10 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
     }
     let malformed = |_| ServiceError::new(Reason::ValidationError, "malformed request context");
     let context = envelope.context().map_err(malformed)?;
-    let organization = view.organization();
+    let membership = view.membership(account);
     let state = Arc::clone(state);
     let caller =
-        Caller { reference, account, group, state, resolved, context, organization, checks: None };
+        Caller { reference, account, group, state, resolved, context, membership, checks: None };
     match (lift, operator_action) {
         (Some(lift), _) => check_foreign_lift(&view, &caller, lift),
         (None, Some(action)) => check_operator(&view, &caller, action, envelope.account),
@@ -72,7 +72,7 @@ fn check_operator(
         let message = format!("only operators can perform {action}");
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    tidegate_service::check(caller, action, &account_arn(view, account))
+    tidegate_service::check_in(view, caller, action, &account_arn(view, account))
 }
 
 /// Rejects any caller except an operator who is allowed to reset a Raft group's time.

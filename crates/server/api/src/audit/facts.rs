@@ -91,8 +91,13 @@ pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
         event.mark_truncated();
     }
     let statements = decision.statements.iter().take(STATEMENTS_MAX);
-    let statements = statements
-        .map(|s| describe_statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
+    let statements = statements.map(|s| {
+        let (source, sid) = (s.policy.source(), s.sid().unwrap_or_default());
+        match source.arn() {
+            Some(arn) => describe_statement(&arn, s.index, sid),
+            None => describe_statement(source, s.index, sid),
+        }
+    });
     event.add_check(Check {
         action: action.clone(),
         resource: truncate_text(resource),

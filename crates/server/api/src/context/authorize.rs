@@ -7,7 +7,9 @@ use tidegate_model::{
     check_reserved_tags,
 };
 use tidegate_replica::GroupId;
-use tidegate_service::{Caller, Reason, ServiceError, View, check, check_permissions, is_operator};
+use tidegate_service::{
+    Caller, Reason, ServiceError, View, check_in, check_permissions, is_operator,
+};
 
 use super::{Context, ResourceRef};
 use crate::{
@@ -150,7 +152,7 @@ impl Context {
 
     /// Authorizes `action` on `resource`: `*`, or an ARN taken from the cluster's own records.
     pub fn authorize(&self, action: &str, resource: &str) -> Result<Authorized, ServiceError> {
-        check(self.caller()?, action, resource)?;
+        check_in(&self.api.cluster.views.load(), self.caller()?, action, resource)?;
         Ok(self.authorized())
     }
 
@@ -190,7 +192,7 @@ impl Context {
         let view =
             ReadView::for_account(cluster, &Consistency::Strong, account, self.remaining()).await?;
         let caller = self.revalidate(&view)?;
-        check(&caller, action, resource)?;
+        check_in(&view, &caller, action, resource)?;
         self.authorized();
         Ok(caller)
     }

@@ -293,6 +293,32 @@ impl Context {
         }
     }
 
+    /// Waits until this node's view shows that a controller has finished a change.
+    ///
+    /// # Errors
+    /// `UnknownOutcome` with `timeout_message` if the deadline passes first.
+    pub(crate) async fn wait_for_controller(
+        &self,
+        is_finished: impl Fn(&View) -> bool,
+        timeout_message: String,
+    ) -> Result<(), ServiceError> {
+        let cluster = self.cluster()?;
+        let mut changes = cluster.views.changes();
+        let finished = tokio::time::timeout(self.remaining(), async move {
+            while !is_finished(&cluster.views.load()) && changes.changed().await.is_ok() {}
+        });
+        finished.await.map_err(|_| ServiceError::new(Reason::UnknownOutcome, timeout_message))
+    }
+
+    /// Makes the response's token cover everything that is committed in `groups`, such as a
+    /// controller's writes, and waits until this node serves it.
+    pub(crate) async fn include_writes_of(&self, groups: &[GroupId]) -> Result<(), ServiceError> {
+        for group in groups {
+            self.add_committed(&self.cluster()?.read_index(*group, self.remaining()).await?);
+        }
+        self.wait_until_visible().await
+    }
+
     /// Responds without waiting for the write to become visible here, even if the request is
     /// forwarded. Use it for a command that disconnects this node, which may then never receive it.
     pub fn skip_visibility_wait(&self) {
@@ -433,12 +459,12 @@ fn with_client_key(mut error: ServiceError, envelope: &Envelope, key: &str) -> S
 }
 
 /// Encodes the caller's condition keys for the log, where the command is authorized again. The
-/// root user has no policies that could refer to them.
+/// root user needs them only for SCPs, which the leader checks again before it lifts a quarantine.
 pub(crate) fn encoded_condition_keys(caller: &Caller) -> Bytes {
-    if caller.reference.kind == caller_kind::ROOT {
+    if caller.reference.kind == caller_kind::ROOT && !caller.has_scps() {
         return Bytes::new();
     }
-    match &caller.organization {
+    match caller.membership.as_ref().map(|member| &member.organization) {
         Some(organization) => {
             encode_context(&permissions::with_organization(caller.context.clone(), organization))
         }

@@ -19,7 +19,7 @@ use tidegate_proto::{
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Reason, ServiceError, check, display_resource_policy, is_operator, policy_authors,
+    Reason, ServiceError, check_in, display_resource_policy, is_operator, policy_authors,
 };
 
 use super::{admin::accounts::parse_account_id, gateway::signed_request, wire};
@@ -186,7 +186,7 @@ impl<'a> Write<'a> {
         }
         let caller = cx.confirm(&cx.operation().action(), &cx.account_arn(owner)).await?;
         if is_bypass {
-            check(&caller, BYPASS, &cx.account_arn(owner))?;
+            check_in(&*cx.current_view()?, &caller, BYPASS, &cx.account_arn(owner))?;
         }
         let command = Command::ChangeRegistration(ChangeRegistration {
             arn: arn.as_str().to_owned(),

@@ -236,7 +236,13 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         is_allowed,
         is_quarantined: explained.result.quarantine.is_some(),
         fixes: explanation.suggestion.iter().flat_map(|s| &s.changes).map(suggested_fix).collect(),
-        no_fix: if explanation.has_hidden_policy() {
+        no_fix: if explanation
+            .checks
+            .iter()
+            .any(tidegate_policy::explain::Check::is_hidden_guardrail)
+        {
+            "A policy of the organization denies this request. Ask the organization’s administrator."
+        } else if explanation.has_hidden_policy() {
             "The result also depends on a policy that you cannot view, so no change is suggested. \
              Viewing a trust policy requires iam:GetRole on a role in this account."
         } else {
@@ -347,6 +353,9 @@ fn statement_name(statement: &StatementRef) -> String {
     if let PolicySource::Resource(arn) = statement.policy.source() {
         return format!("Statement {name} of the resource policy of “{}”", short_name(arn));
     }
+    if let Some(arn) = statement.policy.source().arn().filter(|_| statement.is_guardrail()) {
+        return format!("Statement {name} of the organization’s policy {arn}");
+    }
     format!("Statement {name} of “{}”", short_name(&statement.policy.source().to_string()))
 }
 
@@ -414,7 +423,8 @@ async fn statement_view(
     let source = statement.policy.source();
     let page = readable_policy_url(ctx, source).await;
     let text = page.as_ref().and_then(|_| highlight_statement(statement)).unwrap_or_default();
-    Some(StatementView { title, policy: source.to_string(), page: page.unwrap_or_default(), text })
+    let policy = source.arn().map_or_else(|| source.to_string(), str::to_owned);
+    Some(StatementView { title, policy, page: page.unwrap_or_default(), text })
 }
 
 /// Returns the URL of a policy if the user may read it. Permission to call `Explain` does not

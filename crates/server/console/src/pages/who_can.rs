@@ -172,10 +172,12 @@ async fn answer<'a>(
     question: Question,
 ) -> Result<WhoCanPage<'a>, ConsoleError> {
     let (ownership, unknown_policy) = ownership(ctx, &question).await;
-    let is_policy_known = unknown_policy.is_none();
+    let caveat = ctx.viewer.guardrail_caveat();
+    let is_policy_known = unknown_policy.is_none() && caveat.is_none();
     let mut warnings = Vec::from_iter(unknown_policy.map(|reason| {
         format!("{reason} This list is based only on this account’s identity policies.")
     }));
+    warnings.extend(caveat);
     let mut notes = Vec::new();
     if let Ownership::Registered(resource) = &ownership {
         if resource.owner != ctx.viewer.account {
@@ -256,6 +258,7 @@ fn heading(
     };
     let principals = count(findings.confirmed.len(), "principal") + &matching;
     match findings.confirmed.len() {
+        _ if findings.is_public && !is_policy_known => format!("Anyone may be able to {phrase}"),
         _ if findings.is_public => format!("Anyone can {phrase}"),
         0 if is_complete => format!("No one{matching} can {phrase}"),
         1.. if is_complete => format!("{principals} can {phrase}"),

@@ -9,8 +9,9 @@ use tidegate_api::{Api, Queue, request::Source, sign_in::ConsoleUser};
 use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
-    AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, Permission,
-    PermissionHint, ReplicationState, Snapshot, TargetNode, Viewer,
+    AccessKey, ConsoleError, Endpoints, ExplainedDecision, IamResponse, Node, OrganizationRead,
+    OrganizationSnapshot, Permission, PermissionHint, ReplicationState, Snapshot, TargetNode,
+    Viewer,
 };
 use tidegate_model::{Collection, EntityKind};
 use tidegate_service::{AuthorizationRequest, is_operator};
@@ -56,6 +57,7 @@ impl Node for ConsoleAgent<'_> {
         let requires_mfa =
             own_session.is_some_and(|session| caller.state.requires_mfa(&session.entity, now.0));
         Viewer {
+            membership: caller.membership.clone(),
             principal: caller.resolved.principal.clone(),
             account: caller.account,
             partition: caller.state.partition().to_owned(),
@@ -122,6 +124,13 @@ impl Node for ConsoleAgent<'_> {
         collection: Option<Collection>,
     ) -> BoxFuture<'_, Result<Snapshot, ConsoleError>> {
         Box::pin(self.read_account(operation, collection))
+    }
+
+    fn organization(
+        &self,
+        read: OrganizationRead,
+    ) -> BoxFuture<'_, Result<Option<OrganizationSnapshot>, ConsoleError>> {
+        Box::pin(self.read_organization(read))
     }
 
     fn explain<'a>(

@@ -4,7 +4,7 @@ use tidegate_api::{Service, decide::INLINE_STEPS};
 use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_console::node::{Permission, PermissionHint, PermissionTarget};
 use tidegate_model::{RequiredPermission, TargetResource};
-use tidegate_policy::{Action, Decision, Effect, PolicySource, Request, WorkLimit};
+use tidegate_policy::{Action, Decision, Effect, PolicySource, PrincipalKind, Request, WorkLimit};
 use tidegate_service::{Caller, check_permissions, predict};
 
 use super::agent::ConsoleAgent;
@@ -75,12 +75,14 @@ fn depends_on_form(caller: &Caller, action: &str, decision: &Decision, is_new: b
     let (Some(_), Ok(action)) = (decision.policy_type, Action::parse(action)) else { return false };
     let request = Request::new(&caller.resolved.principal, &action, "*", &caller.context);
     let policies = &caller.resolved.policies;
-    let mut all =
-        policies.identity.iter().chain(&policies.boundary).chain(policies.session.iter().flatten());
+    let scps = caller.membership.iter().flat_map(|member| &member.service_control);
+    let lists = policies.session.iter().chain(scps).flatten();
+    let mut all = policies.identity.iter().chain(&policies.boundary).chain(lists);
     let uses_form_keys = all.any(|policy| {
         let text = policy.text().to_ascii_lowercase();
         FORM_KEYS.iter().any(|key| text.contains(key))
     });
     (uses_form_keys || (is_new && decision.effect == Effect::ImplicitDeny))
-        && policies.identity.iter().any(|policy| policy.may_allow(&request))
+        && (caller.resolved.principal.kind == PrincipalKind::Root && caller.has_scps()
+            || policies.identity.iter().any(|policy| policy.may_allow(&request)))
 }

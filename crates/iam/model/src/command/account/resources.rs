@@ -206,7 +206,14 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
         role => Rejection::no_such("role", role),
     })?;
     let arn = ResourceKind::Instance.arn(account, &new.path, &new.name);
-    if trusts_service(account, &role.value, EC2, &arn, Context::default()) {
+    if trusts_service(
+        account,
+        &role.value,
+        EC2,
+        &arn,
+        Context::default(),
+        &tidegate_policy::Guardrails::default(),
+    ) {
         return Ok(());
     }
     let message = format!(

@@ -4,8 +4,8 @@ use core::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use tidegate_policy::{
-    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, PolicySet, PolicySource,
-    Principal, Request, authorize,
+    Action, Budget, CompiledPolicy, ComposedPolicies, Context, Decision, Guardrails, PolicySet,
+    PolicySource, Principal, Request, authorize,
 };
 
 use crate::record::{UserStatus, compliance::StatusDenial};
@@ -24,7 +24,7 @@ const COMPILE_STEPS_MAX: usize = 500_000;
 
 static COMPOSED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// A caller's identity and all policies that apply to it.
+/// A caller's identity and the policies that its account applies to it.
 #[derive(Debug)]
 pub struct ResolvedCaller {
     pub principal: Principal,
@@ -112,7 +112,7 @@ impl ResolvedCaller {
         *self.index.uses_context.get_or_init(|| self.policies.uses_context())
     }
 
-    /// Returns `true` if the caller is allowed `tidegate:Authorize` on `arn` whatever the condition
+    /// Returns `true` if these policies allow `tidegate:Authorize` on `arn` whatever the condition
     /// keys are. Otherwise, or if `budget` runs out, the permission needs a full check.
     pub fn can_always_query(&self, arn: &str, budget: Budget<'_>) -> bool {
         static AUTHORIZE: LazyLock<Option<(Action, Context)>> =
@@ -125,28 +125,34 @@ impl ResolvedCaller {
             && !budget.is_exhausted()
     }
 
-    /// Evaluates `request` against the caller's policies.
+    /// Evaluates `request` against the caller's own policies, without SCPs or RCPs.
     ///
     /// Earlier calls affect how many steps evaluation takes, but not the result of a completed
     /// evaluation. `apply` must not call this with a work limit, because replicas would count
     /// different numbers of steps.
-    pub fn authorize(&self, request: &Request<'_>) -> Decision {
+    pub(crate) fn authorize(&self, request: &Request<'_>) -> Decision {
         match self.composed() {
             Some(composed) => composed.authorize(request),
             None => authorize(&self.policies, request),
         }
     }
 
-    /// Like [`Self::authorize`], with the policy of the request's resource.
-    pub fn authorize_with_resource_policy(
+    /// Evaluates `request` within `guardrails`, and with the policy of its resource. Earlier calls
+    /// affect how many steps that takes.
+    pub fn authorize_within(
         &self,
+        guardrails: &Guardrails<'_>,
         resource: Option<&Arc<CompiledPolicy>>,
         request: &Request<'_>,
     ) -> Decision {
-        if let Some(composed) = self.composed() {
-            return composed.authorize_with_resource_policy(resource, request);
+        match self.composed() {
+            Some(composed) => composed.authorize_within(guardrails, resource, request),
+            None if resource.is_none() => guardrails.authorize(&self.policies, request),
+            None => {
+                let set = PolicySet { resource: resource.cloned(), ..self.policies.clone() };
+                guardrails.authorize(&set, request)
+            }
         }
-        authorize(&PolicySet { resource: resource.cloned(), ..self.policies.clone() }, request)
     }
 
     /// Counts a decision, and returns the combined index once it is worth building.

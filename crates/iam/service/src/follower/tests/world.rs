@@ -126,7 +126,7 @@ impl World {
             group: GroupId(1),
             state,
             context: context.with_fallback(Arc::new(default_context_keys(NOW))),
-            organization: self.view.organization(),
+            membership: self.view.membership(account),
             checks: None,
         }
     }
@@ -134,8 +134,8 @@ impl World {
 
 /// A follower and the node's side of its stream.
 pub(super) struct Stream {
-    fold: Fold,
-    projector: Projector,
+    pub(super) fold: Fold,
+    pub(super) projector: Projector,
     /// The number of writes that the follower has; `None` if it needs a snapshot.
     position: Option<usize>,
     /// All keys and values that have been sent.

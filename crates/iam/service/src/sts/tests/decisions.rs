@@ -67,7 +67,7 @@ impl Fixture {
     }
 
     /// Decides and explains a request of `caller` itself, and checks that both agree.
-    fn decide_and_explain(
+    pub(super) fn decide_and_explain(
         &self,
         caller: &Caller,
         action: &str,
@@ -94,7 +94,13 @@ impl Fixture {
         (decided, explanation)
     }
 
-    fn allows(&self, caller: &Caller, action: &str, resource: &str, context: Context) -> bool {
+    pub(super) fn allows(
+        &self,
+        caller: &Caller,
+        action: &str,
+        resource: &str,
+        context: Context,
+    ) -> bool {
         self.decide_and_explain(caller, action, resource, context).0.decision.is_allowed()
     }
 }

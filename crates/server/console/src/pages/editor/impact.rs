@@ -71,6 +71,7 @@ impl Impact {
         };
         let draft = compile(source, draft, target.kind())?;
         let mut impact = Self { is_complete: true, ..Self::default() };
+        impact.notes.extend(ctx.viewer.guardrail_caveat());
         if target.kind() == PolicyKind::Trust {
             impact.add_trust(ctx, target, &draft).await?;
         } else {

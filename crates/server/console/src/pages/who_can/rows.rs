@@ -47,7 +47,7 @@ pub(super) struct RowBuilder<'a> {
     /// The unique IDs of quarantined principals.
     pub(super) quarantined: BTreeSet<String>,
     pub(super) shows_status: bool,
-    /// False if a resource policy that is not available could change the results.
+    /// False if a policy that was not examined could change the results.
     pub(super) is_policy_known: bool,
 }
 

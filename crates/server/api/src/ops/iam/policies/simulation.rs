@@ -1,16 +1,18 @@
 //! The policy simulator, and the listing of the condition keys that policies use.
 
+use std::collections::BTreeMap;
+
 use tidegate_aws_protocol::{Code, Fields, Value};
-use tidegate_base::{Arn, UnixMillis};
+use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
-    Budget, PolicySet, WorkLimit,
+    Action, Budget, PolicySet, WorkLimit,
     simulate::{
         self, ContextEntry, SimulationError, SimulationRequest, SimulationResponse,
         SimulationSource, context_keys, principal_context_keys,
     },
 };
-use tidegate_service::{Caller, View, default_context_keys, quarantine_deny_policy};
+use tidegate_service::{Caller, View, default_context_keys, guardrails, quarantine_deny_policy};
 
 use crate::{
     context::{Context, ResourceRef},
@@ -51,7 +53,7 @@ fn request(input: &Fields) -> Result<SimulationRequest, ApiError> {
 /// as decisions.
 fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationRequest) {
     let mut global_keys = default_context_keys(now);
-    if let Some(organization) = caller.organization.as_deref() {
+    if let Some(organization) = caller.membership.as_ref().map(|member| &member.organization) {
         global_keys.insert("aws:PrincipalOrgID", organization.id());
         global_keys.insert("aws:PrincipalOrgPaths", organization.paths().to_vec());
     }
@@ -128,8 +130,17 @@ pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, Ap
     let (view, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let source = source(cx, &view, &account, &arn)?;
     let mut request = request(input)?;
-    add_global_keys(cx.caller()?, cx.now(), &mut request);
-    run(cx, |budget| simulate::principal_within(&request, &source, budget))
+    let caller = cx.revalidate(&view)?;
+    add_global_keys(&caller, cx.now(), &mut request);
+    let owners: BTreeMap<_, _> = (request.resource_arns.iter().chain(&request.resource_owner))
+        .filter_map(|text| AccountId::in_arn(text).or_else(|| text.parse().ok()))
+        .filter_map(|owner| Some((owner, view.membership(owner)?)))
+        .collect();
+    let own = caller.membership.as_deref();
+    let lookup = |action: &Action, owner: Option<AccountId>| {
+        guardrails(own, owner.map_or(own, |id| owners.get(&id).map(|member| &**member)), action)
+    };
+    run(cx, |budget| simulate::principal_within(&request, &source, &lookup, budget))
 }
 
 fn keys(names: Vec<String>) -> Fields {

@@ -1,0 +1,176 @@
+//! Selects the service control policies (SCPs), resource control policies (RCPs) and organization
+//! condition keys of a request. Enforcement, decisions, plans and simulations all use this module.
+//!
+//! SCPs come from the principal's account, and RCPs from the account that owns the resource. The
+//! management account has neither. The policy engine exempts service-linked roles, and limits RCPs
+//! to the services that support them. See `docs/adr/0040-keep-organizations-in-the-directory.md`.
+
+use std::{borrow::Cow, sync::Arc};
+
+use tidegate_base::AccountId;
+use tidegate_model::{
+    Membership, RequiredPermission, TargetResource, record::Role, service_linked,
+};
+use tidegate_policy::{Action, Budget, Context, Decision, Guardrails, Request};
+
+use crate::{Caller, ServiceError, View};
+
+/// A member must be able to contain a leaked key by itself, so no SCP applies to this action.
+const QUARANTINE: &str = "tidegate:quarantine";
+
+/// The organization keys that the policy engine can read from a request's context.
+const CONTEXT_KEYS: [&str; 4] =
+    ["aws:resourceorgid", "aws:resourceorgpaths", "aws:sourceorgid", "aws:sourceorgpaths"];
+
+/// Returns the guardrails for `action`, given the memberships of the principal's account and of the
+/// resource's. The owner of a resource that has none, such as `*`, is the principal's account.
+pub fn guardrails<'a>(
+    principal: Option<&'a Membership>,
+    owner: Option<&'a Membership>,
+    action: &Action,
+) -> Guardrails<'a> {
+    let bound = principal.filter(|_| action.lower() != QUARANTINE);
+    Guardrails {
+        principal_organization: principal.map(|member| &*member.organization),
+        service_control: bound.map(|member| member.service_control.as_slice()).unwrap_or_default(),
+        ..owner_guardrails(owner)
+    }
+}
+
+/// Returns the guardrails for a principal without an account.
+fn owner_guardrails(owner: Option<&Membership>) -> Guardrails<'_> {
+    Guardrails {
+        owner_organization: owner.map(|member| &*member.organization),
+        resource_control: owner
+            .map(|member| member.resource_control.as_slice())
+            .unwrap_or_default(),
+        ..Guardrails::default()
+    }
+}
+
+/// Returns the guardrails for a service or an identity provider that assumes `role`. As in AWS,
+/// RCPs do not affect assuming a service-linked role.
+pub(crate) fn role_guardrails<'a>(owner: Option<&'a Membership>, role: &Role) -> Guardrails<'a> {
+    let mut guardrails = owner_guardrails(owner);
+    if role.path.starts_with(service_linked::PATH) {
+        guardrails.resource_control = &[];
+    }
+    guardrails
+}
+
+/// The memberships of the two accounts in a request.
+pub(crate) struct Memberships<'a> {
+    principal: Option<&'a Membership>,
+    owner: Cow<'a, Option<Arc<Membership>>>,
+}
+
+impl<'a> Memberships<'a> {
+    /// Looks up the memberships for a principal of the caller's account, or for one without an
+    /// account if `caller` is `None`. The default `owner` is the principal's account.
+    pub(crate) fn new(view: &View, caller: Option<&'a Caller>, owner: Option<AccountId>) -> Self {
+        let caller = caller.filter(|caller| caller.resolved.principal.account.is_some());
+        let owner = match caller.filter(|caller| owner.is_none_or(|id| id == caller.account)) {
+            Some(caller) => Cow::Borrowed(&caller.membership),
+            None => Cow::Owned(owner.and_then(|owner| view.membership(owner))),
+        };
+        Self { principal: caller.and_then(|caller| caller.membership.as_deref()), owner }
+    }
+
+    pub(crate) fn guardrails(&self, action: &Action) -> Guardrails<'_> {
+        guardrails(self.principal, self.owner.as_deref(), action)
+    }
+}
+
+impl Caller {
+    /// Decides one of the caller's own permissions on Tidegate's APIs. Apart from assuming a role,
+    /// only actions that do not support RCPs can name another account's resource.
+    pub(crate) fn authorize(&self, request: &Request<'_>) -> Decision {
+        let member = self.membership.as_deref();
+        let is_own = || AccountId::in_arn(request.resource).is_none_or(|id| id == self.account);
+        let guardrails = guardrails(member, member.filter(|_| is_own()), request.action);
+        self.resolved.authorize_within(&guardrails, None, request)
+    }
+
+    /// Returns true if the caller has `permission`. Records nothing.
+    ///
+    /// # Errors
+    /// `LimitExceeded` if `budget` runs out.
+    pub(crate) fn is_allowed(
+        &self,
+        permission: &RequiredPermission,
+        budget: Budget<'_>,
+    ) -> Result<bool, ServiceError> {
+        let decide = |request: &Request<'_>| self.authorize(&Request { budget, ..*request });
+        let decision = permission
+            .with_request(&self.resolved.principal, &self.context, decide)
+            .map_err(ServiceError::internal)?;
+        budget.check()?;
+        Ok(decision.is_allowed())
+    }
+
+    /// Returns true if SCPs apply to the caller's account.
+    pub fn has_scps(&self) -> bool {
+        self.membership.as_ref().is_some_and(|member| !member.service_control.is_empty())
+    }
+}
+
+impl View {
+    /// Adds the `aws:ResourceOrg*` keys to a permission whose resource may be in another account
+    /// than the caller's.
+    pub fn with_resource_organization(&self, permission: RequiredPermission) -> RequiredPermission {
+        match AccountId::in_arn(permission.resource()).and_then(|owner| self.membership(owner)) {
+            Some(owner) => permission
+                .with("aws:ResourceOrgID", owner.organization.id())
+                .with("aws:ResourceOrgPaths", owner.organization.paths().to_vec()),
+            None => permission,
+        }
+    }
+
+    /// Adds the `aws:SourceOrg*` keys of a service that acts for a resource of `account`.
+    pub(crate) fn add_source_organization(&self, account: AccountId, context: &mut Context) {
+        if let Some(source) = self.membership(account) {
+            context.insert("aws:SourceOrgID", source.organization.id());
+            context.insert("aws:SourceOrgPaths", source.organization.paths().to_vec());
+        }
+    }
+}
+
+/// Returns a client's context without the keys that only the directory can supply.
+pub(crate) fn without_organization_keys(context: &Context) -> Cow<'_, Context> {
+    let mut context = Cow::Borrowed(context);
+    if context.keys().any(|key| CONTEXT_KEYS.contains(&key)) {
+        context.to_mut().retain(|key| !CONTEXT_KEYS.contains(&key));
+    }
+    context
+}
+
+/// Returns true if the Organizations API would show the caller the text and the targets of every
+/// policy in `guardrails`.
+///
+/// # Errors
+/// `LimitExceeded` if `budget` runs out.
+pub(crate) fn can_read(
+    view: &View,
+    caller: &Caller,
+    guardrails: &Guardrails<'_>,
+    budget: Budget<'_>,
+) -> Result<bool, ServiceError> {
+    let organization = view.directory.organization_of(caller.account);
+    let Some(organization) = organization
+        .filter(|found| found.is_readable_by(caller.account) && !guardrails.has_foreign_rcps())
+    else {
+        return Ok(false);
+    };
+    for policy in guardrails.service_control.iter().chain(guardrails.resource_control).flatten() {
+        let Some(arn) = policy.source().arn() else { return Ok(false) };
+        let tags = organization.tags(arn.rsplit('/').next().unwrap_or_default());
+        for action in ["organizations:DescribePolicy", "organizations:ListTargetsForPolicy"] {
+            let target = TargetResource::from_trusted_arn(arn).with_tags(tags);
+            let permission = RequiredPermission::new(action, target);
+            if !caller.is_allowed(&view.with_resource_organization(permission), budget)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
