@@ -107,6 +107,7 @@ resource "aws_iam_openid_connect_provider" "last_slash" {
 
 resource "aws_iam_organizations_features" "root" {
   enabled_features = ["RootCredentialsManagement", "RootSessions"]
+  depends_on       = [aws_organizations_organization.this]
 }
 
 resource "aws_iam_outbound_web_identity_federation" "issuer" {}

@@ -12,16 +12,16 @@ OMITTED = set(
     """
     addPrivateKey address authenticationCode1 authenticationCode2 base32Seed certificateBody
     certificateChain clientSecret developmentFeature domains encodedMessage instanceSecret marker
-    method newPassword oldPassword operation pageToken password privateKey referer removePrivateKey
-    sAMLAssertion sSHPublicKeyBody secret secretAccessKey sourceIp target token tokenCode tokens
-    userAgent webIdentityToken
+    method newPassword nextToken oldPassword operation pageToken password privateKey referer
+    removePrivateKey sAMLAssertion sSHPublicKeyBody secret secretAccessKey sourceIp target token
+    tokenCode tokens userAgent webIdentityToken
     """.split()
 )
 
 
 def aws_text_parameters():
     supported = {name for name, row in golden_rows().items() if not row.endswith("unsupported")}
-    for service in ("iam", "sts"):
+    for service in ("iam", "sts", "organizations"):
         path = REPOSITORY / f"crates/server/aws-protocol/data/{service}.json"
         model = json.loads(path.read_text())
         shapes = model["shapes"]

@@ -27,6 +27,7 @@ from support.callers import (
 from support.cluster import dev_cluster
 from support.permission_matrix.entities import PASSWORD
 from support.permission_matrix.matrix import NODE, Matrix, is_read, permission_matrix
+from support.permission_matrix.organization import ORGANIZATIONS_OPERATIONS
 from support.permission_matrix.parameters import CHAINS, in_chains
 from support.tools import REPOSITORY
 from support.wait import wait_until
@@ -69,7 +70,8 @@ class Workload:
         self.matrix, self.calls, self.example_ids = matrix, [], set()
         self.secrets = {CANARY, matrix.operator.key.secret}
         self.models = {
-            name: Loader().load_service_model(name, "service-2") for name in ("iam", "sts")
+            name: Loader().load_service_model(name, "service-2")
+            for name in ("iam", "sts", "organizations")
         }
         everything = {"Action": ["*", "tidegate:*"]}
         self.denied = matrix.user("Denied", {"Effect": "Deny", "Action": "*"})
@@ -82,15 +84,15 @@ class Workload:
         )
 
     def run(self) -> None:
-        operations = list(grpc_methods())
-        for service, model in self.models.items():
+        operations = [*grpc_methods(), *ORGANIZATIONS_OPERATIONS]
+        for service in ("iam", "sts"):
             implemented = json.loads(
                 (REPOSITORY / f"crates/server/aws-protocol/data/{service}.json").read_text()
             )
             operations += [
                 f"{service} {name}"
                 for name in implemented["operations"]
-                if name in model["operations"]
+                if name in self.models[service]["operations"]
             ]
         self.make_example_calls()
         # Chains come last, because they change settings of the whole account or cluster.
@@ -239,7 +241,7 @@ def allowlisted_values(value, name: str = "") -> list[tuple[str, str]]:
 
 def exception_names(workload: Workload) -> dict[str, str]:
     """Returns the names of AWS's exceptions by error code."""
-    return {
+    return {"AccessDeniedException": "AccessDenied"} | {
         shape["error"]["code"]: name
         for model in workload.models.values()
         for name, shape in model["shapes"].items()
@@ -248,7 +250,9 @@ def exception_names(workload: Workload) -> dict[str, str]:
 
 
 def outcome(code: str) -> str:
-    return {"ok": "ok", "AccessDenied": "denied", "ACCESS_DENIED": "denied"}.get(code, "failed")
+    if code in ("AccessDenied", "AccessDeniedException", "ACCESS_DENIED"):
+        return "denied"
+    return "ok" if code == "ok" else "failed"
 
 
 def api_calls(records: list[dict]) -> list[dict]:

@@ -35,10 +35,10 @@ def excerpt(model: dict, ours: dict) -> dict:
 def main() -> None:
     folder = pathlib.Path(__file__).resolve().parents[3] / "crates/server/aws-protocol/data"
     same = True
-    for service in ("iam", "sts", "accessanalyzer"):
+    for service in ("iam", "sts", "accessanalyzer", "organizations"):
         ours = json.loads((folder / f"{service}.json").read_text())
         theirs = strip_documentation(Loader().load_service_model(service, "service-2"))
-        if service == "accessanalyzer":
+        if service not in ("iam", "sts"):
             theirs = excerpt(theirs, ours)
         for part in ("operations", "shapes"):
             names = sorted(ours[part].keys() | theirs[part].keys())

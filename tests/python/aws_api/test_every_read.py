@@ -37,7 +37,11 @@ CLOUDTRAIL_READS = {
     "cloudtrail GetInsightSelectors": {"TrailName": TRAIL},
 }
 # Overrides for the permission table, which assumes an IAM user and does not cover CloudTrail.
-OUTCOMES = {"cloudtrail GetInsightSelectors": "InsightNotEnabledException"}
+OUTCOMES = {
+    "cloudtrail GetInsightSelectors": "InsightNotEnabledException",
+    "organizations DescribeEffectivePolicy": "EffectivePolicyNotFoundException",
+    "organizations DescribeResourcePolicy": "ResourcePolicyNotFoundException",
+}
 # The errors of a request that does not apply to an entity, such as one without a login profile.
 INAPPLICABLE = {"NoSuchEntity", "NO_SUCH_ENTITY", "InvalidInput"}
 # Writes that populate the account. Their parameters come from the permission matrix.

@@ -49,8 +49,9 @@ class Sdk:
     ) -> Response:
         if node not in self.callers:
             self.callers[node] = self.connections[node].caller(self.user.key)
-            events = self.callers[node].client("iam").meta.events
-            events.register("before-sign.iam", self.set_invocation_id)
+            for service in ("iam", "organizations"):
+                events = self.callers[node].client(service).meta.events
+                events.register(f"before-sign.{service}", self.set_invocation_id)
         self.connections[node].catch_up_with(self.user.connection)
         if "/" in operation:
             return self.callers[node].call(operation, parameters | {"request_id": invocation_id})
@@ -88,7 +89,7 @@ def sdk(matrix, connections) -> Sdk:
     return Sdk(user, connections)
 
 
-@pytest.mark.parametrize("prefix", ["iam ", "IamService/"], ids=["aws", "grpc"])
+@pytest.mark.parametrize("prefix", [("iam ", "organizations "), "IamService/"], ids=["aws", "grpc"])
 def test_retry_of_every_write_returns_the_first_result(matrix, connections, sdk, prefix):
     """Over gRPC, `request_id` takes the place of the invocation ID."""
     operations, differences = [name for name in WRITES if name.startswith(prefix)], []
@@ -137,6 +138,14 @@ def test_other_requests_are_not_retries(matrix, connections, sdk, node):
     name = numbered("Job")
     other = sdk.send(node, create, role | {"RoleName": name}, invocation_id, is_retry=True)
     assert other.body["Role"]["RoleName"] == name
+
+
+def test_retry_creates_and_deletes_an_organization_once(matrix, connections):
+    sdk = Sdk(matrix.connection.create_account("founder")[0], connections)
+    for name in ("CreateOrganization", "DeleteOrganization"):
+        request = (f"organizations {name}", {}, str(uuid.uuid4()))
+        first = sdk.send("n1", *request)
+        assert first.ok and result(sdk.send("n5", *request, is_retry=True)) == result(first)
 
 
 def test_audit_record_of_a_retry_is_marked_as_replayed(matrix, sdk):

@@ -73,6 +73,10 @@ def test_every_service_and_request_form(gateway, shared_tenant):
         "findings"
     ]
     assert "Events" in gateway.client("cloudtrail", root).lookup_events()
+    organizations = gateway.client("organizations", root)
+    with pytest.raises(organizations.exceptions.AWSOrganizationsNotInUseException) as error:
+        organizations.describe_organization()
+    assert "x-tidegate-event-id" in error.value.response["ResponseMetadata"]["HTTPHeaders"]
     for prefix in ("/strong", "/read-your-writes/", "/eventual"):
         assert gateway.request(root, "POST", prefix, FORM, LIST_USERS, "iam").status == 200
     # No node is in this region.

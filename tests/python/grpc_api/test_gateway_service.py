@@ -153,7 +153,15 @@ def test_time_and_scope(world):
         ({"expires": 604_801}, "INCOMPLETE_SIGNATURE"),
         ({"region": "a/b"}, "INCOMPLETE_SIGNATURE"),
     ]
-    for service in ("iam", "STS", "cloudtrail", "access-analyzer", "tidegate", "signin"):
+    for service in (
+        "iam",
+        "STS",
+        "cloudtrail",
+        "access-analyzer",
+        "organizations",
+        "tidegate",
+        "signin",
+    ):
         cases.append(({"service": service}, "SIGNATURE_DOES_NOT_MATCH"))
     for options, expected in cases:
         fields = Signature(world.ada, **options).fields()

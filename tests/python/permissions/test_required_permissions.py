@@ -12,9 +12,10 @@ from botocore.loaders import Loader
 from support.callers import BEARER_OPERATIONS, grpc_methods
 from support.permission_matrix.entities import PASSWORD
 from support.permission_matrix.matrix import GOLDEN, golden_rows
+from support.permission_matrix.organization import ORGANIZATIONS_OPERATIONS
 from support.permission_matrix.parameters import access_analyzer, aws_name, in_chains
 
-OPERATIONS = {*grpc_methods(), *access_analyzer()} | {
+OPERATIONS = {*grpc_methods(), *access_analyzer(), *ORGANIZATIONS_OPERATIONS} | {
     f"{service} {name}"
     for service in ("iam", "sts")
     for name in Loader().load_service_model(service, "service-2")["operations"]

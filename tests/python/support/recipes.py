@@ -61,6 +61,7 @@ RELEASE_PAGES = {
     "docs/guides/import.md",
     "docs/guides/key-rotation.md",
     "docs/guides/kubernetes-authentication.md",
+    "docs/guides/organizations.md",
     "docs/guides/testing.md",
 }
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several

@@ -192,12 +192,17 @@ pub fn resource_type(arn: &str) -> &'static str {
     // Splitting bytes is faster than splitting a `str`.
     let resource = arn.as_bytes().splitn(6, |byte| *byte == b':').nth(5).unwrap_or_default();
     let is_s3 = arn.starts_with("arn:aws:s3:::");
+    let is_organizations = || arn.split(':').nth(2) == Some("organizations");
     match resource.split(|byte| *byte == b'/').next().unwrap_or_default() {
         _ if is_s3 && resource.contains(&b'/') => "AWS::S3::Object",
         _ if is_s3 => "AWS::S3::Bucket",
         b"user" => "AWS::IAM::User",
         b"group" => "AWS::IAM::Group",
         b"role" => "AWS::IAM::Role",
+        b"account" if is_organizations() => "AWS::Organizations::Account",
+        b"ou" if is_organizations() => "AWS::Organizations::OrganizationalUnit",
+        b"policy" if is_organizations() => "AWS::Organizations::Policy",
+        b"root" if is_organizations() => "AWS::Organizations::Root",
         b"policy" => "AWS::IAM::Policy",
         b"instance-profile" => "AWS::IAM::InstanceProfile",
         b"oidc-provider" => "AWS::IAM::OpenIDConnectProvider",

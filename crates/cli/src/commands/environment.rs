@@ -54,6 +54,7 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         ("AWS_ENDPOINT_URL", default_url.clone()),
         ("AWS_ENDPOINT_URL_ACCESSANALYZER", url.clone()),
         ("AWS_ENDPOINT_URL_CLOUDTRAIL", url.clone()),
+        ("AWS_ENDPOINT_URL_ORGANIZATIONS", url.clone()),
         ("AWS_ENDPOINT_URL_IAM", url.clone()),
         // SDKs prefix the account ID to this host, which cannot work with an IP address.
         ("AWS_ENDPOINT_URL_S3_CONTROL", endpoint.gateway_http.replace("127.0.0.1", "localhost")),

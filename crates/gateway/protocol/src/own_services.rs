@@ -47,7 +47,7 @@ pub fn is_unsigned_sts(head: &Parts) -> bool {
 /// the service does not have, or a header that only a gateway may send.
 pub fn check(head: &Parts, service: &str) -> Result<(), Error> {
     let has_path = match service {
-        "iam" | "sts" | "cloudtrail" => is_endpoint_path(head),
+        "iam" | "sts" | "cloudtrail" | "organizations" => is_endpoint_path(head),
         "access-analyzer" => head.uri.path().starts_with('/'),
         _ => {
             let message = format!("The service {service} is not available through the gateway.");
@@ -115,6 +115,7 @@ mod tests {
         for (service, line, header, expected) in [
             ("iam", "POST /read-your-writes", FORM, Ok(())),
             ("access-analyzer", "POST /strong/policy/validation", NONE, Ok(())),
+            ("organizations", "POST /", NONE, Ok(())),
             ("iam", "GET /signin", NONE, invalid),
             ("sts", "OPTIONS /", NONE, invalid),
             ("sts", "POST /", ("X-Tidegate-Relay", "10.0.0.1"), invalid),

@@ -1,4 +1,4 @@
-//! Relays requests for IAM, STS, `CloudTrail` and IAM Access Analyzer to a node.
+//! Relays requests for IAM, STS, Organizations, `CloudTrail` and IAM Access Analyzer to a node.
 //!
 //! The node authenticates, authorizes and audits such a request itself, so the gateway passes it on
 //! unchanged. It adds only a [`RelayHeader`] with the client's address and transport. A relayed

@@ -178,9 +178,10 @@ fn endpoint_region<'a>(cluster: &'a ClusterHandle, head: &'a RequestHead) -> &'a
     head.source.forwarded.as_ref().map_or(cluster.region.as_str(), |from| &from.region)
 }
 
-/// IAM is a global service: its `aws:RequestedRegion` is always [`GLOBAL_REGION`].
+/// IAM and Organizations are global services: their `aws:RequestedRegion` is [`GLOBAL_REGION`].
 fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_policy::Context {
-    let is_global = head.operation.namespace == Service::Iam.name();
+    let is_global = head.operation.namespace == Service::Iam.name()
+        || head.operation.service == Service::Organizations;
     let region = if is_global { GLOBAL_REGION } else { region };
     api.global_keys.for_request(&api.cluster, &head.parts, &head.source, region)
 }
@@ -193,12 +194,13 @@ fn check_scope(
 ) -> Result<(), AuthnError> {
     let service = head.operation.service;
     let is_relayed = head.parts.extensions.get::<Relayed>().is_some();
+    let has_target = matches!(service, Service::CloudTrail | Service::Organizations);
+    if has_target && !signature.signs_header(TARGET_HEADER) {
+        return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
+    }
     if service != Service::CloudTrail && !is_relayed {
         return signature
             .check_scope(service.name(), &[endpoint_region(cluster, head), GLOBAL_REGION]);
-    }
-    if service == Service::CloudTrail && !signature.signs_header(TARGET_HEADER) {
-        return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
     }
     // Any of the cluster's regions: `validate-logs` finds files by its client's region.
     let view = cluster.views.load();

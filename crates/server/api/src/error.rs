@@ -87,8 +87,17 @@ impl ApiError {
 
     /// Returns the service-specific exception name, which errors of JSON protocols have.
     pub fn exception(&self) -> Option<&str> {
-        let detail = self.0.service.details.iter().find(|(key, _)| *key == "exception");
-        detail.map(|(_, name)| name.as_str())
+        self.detail("exception")
+    }
+
+    /// Returns the reason code that some of those exceptions have, such as `INVALID_PATTERN`.
+    pub fn exception_reason(&self) -> Option<&str> {
+        self.detail("exception_reason")
+    }
+
+    fn detail(&self, name: &str) -> Option<&str> {
+        let detail = self.0.service.details.iter().find(|(key, _)| *key == name);
+        detail.map(|(_, value)| value.as_str())
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{error::ApiError, operation::Operation};
 /// Receives a request before its response is sent, on the node that executed it.
 pub type Observer = Box<dyn Fn(&ObservedRequest<'_>) + Send + Sync>;
 
-/// An authenticated request for IAM, STS, `CloudTrail` or IAM Access Analyzer.
+/// An authenticated request for IAM, STS, Organizations, `CloudTrail` or IAM Access Analyzer.
 #[derive(Debug)]
 pub struct ObservedRequest<'a> {
     /// The operation.

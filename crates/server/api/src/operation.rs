@@ -17,6 +17,8 @@ pub enum Service {
     CloudTrail,
     /// AWS IAM Access Analyzer.
     AccessAnalyzer,
+    /// AWS Organizations.
+    Organizations,
     /// Console sign-in.
     SignIn,
     /// Operations that AWS does not have.
@@ -31,6 +33,7 @@ impl Service {
             Self::Sts => "sts",
             Self::CloudTrail => "cloudtrail",
             Self::AccessAnalyzer => "access-analyzer",
+            Self::Organizations => "organizations",
             Self::SignIn => "signin",
             Self::Tidegate => "tidegate",
         }

@@ -13,6 +13,7 @@ pub(crate) mod gateway;
 pub(crate) mod hardware_tokens;
 pub(crate) mod iam;
 pub(crate) mod mfa_codes;
+pub mod organizations;
 pub(crate) mod propagation;
 pub mod proxies;
 pub(crate) mod quarantine;

@@ -9,6 +9,7 @@ pub mod authzen;
 pub mod aws;
 pub mod browser;
 pub mod cloudtrail;
+pub mod organizations;
 pub mod proxies;
 pub mod rpc;
 

@@ -72,6 +72,7 @@ codes! {
     NoSuchVersion "NoSuchVersion" 400 true;
     NotSupportedService "NotSupportedService" 404 true;
     OutboundFederationDisabled "OutboundWebIdentityFederationDisabledException" 403 true;
+    OrganizationNotFound "OrganizationNotFoundException" 400 true;
     PackedPolicyTooLarge "PackedPolicyTooLarge" 400 true;
     PasswordPolicyViolation "PasswordPolicyViolation" 400 true;
     PolicyEvaluation "PolicyEvaluation" 500 false;
@@ -81,6 +82,7 @@ codes! {
     ReportNotPresent "ReportNotPresent" 410 true;
     RequestEntityTooLarge "RequestEntityTooLarge" 413 true;
     RequestExpired "RequestExpired" 400 true;
+    ServiceAccessNotEnabled "ServiceAccessNotEnabledException" 400 true;
     ServiceFailure "ServiceFailure" 500 false;
     ServiceUnavailable "ServiceUnavailable" 503 false;
     SessionDurationEscalation "SessionDurationEscalationException" 403 true;

@@ -31,12 +31,22 @@ pub(crate) fn parse(api: &Api, operation: &Operation, form: &Form) -> Result<Fie
 
 /// Validates input that did not come from a form against the same constraints as [`parse`].
 pub(crate) fn validate(api: &Api, operation: &Operation, input: &Fields) -> Result<(), AwsError> {
+    validate_with_reason(api, operation, input).map_err(|(error, _)| error)
+}
+
+/// Like [`validate`], and also returns AWS Organizations' name for the first violation.
+pub(crate) fn validate_with_reason(
+    api: &Api,
+    operation: &Operation,
+    input: &Fields,
+) -> Result<(), (AwsError, &'static str)> {
     let mut violations = Violations::new(api, &operation.name);
     if let Some(Kind::Structure(members)) = operation.input.and_then(|i| Some(&api.shape(i)?.kind))
     {
         validate_members(api, members, input, "", &mut violations);
     }
-    violations.finish()
+    let reason = violations.first_reason.unwrap_or_default();
+    violations.finish().map_err(|error| (error, reason))
 }
 
 fn validate_members(

@@ -7,7 +7,8 @@
 //!
 //! [`Form`] parses the parameters, [`OperationRef`] resolves the operation, [`Fields`] represents
 //! input and output, and [`AwsError`] is an error response. [`RestOperation`] routes and parses
-//! the REST-JSON requests of IAM Access Analyzer.
+//! the REST-JSON requests of IAM Access Analyzer, and [`JsonOperation`] the JSON requests of AWS
+//! Organizations.
 //!
 //! ```
 //! use tidegate_aws_protocol::{Fields, Form, OperationRef};
@@ -32,6 +33,7 @@ mod api;
 mod error;
 mod form;
 mod input;
+mod json;
 mod pattern;
 mod request;
 mod response;
@@ -41,6 +43,7 @@ mod value;
 pub use api::{Api, DocumentedError, Operation, Service};
 pub use error::{AwsError, Code};
 pub use form::{DEPTH_MAX, FORM_BYTES_MAX, Form, FormError, PARAMETERS_MAX};
+pub use json::{JsonInputError, JsonOperation};
 pub use request::OperationRef;
 pub use response::{HINT_HEADER, ResponseShapeError, percent_encode};
 pub use rest_json::{RestError, RestOperation};

@@ -41,10 +41,7 @@ impl RestOperation {
         let Some(Kind::Structure(members)) = self.0.input.and_then(|i| kind(api, i)) else {
             return Ok(Fields::new());
         };
-        let body = if body.is_empty() { b"{}".as_slice() } else { body };
-        let mut object: Map<String, Json> = serde_json::from_slice(body).map_err(|_| {
-            AwsError::new(Code::MalformedInput, "The request body is not a JSON object.")
-        })?;
+        let mut object = parse_object(body)?;
         let query = Form::parse(&[query])?;
         for member in members.iter().filter(|member| member.is_in_query) {
             let is_integer = matches!(kind(api, member.shape), Some(Kind::Integer));
@@ -68,11 +65,17 @@ fn matches_path(template: &str, path: &str) -> bool {
     template.split('/').all(matches) && segments.next().is_none()
 }
 
-fn kind(api: &Api, shape: usize) -> Option<&Kind> {
+/// Parses a request body. An empty one is an object without members.
+pub(crate) fn parse_object(body: &[u8]) -> Result<Map<String, Json>, AwsError> {
+    serde_json::from_slice(if body.is_empty() { b"{}".as_slice() } else { body })
+        .map_err(|_| AwsError::new(Code::MalformedInput, "The request body is not a JSON object."))
+}
+
+pub(crate) fn kind(api: &Api, shape: usize) -> Option<&Kind> {
     Some(&api.shape(shape)?.kind)
 }
 
-fn structure(
+pub(crate) fn structure(
     api: &Api,
     members: &[Member],
     object: &Map<String, Json>,

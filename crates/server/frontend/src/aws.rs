@@ -1,10 +1,11 @@
-//! The front end for unmodified AWS clients: the Query protocol of IAM and STS, `CloudTrail`'s
-//! JSON protocol and the REST-JSON protocol of IAM Access Analyzer, on one listener. The
-//! `AuthZEN` API and the Kubernetes webhook share it.
+//! The front end for unmodified AWS clients: the Query protocol of IAM and STS, the JSON protocol
+//! of Organizations and `CloudTrail`, and the REST-JSON protocol of IAM Access Analyzer, on one
+//! listener. The `AuthZEN` API and the Kubernetes webhook share it.
 
 mod authzen;
 mod json;
 mod kubernetes;
+mod organizations;
 mod query;
 mod rest_json;
 
@@ -40,8 +41,8 @@ use tokio::sync::{Semaphore, watch};
 use tracing::Instrument as _;
 
 use self::{
-    authzen::Routed, json::JsonCodec, kubernetes::TokenReviewCodec, query::QueryCodec,
-    rest_json::RestJsonCodec,
+    authzen::Routed, json::JsonCodec, kubernetes::TokenReviewCodec,
+    organizations::OrganizationsCodec, query::QueryCodec, rest_json::RestJsonCodec,
 };
 use crate::http_server;
 
@@ -132,6 +133,8 @@ fn reject(api: &Api, parts: &Parts, error: &ApiError) -> HttpResponse {
         authzen::encode_error(error)
     } else if json::is_json(parts) {
         json::encode_error(error)
+    } else if organizations::is_organizations(parts) {
+        organizations::encode_error(error)
     } else if rest_json::is_rest_json(parts) {
         rest_json::encode_error(error)
     } else {
@@ -180,6 +183,13 @@ pub(crate) async fn handle(
     if json::is_json(&parts) {
         let (operation, codec) = JsonCodec::route(&parts);
         let encode_error = |error: &ApiError, _| json::encode_error(error);
+        return run(api, build_head(operation, parts), body, codec, encode_error)
+            .instrument(span)
+            .await;
+    }
+    if organizations::is_organizations(&parts) {
+        let (operation, codec) = OrganizationsCodec::route(&parts);
+        let encode_error = |error: &ApiError, _| organizations::encode_error(error);
         return run(api, build_head(operation, parts), body, codec, encode_error)
             .instrument(span)
             .await;
@@ -234,6 +244,8 @@ pub(crate) fn signed_service(parts: &Parts, body: &[u8]) -> Operation {
         Service::Tidegate
     } else if json::is_json(parts) {
         Service::CloudTrail
+    } else if organizations::is_organizations(parts) {
+        Service::Organizations
     } else if rest_json::is_rest_json(parts) {
         Service::AccessAnalyzer
     } else {

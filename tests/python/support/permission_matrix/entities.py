@@ -11,6 +11,7 @@ import json
 from support.aws import READ_POLICY_JSON, current_step, one_time_code
 from support.callers import Caller, trust_policy
 from support.identity_providers import OidcIssuer, SamlProvider
+from support.permission_matrix.organization import Organization
 from support.pki import Pki
 
 TAGS = [{"Key": "Team", "Value": "tide"}]
@@ -55,6 +56,7 @@ class Entities:
     ):
         self.root, self.account = root, account
         self.pki, self.provider, self.issuer = pki, provider, issuer
+        self.organization = Organization(root)
         do = root.call_ok
         self.trust = trust_policy(
             {"AWS": self.arn("root"), "Service": "ec2.amazonaws.com"}, "sts:AssumeRole"

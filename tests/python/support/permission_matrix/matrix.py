@@ -166,7 +166,9 @@ class Matrix:
         """Replaces the parts of a resource that differ between runs."""
         resource = resource.replace(ACCOUNT, "ACCOUNT").replace(self.entities.issuer.name, "ISSUER")
         resource = re.sub(r":\d{12}:", ":MEMBER:", resource)
-        resource = re.sub(r"\bo-[0-9a-f]{10}/r-[0-9a-f]{4}", "ORGANIZATION", resource)
+        resource = re.sub(r"/\d{12}$", "/MEMBER", resource)
+        for prefix, name in (("o", "ORGANIZATION"), ("r", "ROOT"), ("ou", "UNIT"), ("p", "POLICY")):
+            resource = re.sub(rf"/{prefix}-[0-9a-z-]+", f"/{name}", resource)
         return re.sub(r"(?<=[A-Za-z])\.\d+\b", "", resource)
 
 

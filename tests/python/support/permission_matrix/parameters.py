@@ -16,6 +16,7 @@ from support.permission_matrix.entities import (
     numbered,
     quarantine_request,
 )
+from support.permission_matrix.organization import organizations
 
 TASK = {"arn": "arn:aws:iam::aws:policy/root-task/IAMDeleteRootUserCredentials"}
 AUDIENCE = ["https://api.example.com"]
@@ -52,6 +53,7 @@ CHAINS = (
         "DefinitionService/GetServiceDefinition",
         "DefinitionService/DeleteServiceDefinition",
     ),
+    ("organizations EnablePolicyType", "organizations DisablePolicyType"),
     ("AuditService/CreateSink", "AuditService/DeleteSink"),
     ("SignInService/PutSignInProvider", "SignInService/DeleteSignInProvider"),
     ("ClusterService/FreezePropagation", "ClusterService/ThawPropagation"),
@@ -320,7 +322,7 @@ def iam_account(e: Entities) -> dict:
         return e.root.call_ok("iam GenerateServiceLastAccessedDetails", Arn=boss)["JobId"]
 
     def entity():
-        return e.root.call_ok("iam ListOrganizationsFeatures")["OrganizationId"] + "/r-0000"
+        return f"{e.organization.id}/{e.organization.root}"
 
     def organization():
         return e.root.call_ok("iam GenerateOrganizationsAccessReport", EntityPath=entity())["JobId"]
@@ -383,7 +385,7 @@ def sts(e: Entities, unprivileged: Caller) -> dict:
             "PrincipalArn": e.saml,
             "SAMLAssertion": assertion,
         },
-        "AssumeRoot": lambda: {"TargetPrincipal": e.member_account(), "TaskPolicyArn": TASK},
+        "AssumeRoot": lambda: {"TargetPrincipal": e.organization.account(), "TaskPolicyArn": TASK},
         "DecodeAuthorizationMessage": lambda: {"EncodedMessage": e.denial(unprivileged)},
         "GetAccessKeyInfo": lambda: {"AccessKeyId": e.key},
         "GetCallerIdentity": dict,
@@ -427,6 +429,14 @@ def only_grpc(e: Entities) -> dict:
             "user_name": e.user(),
             "access_key_id": numbered("imported"),
             "secret_access_key": "an imported secret",
+        },
+        "AccountService/AddOrganizationMember": lambda: {
+            "account_id": e.member_account(),
+            "organization_id": e.organization.id,
+        },
+        "AccountService/RemoveOrganizationMember": lambda: {
+            "account_id": e.organization.account(),
+            "organization_id": e.organization.id,
         },
         "AccountService/DeleteAccount": lambda: {"account_id": e.member_account()},
         "IamService/ImportHardwareToken": lambda: {
@@ -648,4 +658,4 @@ def parameter_factories(e: Entities, unprivileged: Caller) -> dict:
     table |= {
         method: table[aws_name(method)] for method in grpc_methods() if aws_name(method) in table
     }
-    return table | access_analyzer() | unsupported() | only_grpc(e)
+    return table | access_analyzer() | organizations(e.organization) | unsupported() | only_grpc(e)

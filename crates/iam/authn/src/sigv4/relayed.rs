@@ -21,8 +21,16 @@ const NAME_MAX: usize = 64;
 const BODY_ALGORITHMS: [(&str, usize); 2] =
     [("AWS4-HMAC-SHA256-PAYLOAD", 3), ("AWS4-HMAC-SHA256-TRAILER", 2)];
 /// The services that Tidegate serves itself.
-const OWN_SERVICES: [&str; 7] =
-    ["iam", "sts", "cloudtrail", "access-analyzer", "tidegate", STATUS_SERVICE, "signin"];
+const OWN_SERVICES: [&str; 8] = [
+    "iam",
+    "sts",
+    "cloudtrail",
+    "access-analyzer",
+    "organizations",
+    "tidegate",
+    STATUS_SERVICE,
+    "signin",
+];
 
 /// Returns true if Tidegate itself serves `service`, a lowercase signing name or action prefix.
 pub fn is_own_service(service: &str) -> bool {

@@ -48,6 +48,12 @@ impl TargetResource {
         Self { arn, tags: Vec::new(), boundary: String::new(), has_iam_tags: false, is_root: false }
     }
 
+    /// Sets the tags of a resource that is not stored in an account.
+    #[must_use]
+    pub fn with_tags(self, tags: &[Tag]) -> Self {
+        Self { tags: tags.to_vec(), ..self }
+    }
+
     /// Returns `*`, the target of actions that have no resource.
     pub fn wildcard() -> Self {
         Self::untagged("*".to_owned())

@@ -102,7 +102,13 @@ impl Accesses {
         operation: &Operation,
         now: UnixMillis,
     ) {
-        let aws = [Service::Iam, Service::Sts, Service::CloudTrail, Service::AccessAnalyzer];
+        let aws = [
+            Service::Iam,
+            Service::Sts,
+            Service::CloudTrail,
+            Service::AccessAnalyzer,
+            Service::Organizations,
+        ];
         let service = aws.into_iter().find(|service| service.name() == operation.namespace);
         let (service, action) = (service.unwrap_or(Service::Tidegate).name(), operation.name);
         let action = [service, ":", action].concat();

@@ -4,19 +4,21 @@ use std::{fmt::Write as _, fs, path::Path};
 
 use tidegate_api::{
     Flag, Kind, Operation,
-    registry::{access_analyzer, authzen, aws, browser, cloudtrail, proxies, rpc},
+    registry::{access_analyzer, authzen, aws, browser, cloudtrail, organizations, proxies, rpc},
 };
 
 /// Returns every row with the name of its table.
 fn rows() -> Vec<(&'static str, Operation)> {
     let aws = aws::ROUTES.iter().map(|route| ("aws", route.operation));
     let cloudtrail = cloudtrail::ROUTES.iter().map(|route| ("json", route.operation));
+    let organizations = organizations::ROUTES.iter().map(|route| ("json", route.operation));
     let rest = access_analyzer::ROUTES.iter().map(|route| ("rest", route.operation));
     let rpc = rpc::ROUTES.iter().map(|(_, route)| ("rpc", route.operation));
     let browser = browser::OPERATIONS.iter().map(|operation| ("browser", *operation));
     let proxies = proxies::OPERATIONS.iter().map(|operation| ("proxy", *operation));
     let authzen = authzen::OPERATIONS.iter().map(|operation| ("authzen", *operation));
     aws.chain(cloudtrail)
+        .chain(organizations)
         .chain(rest)
         .chain(rpc)
         .chain(browser)

@@ -20,6 +20,8 @@ const TAG_KEYS_SHAPE: &str = "tagKeyListType";
 #[derive(Debug, Default)]
 pub(super) struct Violations {
     messages: Vec<String>,
+    /// The `Reason` that AWS Organizations reports for the first violation.
+    pub(super) first_reason: Option<&'static str>,
     /// The message for the first invalid name or path. It is reported if nothing else is wrong.
     dedicated_message: Option<String>,
     /// True for IAM, which never repeats the invalid value. STS does.
@@ -63,6 +65,19 @@ enum Constraint<'a> {
     Min(&'static str, i64),
     Enum(&'a [String]),
     Pattern(&'a str),
+}
+
+impl Constraint<'_> {
+    fn reason(self) -> &'static str {
+        match self {
+            Self::Max("value", _) => "MAX_VALUE_EXCEEDED",
+            Self::Min("value", _) => "MIN_VALUE_EXCEEDED",
+            Self::Max(..) => "MAX_LENGTH_EXCEEDED",
+            Self::Min(..) => "MIN_LENGTH_EXCEEDED",
+            Self::Enum(_) => "INVALID_ENUM",
+            Self::Pattern(_) => "INVALID_PATTERN",
+        }
+    }
 }
 
 impl core::fmt::Display for Constraint<'_> {
@@ -132,6 +147,7 @@ impl Violations {
 
     /// Records a missing required member.
     pub(super) fn missing(&mut self, path: &str) {
+        self.first_reason.get_or_insert("INPUT_REQUIRED");
         self.add("null", path, "not be null");
     }
 
@@ -146,6 +162,7 @@ impl Violations {
         };
         let is_empty = matches!(value, Value::Text(text) if text.is_empty());
         for (constraint, _) in constraints(shape, value).filter(|(_, holds)| !holds) {
+            self.first_reason.get_or_insert(constraint.reason());
             let dedicated = match constraint {
                 Constraint::Pattern(source) if !is_empty => dedicated_message(shape, source, path),
                 _ => None,
@@ -163,6 +180,7 @@ impl Violations {
             && let Some(item) =
                 items.iter().find(|item| constraints(element, item).any(|(_, holds)| !holds))
         {
+            self.first_reason.get_or_insert("INVALID_LIST_MEMBER");
             // AWS does not say which element or constraint it is.
             let mut all: Vec<String> =
                 constraints(element, item).map(|(c, _)| format!("Member must {c}")).collect();

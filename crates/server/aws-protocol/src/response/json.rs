@@ -25,7 +25,7 @@ fn value(value: &Value) -> Json {
     }
 }
 
-fn structure(fields: &Fields) -> Json {
+pub(crate) fn structure(fields: &Fields) -> Json {
     let member = |(name, item): (&str, &Value)| (name.to_owned(), value(item));
     Json::Object(fields.iter().map(member).collect::<Map<_, _>>())
 }

@@ -17,7 +17,7 @@ use tidegate_policy::catalog;
 
 use super::{HttpResponse, response};
 
-const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
+pub(super) const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 /// The request members that are recorded. Others could pass for those of another operation.
 const RECORDED_MEMBERS: [&str; 15] = [
     "Name",
@@ -102,7 +102,8 @@ impl Codec for JsonCodec {
     }
 }
 
-pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
+/// Returns the HTTP status of an error and the name of its exception.
+pub(super) fn classify_error(error: &ApiError) -> (StatusCode, &str) {
     let (code, _, is_client_error) = error.aws().code.row();
     let name = error.exception().unwrap_or(match error.aws().code {
         Code::AccessDenied => "AccessDeniedException",
@@ -114,6 +115,11 @@ pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
     });
     let status =
         if is_client_error { StatusCode::BAD_REQUEST } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, name)
+}
+
+pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
+    let (status, name) = classify_error(error);
     let body = json!({ "__type": name, "message": error.aws().message });
     response(status, CONTENT_TYPE, body.to_string())
 }

@@ -93,7 +93,7 @@ impl Codec for RestJsonCodec {
 
 /// Returns a `ValidationException` with one of the service model's reasons.
 fn validation_error(reason: &str, message: String) -> ApiError {
-    invalid(RestError::VALIDATION, message).with_detail("reason", reason).into()
+    invalid(RestError::VALIDATION, message).with_detail("exception_reason", reason).into()
 }
 
 fn input_error(error: AwsError) -> ApiError {
@@ -104,8 +104,7 @@ fn input_error(error: AwsError) -> ApiError {
 }
 
 pub(super) fn encode_error(error: &ApiError) -> HttpResponse {
-    let reason = error.service().details.iter().find(|(key, _)| *key == "reason");
-    let reason = reason.map(|(_, reason)| reason.as_str());
+    let reason = error.exception_reason();
     let RestError { status, name, body } = RestError::new(error.aws(), error.exception(), reason);
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = response(status, CONTENT_TYPE, body);
