@@ -28,14 +28,15 @@ use self::{
 pub use self::{
     account::{
         access_keys::*, authentication::*, controls::*, delete::*, erase::*, federation::*,
-        grants::*, groups::*, inactivity::*, mfa::*, object_kind::*, policies::*, quarantines::*,
-        quotas::*, resources::*, reviews::*, roles::*, secrets::*, service_linked::*, sign_in::*,
-        tags::*, user_status::*, users::*,
+        grants::*, groups::*, import::*, inactivity::*, mfa::*, object_kind::*, policies::*,
+        quarantines::*, quotas::*, resources::*, reviews::*, roles::*, secrets::*,
+        service_linked::*, sign_in::*, tags::*, user_status::*, users::*,
     },
     authorize::*,
     content::*,
     directory::{
-        access_keys::*, accounts::*, cluster::*, membership::*, recovery::*, registry::*, voters::*,
+        access_keys::*, accounts::*, cluster::*, membership::*, organizations::messages::*,
+        recovery::*, registry::*, voters::*,
     },
     envelope::*,
     group::{batch::*, init::*, migration::*, time_reset::*, version::*},
@@ -175,6 +176,7 @@ commands! {
         ChangeControls(ChangeControls) = 310,
         ExpireIdentity(ExpireIdentity) = 320,
         ChangeReview(ChangeReview) = 330,
+        ImportRecord(ImportRecord) = 340,
     }
 
     impl ApplyToGroup {
@@ -209,6 +211,10 @@ commands! {
         RecordBackup(RecordBackup) = 250,
         ResumeSinks(ResumeSinks) = 251,
         SetControlMinimum(SetControlMinimum) = 311,
+        ChangeOrganization(ChangeOrganization) = 350,
+        PlaceAccount(PlaceAccount) = 351,
+        RemoveMember(RemoveMember) = 352,
+        SetAccountLimit(SetAccountLimit) = 353,
     }
 }
 

@@ -8,8 +8,8 @@ use tidegate_replica::{NodeId, Origin};
 
 use crate::{
     EntityKind, Envelope, Key, Outcome, ResourceKind, federation::Outbound, node_local,
-    node_local::NodeLocalKey, record, registered_resource::Registration, resource::Resource,
-    state::idempotency::IdempotencyRecord,
+    node_local::NodeLocalKey, organization, record, registered_resource::Registration,
+    resource::Resource, state::idempotency::IdempotencyRecord,
 };
 
 fn mismatches(family: &str, forms: &[Format]) -> Vec<String> {
@@ -42,12 +42,18 @@ fn value_form(key: &Key) -> Format {
         Key::Lift(..) => Format::message::<node_local::Lift>(),
         Key::SessionRevocation(..) => Format::message::<node_local::SessionRevocation>(),
         Key::Outbound(_) => Format::message::<Outbound>(),
+        Key::AwsPolicy(..) => Format::message::<record::AwsPolicy>(),
         Key::Cluster => Format::message::<record::Cluster>(),
         Key::Node(_) => Format::message::<record::Node>(),
         Key::Placement(_) => Format::message::<record::Placement>(),
         Key::AccountPlacement(_) => Format::message::<record::AccountPlacement>(),
         Key::Email(_) | Key::Alias(_) => Format::message::<record::EmailOwner>(),
-        Key::Features => Format::message::<record::Features>(),
+        Key::Organization(_) => Format::message::<organization::Organization>(),
+        Key::OrganizationMember(_) => Format::message::<organization::Member>(),
+        Key::OrganizationalUnit(..) => Format::message::<organization::OrganizationalUnit>(),
+        Key::ControlPolicy(..) => Format::message::<organization::ControlPolicy>(),
+        Key::OrganizationTags(..) => Format::message::<organization::OrganizationTags>(),
+        Key::AccountCreation(..) => Format::message::<organization::AccountCreation>(),
         Key::CustomKeyId(_) => Format::message::<record::KeyOwner>(),
         Key::Departed(_) => Format::message::<record::DepartedNode>(),
         Key::ApplyVersion(_) => Format::message::<record::ApplyVersion>(),

@@ -1,5 +1,7 @@
 //! Unique IDs and access key IDs in AWS format.
 
+pub(crate) mod organization;
+
 use tidegate_base::AccountId;
 
 use crate::record::node_local::ROOT_ENTITY;

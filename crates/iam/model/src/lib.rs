@@ -69,7 +69,11 @@ pub use rejection::{Rejection, RejectionKind};
 pub use state::{
     AccountState, BadRecord, Entity, LocalRow, PolicyState,
     caller::resolved::ResolvedCaller,
-    directory::{DirectoryState, registry::RegisteredResource},
+    directory::{
+        DirectoryState,
+        organizations::{policies::Membership, tree::OrganizationState},
+        registry::RegisteredResource,
+    },
     group::{GroupState, LocalPlacement},
 };
 pub use validate::DUPLICATE_TAG_KEYS;
@@ -124,6 +128,20 @@ pub mod node_local {
     pub use crate::{
         record::node_local::{checkpoint::*, follower::*, key::*, *},
         state::node_local::{rules::*, status::*, *},
+    };
+}
+
+/// Organizations, with their units, members and policies.
+pub mod organization {
+    pub use crate::{
+        command::directory::organizations::messages::*,
+        ids::organization::*,
+        record::organization::{error::OrganizationError, *},
+        state::directory::organizations::{
+            account_quota::AccountQuota,
+            policies::{Membership, PolicyLevel},
+            tree::{OrganizationState, Target},
+        },
     };
 }
 

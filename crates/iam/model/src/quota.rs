@@ -70,6 +70,9 @@ pub struct Quota {
 }
 
 impl Quota {
+    /// The name of the quota on `organizations:CreateAccount`, which the directory enforces.
+    pub const CREATED_ACCOUNTS: &str = "CreatedAccounts";
+
     /// Users per account. Not adjustable in AWS.
     pub const USERS: Self = Self::new("UsersPerAccount", USERS_MAX, 2_000_000);
     /// IAM groups per account. AWS allows up to 500.
@@ -119,7 +122,10 @@ impl Quota {
     pub(crate) fn from_name(name: &str) -> Result<Self, Rejection> {
         Self::ALL.into_iter().find(|quota| quota.name == name).ok_or_else(|| {
             let names = Self::ALL.map(|quota| quota.name).join(", ");
-            Rejection::invalid(format!("The quota must be one of {names}."))
+            Rejection::invalid(format!(
+                "The quota must be one of {names}, {}.",
+                Self::CREATED_ACCOUNTS
+            ))
         })
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod federation;
 pub(crate) mod key;
 pub(crate) mod mfa;
 pub(crate) mod node_local;
+pub(crate) mod organization;
 pub(crate) mod registered_resource;
 pub(crate) mod resource;
 pub(crate) mod sign_in;
@@ -40,6 +41,15 @@ messages! {
         /// A [`crate::Quota::name`].
         name: String = (string, tag = "1");
         value: u32 = (uint32, tag = "2");
+    }
+
+    /// The role through which a management account administers an account that it creates.
+    AccessRole {
+        /// Name, in its original case.
+        name: String = (string, tag = "1");
+        /// Unique ID (`AROA...`).
+        id: String = (string, tag = "2");
+        trusted_account: u64 = (uint64, tag = "3");
     }
 
     /// An IAM group.
@@ -88,6 +98,12 @@ messages! {
         document: String = (string, tag = "2");
         /// Creation time, in milliseconds since the Unix epoch.
         created: u64 = (uint64, tag = "3");
+    }
+
+    /// An imported AWS managed policy, which takes the place of the built-in one in its account.
+    AwsPolicy {
+        /// The output of [`tidegate_policy::aws_managed::compress`].
+        compressed: bytes::Bytes = (bytes = "bytes", tag = "1");
     }
 
     /// An inline policy.
@@ -351,10 +367,6 @@ pub struct Cluster {
     /// The virtual clock, if one was set. Development mode only.
     #[prost(message, optional, tag = "150")]
     pub clock: Option<VirtualClock>,
-    /// ID of the cluster in which the organization was created, which policies refer to. Empty if
-    /// that is this cluster.
-    #[prost(string, tag = "191")]
-    pub organization: String,
     /// ID of the cluster whose backup this one was restored from, or empty if it was bootstrapped.
     #[prost(string, tag = "192")]
     pub restored_from: String,
@@ -494,6 +506,21 @@ pub struct AccountPlacement {
     /// Reservation time, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub created: u64,
+    /// The role to create with the account, kept until the account is active.
+    #[prost(message, optional, tag = "20")]
+    pub access_role: Option<AccessRole>,
+    /// The account whose principal created this one, or 0 if the cluster did.
+    #[prost(uint64, tag = "21")]
+    pub creator_account: u64,
+    /// The principals and access keys behind that request, as `creator_account` names them.
+    #[prost(string, repeated, tag = "22")]
+    pub creators: Vec<String>,
+    /// For an account that an organization created, the account whose limit it counts against.
+    #[prost(uint64, optional, tag = "30")]
+    pub sponsor: Option<u64>,
+    /// The number of accounts that this one can create, if an operator has set it.
+    #[prost(uint32, optional, tag = "31")]
+    pub account_limit: Option<u32>,
     /// Placement epoch: the number of migrations started for this account.
     #[prost(uint64, tag = "10")]
     pub epoch: u64,
@@ -517,4 +544,11 @@ pub struct AccountPlacement {
     /// Voters of the account's former Raft groups whose sessions may still be valid.
     #[prost(message, repeated, tag = "200")]
     pub former_voters: Vec<FormerVoter>,
+}
+
+impl AccountPlacement {
+    /// Returns the AWS partition as it appears in ARNs.
+    pub fn partition_name(&self) -> &str {
+        if self.partition.is_empty() { "aws" } else { &self.partition }
+    }
 }

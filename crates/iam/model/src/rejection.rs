@@ -67,13 +67,17 @@ messages! {
         message: String = (string, tag = "2");
         /// Details that AWS's message lacks; empty if there are none.
         hint: String = (string, tag = "3");
+        /// The name of an [`OrganizationError`](crate::organization::OrganizationError), or empty.
+        exception: String = (string, tag = "4");
+        /// That exception's `Reason`, or empty.
+        exception_reason: String = (string, tag = "5");
     }
 }
 
 impl Rejection {
     /// Creates a rejection.
     pub fn new(kind: RejectionKind, message: impl Into<String>) -> Self {
-        Self { kind: kind.into(), message: message.into(), hint: String::new() }
+        Self { kind: kind.into(), message: message.into(), ..Self::default() }
     }
 
     /// Adds details to a message that must remain exactly AWS's.

@@ -6,6 +6,7 @@
 
 pub(crate) mod arns;
 pub(crate) mod authors;
+mod aws_policies;
 pub(crate) mod caller;
 pub(crate) mod compliance;
 pub(crate) mod directory;
@@ -26,9 +27,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
 use tidegate_base::{AccountId, Arn};
-use tidegate_policy::{
-    CompiledPolicy, PolicyKind, PolicySource, aws_managed, catalog::ServiceDefinitions,
-};
+use tidegate_policy::{CompiledPolicy, PolicyKind, PolicySource, catalog::ServiceDefinitions};
 
 use self::{arns::TrustState, caller::stamps::Stamps, indexes::Indexes, policy_cache::CacheKey};
 use crate::{
@@ -109,6 +108,7 @@ pub struct AccountState {
     pub(crate) role_ids: OrdMap<Arc<str>, Arc<str>>,
     pub(crate) trusts: OrdMap<Arc<str>, Arc<TrustState>>,
     pub(crate) policies: OrdMap<Arc<str>, Arc<PolicyState>>,
+    aws_policies: OrdMap<Arc<str>, Arc<aws_policies::AwsPolicyState>>,
     pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<InlinePolicyState>>,
     pub(crate) attachments: PolicyEdges,
     /// Pairs of user name and group name.
@@ -144,6 +144,7 @@ impl AccountState {
             role_ids: OrdMap::new(),
             trusts: OrdMap::new(),
             policies: OrdMap::new(),
+            aws_policies: OrdMap::new(),
             inline: OrdMap::new(),
             attachments: OrdSet::new(),
             memberships: OrdSet::new(),
@@ -334,7 +335,7 @@ impl AccountState {
     /// Returns a compiled AWS managed or customer managed policy.
     pub(crate) fn managed(&self, arn: &str) -> Option<Arc<CompiledPolicy>> {
         if let Some(name) = self.aws_managed(arn) {
-            return aws_managed::compiled(&name);
+            return self.canonical_aws_policy(&name)?.compiled();
         }
         let policy = self.policy(arn)?;
         policy.cache_key.get_or_compile(|| {

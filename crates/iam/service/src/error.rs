@@ -214,7 +214,10 @@ impl From<Rejection> for ServiceError {
             RejectionKind::PasswordPolicyViolation => Reason::PasswordPolicyViolation,
             RejectionKind::AccountMigrated => Reason::NotReady,
         };
-        Self { kind: Some(r.kind()), hint: r.hint, ..Self::new(reason, r.message) }
+        let kind = Some(r.kind());
+        let details = [("exception", r.exception), ("exception_reason", r.exception_reason)];
+        let details = details.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+        Self { kind, hint: r.hint, details, ..Self::new(reason, r.message) }
     }
 }
 

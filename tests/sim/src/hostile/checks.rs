@@ -112,7 +112,7 @@ pub(super) fn check_stores(
         )?;
         ensure(
             store
-                .record(&Key::Features.encode())?
+                .record(&Key::Alias("forged".to_owned()).encode())?
                 .is_none_or(|r| r.dot.origin.group() == Some(GroupId::DIRECTORY)),
             "an account Raft group wrote a directory key",
         )?;

@@ -109,7 +109,7 @@ impl AdversaryState {
             (Key::User(OPERATOR, INNOCENT.to_owned()).encode(), None),
             (Key::AccessKey(OPERATOR, KEY_ID.to_owned()).encode(), None),
             (Key::Node(1).encode(), None),
-            (Key::Features.encode(), None),
+            (Key::Alias("forged".to_owned()).encode(), None),
             (Key::User(OPERATOR, FORGED.to_owned()).encode_at(999), None),
             (
                 Key::ApplyVersion(group.0).encode(),

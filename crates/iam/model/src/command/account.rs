@@ -8,6 +8,7 @@ pub(crate) mod erase;
 pub(crate) mod federation;
 pub(crate) mod grants;
 pub(crate) mod groups;
+pub(crate) mod import;
 pub(crate) mod inactivity;
 pub(crate) mod mfa;
 pub(crate) mod object_kind;

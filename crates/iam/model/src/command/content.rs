@@ -18,30 +18,44 @@ pub(crate) struct Content<'a> {
     pub(crate) kind: Option<PolicyKind>,
 }
 
+impl Content<'_> {
+    /// See [`check_control_characters`].
+    pub(crate) fn check_control_characters(&self) -> Result<(), Rejection> {
+        let Self { tags, description, .. } = *self;
+        let tags = tags.iter().flat_map(|tag| [tag.key.as_str(), tag.value.as_str()]);
+        let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
+        if tags.chain([description]).any(|text| text.contains(is_forbidden)) {
+            return Err(Rejection::invalid(
+                "Tags and descriptions cannot contain control characters.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// See [`check_reserved_tags`].
+    pub(crate) fn check_reserved_tags(&self) -> Result<(), Rejection> {
+        let Self { tags, removed_tags, .. } = *self;
+        let mut keys = tags.iter().map(|tag| &tag.key).chain(removed_tags);
+        let is_reserved =
+            |key: &str| key.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("aws:"));
+        if keys.any(|key| is_reserved(key)) {
+            let message = "Tag keys that begin with `aws:` are reserved for system use.";
+            return Err(Rejection::new(RejectionKind::InvalidInput, message));
+        }
+        Ok(())
+    }
+}
+
 /// Rejects control characters in descriptions and tags, because a terminal could interpret them. As
 /// in AWS, tabs and line breaks are allowed.
 pub fn check_control_characters(command: &Command) -> Result<(), Rejection> {
-    let Content { tags, description, .. } = command.content();
-    let tags = tags.iter().flat_map(|tag| [tag.key.as_str(), tag.value.as_str()]);
-    let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    if tags.chain([description]).any(|text| text.contains(is_forbidden)) {
-        return Err(Rejection::invalid("Tags and descriptions cannot contain control characters."));
-    }
-    Ok(())
+    command.content().check_control_characters()
 }
 
 /// Rejects a command that sets or removes a tag with the reserved `aws:` prefix, in any case.
 /// Policies rely on such tags being trustworthy.
 pub fn check_reserved_tags(command: &Command) -> Result<(), Rejection> {
-    let Content { tags, removed_tags, .. } = command.content();
-    let mut keys = tags.iter().map(|tag| &tag.key).chain(removed_tags);
-    let is_reserved =
-        |key: &str| key.get(..4).is_some_and(|start| start.eq_ignore_ascii_case("aws:"));
-    if keys.any(|key| is_reserved(key)) {
-        let message = "Tag keys that begin with `aws:` are reserved for system use.";
-        return Err(Rejection::new(RejectionKind::InvalidInput, message));
-    }
-    Ok(())
+    command.content().check_reserved_tags()
 }
 
 /// Rejects a command whose policy document AWS would reject.

@@ -4,6 +4,7 @@ pub(crate) mod access_keys;
 pub(crate) mod accounts;
 pub(crate) mod cluster;
 pub(crate) mod membership;
+pub(crate) mod organizations;
 pub(crate) mod recovery;
 pub(crate) mod registry;
 pub(crate) mod voters;

@@ -3,11 +3,15 @@
 use prost::Oneof;
 use tidegate_replica::Record;
 
+use super::CreatedAccount;
 use crate::{
     LocalRow, Rejection,
     record::{
         self, AccessKey, Account, AccountPlacement, Group, Node, Placement, Policy, Role, User,
-        federation::Outbound, registered_resource::Registration, resource::Resource,
+        federation::Outbound,
+        organization::{ControlPolicy, Member, Organization, OrganizationalUnit},
+        registered_resource::Registration,
+        resource::Resource,
     },
 };
 
@@ -48,6 +52,21 @@ pub enum Reply {
     /// A resource behind a gateway, without its policy document.
     #[prost(message, tag = "230")]
     Registration(Registration),
+    /// An organization, without its services.
+    #[prost(message, tag = "350")]
+    Organization(Organization),
+    /// A unit of an organization.
+    #[prost(message, tag = "351")]
+    OrganizationalUnit(OrganizationalUnit),
+    /// An SCP or RCP, without its document.
+    #[prost(message, tag = "352")]
+    ControlPolicy(ControlPolicy),
+    /// An account's place in an organization.
+    #[prost(message, tag = "353")]
+    Member(Member),
+    /// The result of creating an account in an organization.
+    #[prost(message, tag = "354")]
+    CreatedAccount(CreatedAccount),
 }
 
 /// A reply or a rejection.
@@ -75,7 +94,7 @@ messages! {
     VersionedReply {
         reply: Option<Reply> = (
             oneof = "Reply",
-            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140, 230"
+            tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 45, 140, 230, 350, 351, 352, 353, 354"
         );
         /// Log index at which the entity last changed. Used as its etag.
         revision: u64 = (uint64, tag = "16");

@@ -68,6 +68,8 @@ pub enum Key {
     SessionRevocation(u64, String),
     /// An account's outbound federation settings.
     Outbound(u64),
+    /// An imported AWS managed policy, by its ARN in the `aws` partition. Case is preserved.
+    AwsPolicy(u64, String),
     Cluster,
     Node(u64),
     /// The placement of a Raft group.
@@ -78,8 +80,18 @@ pub enum Key {
     Email(String),
     /// The account that owns an alias.
     Alias(String),
-    /// The enabled organization features.
-    Features,
+    /// An organization, by management account.
+    Organization(u64),
+    /// An account's place in an organization.
+    OrganizationMember(u64),
+    /// An organizational unit, by management account and ID.
+    OrganizationalUnit(u64, String),
+    /// An SCP or RCP, by management account and ID.
+    ControlPolicy(u64, String),
+    /// The tags of a root, unit, member or policy, by management account and ID.
+    OrganizationTags(u64, String),
+    /// The status of a `CreateAccount` request, by management account and ID.
+    AccountCreation(u64, String),
     /// The account that owns a custom access key ID.
     CustomKeyId(String),
     /// A removed or evicted node.
@@ -131,13 +143,19 @@ impl Key {
             Self::Lift(a, id) => encode(33, *a, &[], &[id]),
             Self::SessionRevocation(a, role) => encode(34, *a, &[], &[role]),
             Self::Outbound(a) => encode(45, *a, &[], &[]),
+            Self::AwsPolicy(a, arn) => encode(46, *a, &[], &[arn]),
             Self::Cluster => encode(64, 0, &[], &[]),
             Self::Node(n) => encode(65, *n, &[], &[]),
             Self::Placement(g) => encode(66, u64::from(*g), &[], &[]),
             Self::AccountPlacement(a) => encode(67, *a, &[], &[]),
             Self::Email(e) => encode(68, 0, &[], &[e]),
             Self::Alias(alias) => encode(50, 0, &[], &[alias]),
-            Self::Features => encode(51, 0, &[], &[]),
+            Self::Organization(a) => encode(97, *a, &[], &[]),
+            Self::OrganizationMember(a) => encode(98, *a, &[], &[]),
+            Self::OrganizationalUnit(a, id) => encode(99, *a, &[], &[id]),
+            Self::ControlPolicy(a, id) => encode(100, *a, &[], &[id]),
+            Self::OrganizationTags(a, id) => encode(101, *a, &[], &[id]),
+            Self::AccountCreation(a, id) => encode(102, *a, &[], &[id]),
             Self::CustomKeyId(id) => encode(69, 0, &[], &[id]),
             Self::Registration(name) => encode(96, 0, &[], &[name]),
             Self::Departed(n) => encode(75, *n, &[], &[]),
@@ -191,8 +209,8 @@ impl Key {
             33 => Some(Self::Lift(number, text(rest)?)),
             34 => Some(Self::SessionRevocation(number, text(rest)?)),
             50 if number == 0 => Some(Self::Alias(text(rest)?)),
-            51 if number == 0 => without_suffix(Self::Features),
             45 => without_suffix(Self::Outbound(number)),
+            46 => Some(Self::AwsPolicy(number, text(rest)?)),
             64 if number == 0 => without_suffix(Self::Cluster),
             65 => without_suffix(Self::Node(number)),
             66 => without_suffix(Self::Placement(number.try_into().ok()?)),
@@ -200,6 +218,12 @@ impl Key {
             68 if number == 0 => Some(Self::Email(text(rest)?)),
             69 if number == 0 => Some(Self::CustomKeyId(text(rest)?)),
             96 if number == 0 => Some(Self::Registration(text(rest)?)),
+            97 => without_suffix(Self::Organization(number)),
+            98 => without_suffix(Self::OrganizationMember(number)),
+            99 => Some(Self::OrganizationalUnit(number, text(rest)?)),
+            100 => Some(Self::ControlPolicy(number, text(rest)?)),
+            101 => Some(Self::OrganizationTags(number, text(rest)?)),
+            102 => Some(Self::AccountCreation(number, text(rest)?)),
             75 => without_suffix(Self::Departed(number)),
             89 => without_suffix(Self::ApplyVersion(number.try_into().ok()?)),
             77 => Some(Self::MigrationSource(number, u64::from_be_bytes(rest.try_into().ok()?))),
@@ -235,13 +259,19 @@ mod tests {
             Key::Lift(7, t("q")),
             Key::SessionRevocation(7, t("AROA")),
             Key::Outbound(7),
+            Key::AwsPolicy(7, t("arn:aws:iam::aws:policy/X")),
             Key::Cluster,
             Key::Node(3),
             Key::Placement(2),
             Key::AccountPlacement(9),
             Key::Email(t("a@b")),
             Key::Alias(t("acme")),
-            Key::Features,
+            Key::Organization(7),
+            Key::OrganizationMember(7),
+            Key::OrganizationalUnit(7, t("id")),
+            Key::ControlPolicy(7, t("id")),
+            Key::OrganizationTags(7, t("id")),
+            Key::AccountCreation(7, t("id")),
             Key::CustomKeyId(t("AKIAIOSFODNN7EXAMPLE")),
             Key::Departed(3),
             Key::ApplyVersion(3),
@@ -273,6 +303,7 @@ mod tests {
                 45_u8..=51,
                 64_u8..=70,
                 75_u8..=78,
+                96_u8..=102,
             ],
             number in prop_oneof![any::<u64>(), 0_u64..3],
             rest in prop::collection::vec(prop_oneof![any::<u8>(), 0_u8..4, 97_u8..100], 0..40),

@@ -14,7 +14,6 @@ use std::{
 use tidegate_base::UnixMillis;
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, SessionContext,
-    aws_managed,
 };
 
 use self::{
@@ -81,10 +80,13 @@ fn context(caller: &CallerRef, now: u64) -> SessionContext {
 }
 
 /// Compiles the session policies. Returns `None` if one cannot be parsed.
-fn compile_session_policies(texts: &[String]) -> Option<Vec<Arc<CompiledPolicy>>> {
+fn compile_session_policies(
+    account: &AccountState,
+    texts: &[String],
+) -> Option<Vec<Arc<CompiledPolicy>>> {
     let compile = |(n, text): (usize, &String)| {
-        if let Some(managed) = aws_managed::compiled(text) {
-            return Some(managed);
+        if let Some(managed) = account.canonical_aws_policy(text) {
+            return managed.compiled();
         }
         let document = PolicyDocument::parse(text, PolicyKind::Session).ok()?;
         Some(Arc::new(CompiledPolicy::compile(PolicySource::Session(n), &document)))
@@ -195,7 +197,7 @@ impl AccountState {
         PRINCIPALS.get_or_build(&self.stamps, key, |read| {
             let mut role = self.compose_role(name, session, read)?;
             if let Some(texts) = session_policies {
-                role.policies.session = Some(compile_session_policies(texts)?);
+                role.policies.session = Some(compile_session_policies(self, texts)?);
             }
             Some(role)
         })
@@ -311,7 +313,7 @@ impl AccountState {
     fn assumed_root(&self, caller: &CallerRef, now: u64) -> Option<Arc<ResolvedCaller>> {
         let session = context(caller, now).with_assumed_root();
         let principal = Principal::root(self.id()).with_session(session);
-        let session = Some(compile_session_policies(&caller.session_policies)?);
+        let session = Some(compile_session_policies(self, &caller.session_policies)?);
         let policies = PolicySet { session, ..PolicySet::default() };
         caller.has_session_policies.then(|| Arc::new(ResolvedCaller::new(principal, policies)))
     }
@@ -349,7 +351,7 @@ impl AccountState {
             policies.identity = vec![allow_everything()?];
         }
         policies.session = if caller.has_session_policies {
-            Some(compile_session_policies(&caller.session_policies)?)
+            Some(compile_session_policies(self, &caller.session_policies)?)
         } else {
             None
         };

@@ -1,6 +1,7 @@
 //! The directory (Raft group 0), which stores the cluster's nodes, Raft groups and account
 //! placements.
 
+pub(crate) mod organizations;
 pub(crate) mod registry;
 mod trust;
 
@@ -10,13 +11,16 @@ use imbl::{OrdMap, OrdSet};
 use tidegate_base::AccountId;
 use tidegate_replica::{GroupId, Record};
 
-use self::registry::Registry;
+use self::{
+    organizations::{Organizations, account_quota::SponsoredAccounts},
+    registry::Registry,
+};
 use super::{decode, idempotency::IdempotencyStore, records::apply_entry};
 use crate::{
     BadRecord, Key, LocalRow, Rejection, ids,
     record::{
         AccountPlacement, ApplyVersion, Cluster, ControlMinimum, DepartedNode, EmailOwner,
-        Features, KeyOwner, Node, Placement, SigningKey,
+        KeyOwner, Node, Placement, SigningKey,
     },
 };
 
@@ -35,7 +39,8 @@ pub struct DirectoryState {
     pub(crate) emails: OrdMap<Arc<str>, u64>,
     /// The account that owns each alias, and the log index of the reservation.
     pub(crate) aliases: OrdMap<Arc<str>, (u64, u64)>,
-    pub(crate) features: Features,
+    pub(crate) organizations: Organizations,
+    pub(crate) sponsored: SponsoredAccounts,
     /// The account that owns each custom access key ID.
     pub(crate) reserved_keys: OrdMap<Arc<str>, u64>,
     /// Keyed by node ID and key number.
@@ -132,11 +137,6 @@ impl DirectoryState {
         groups.get(n.checked_rem(groups.len())?).map(|g| GroupId(*g))
     }
 
-    /// Returns the enabled organization features.
-    pub fn features(&self) -> Features {
-        self.features
-    }
-
     /// Returns the account that has reserved `alias`.
     pub fn alias(&self, alias: &str) -> Option<u64> {
         self.aliases.get(alias).map(|(account, _)| *account)
@@ -162,6 +162,7 @@ impl DirectoryState {
             Key::Placement(g) => apply_entry(&mut self.placements, g, value)?,
             Key::AccountPlacement(a) => {
                 let account = value.map(decode::<AccountPlacement>).transpose()?;
+                self.sponsored.set(a, account.as_ref());
                 if account.as_ref().is_some_and(|account| account.closed != 0) {
                     self.closed.insert(a);
                 } else {
@@ -193,7 +194,12 @@ impl DirectoryState {
             Key::ApplyVersion(0) => {
                 self.version = value.map(decode::<ApplyVersion>).transpose()?.map(|v| v.version);
             }
-            Key::Features => self.features = value.map(decode).transpose()?.unwrap_or_default(),
+            Key::Organization(manager)
+            | Key::OrganizationalUnit(manager, _)
+            | Key::ControlPolicy(manager, _)
+            | Key::OrganizationTags(manager, _)
+            | Key::AccountCreation(manager, _) => self.organizations.set(manager, key, value)?,
+            Key::OrganizationMember(account) => self.organizations.set_member(account, value)?,
             Key::CustomKeyId(id) => match value.map(decode::<KeyOwner>).transpose()? {
                 Some(owner) => drop(self.reserved_keys.insert(id.into(), owner.account)),
                 None => drop(self.reserved_keys.remove(id.as_str())),

@@ -84,6 +84,7 @@ impl GroupState {
             | Key::SessionRevocation(a, _)
             | Key::MigrationSource(a, _)
             | Key::Fence(a, _)
+            | Key::AwsPolicy(a, _)
             | Key::Outbound(a) => *a,
             _ => return Err(BadRecord("directory key found in an account Raft group".to_owned())),
         };

@@ -241,6 +241,7 @@ impl AccountState {
                 self.placement.source = value.map(decode).transpose()?.map(Arc::new);
             }
             Key::Fence(..) => self.placement.fence = value.map(decode).transpose()?.map(Arc::new),
+            Key::AwsPolicy(_, arn) => self.set_aws_policy(arn, value.map(decode).transpose()?),
             Key::Outbound(_) => self.outbound = value.map(decode).transpose()?.map(Arc::new),
             _ => return Err(BadRecord("directory key found in an account".to_owned())),
         }
@@ -288,6 +289,7 @@ impl AccountState {
             .chain(self.imported.keys().map(move |id| Key::ImportedQuarantine(a, text(id))))
             .chain(self.lifted.keys().map(move |id| Key::Lift(a, text(id))))
             .chain(self.revocations.keys().map(move |id| Key::SessionRevocation(a, text(id))))
+            .chain(self.aws_policies.keys().map(move |arn| Key::AwsPolicy(a, text(arn))))
             .chain(self.outbound.iter().map(move |_| Key::Outbound(a)))
     }
 
@@ -337,5 +339,6 @@ impl PartialEq for AccountState {
             && self.revocations == other.revocations
             && self.placement == other.placement
             && self.outbound == other.outbound
+            && self.imported_aws_policies().eq(other.imported_aws_policies())
     }
 }

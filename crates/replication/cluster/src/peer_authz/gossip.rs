@@ -61,10 +61,8 @@ pub fn is_known_origin(cluster: &Cluster, view: &View, origin: Origin) -> bool {
 fn owns_key(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bool> {
     // A key from a newer build cannot collide with anything on this node.
     let Some((epoch, decoded)) = Key::decode_at(key) else { return Some(true) };
-    // Two directory keys have kinds in the account range.
-    let Some(account) =
-        Key::account(key).filter(|_| !matches!(decoded, Key::Alias(_) | Key::Features))
-    else {
+    // One directory key has a kind in the account range.
+    let Some(account) = Key::account(key).filter(|_| !matches!(decoded, Key::Alias(_))) else {
         return Some(
             group
                 == if let Key::ApplyVersion(number) = decoded {

@@ -123,14 +123,11 @@ fn new_cluster(
     let old = directory.cluster().ok_or(BackupError::MissingGroup(GroupId::DIRECTORY.0))?.clone();
     let mut id = [0; 16];
     platform.entropy(&mut id);
-    // Existing policies keep referring to the same organization ID.
-    let existing = Some(&old.organization).filter(|id| !id.is_empty());
     let revoked = directory.revoked_nodes().chain(old.formerly_revoked.iter().copied());
     let now = platform.real_wall().0;
     Ok(Cluster {
         id: hex::encode(id),
         name: config.cluster.clone(),
-        organization: existing.unwrap_or(&old.id).clone(),
         restored_from: old.id.clone(),
         backup_taken: backup.header().created_at,
         restored_at: old.clock.map_or(now, |c| c.time_at(now)).max(backup.header().created_at),

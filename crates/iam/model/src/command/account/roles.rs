@@ -17,7 +17,7 @@ use crate::{
     validate,
 };
 
-const SESSION_SECONDS_DEFAULT: u32 = 3_600;
+pub(crate) const SESSION_SECONDS_DEFAULT: u32 = 3_600;
 const SESSION_SECONDS_MAX: u32 = 43_200;
 
 messages! {

@@ -46,12 +46,17 @@ impl ChangeTags {
     }
 }
 
-/// Returns the tags after applying `c`. Existing tags keep their position.
-fn updated_tags(old: &[Tag], c: &ChangeTags, case: TagKeyCase) -> Result<Vec<Tag>, Rejection> {
-    validate::tags(&c.put, case)?;
+/// Returns the tags after removing and setting some. Existing tags keep their position.
+pub(crate) fn updated_tags(
+    old: &[Tag],
+    put: &[Tag],
+    remove: &[String],
+    case: TagKeyCase,
+) -> Result<Vec<Tag>, Rejection> {
+    validate::tags(put, case)?;
     let mut tags = old.to_vec();
-    tags.retain(|t| !c.remove.iter().any(|key| validate::is_same_tag_key(case, key, &t.key)));
-    for tag in &c.put {
+    tags.retain(|t| !remove.iter().any(|key| validate::is_same_tag_key(case, key, &t.key)));
+    for tag in put {
         match tags.iter_mut().find(|t| validate::is_same_tag_key(case, &t.key, &tag.key)) {
             Some(old) => old.clone_from(tag),
             None => tags.push(tag.clone()),
@@ -76,25 +81,29 @@ impl Apply for ChangeTags {
             ObjectKind::Entity(EntityKind::Group) => return Err(not_found()),
             ObjectKind::Entity(EntityKind::User) => {
                 let user = cx.account.require_user(&self.name)?;
-                let tags = updated_tags(&user.value.tags, self, TagKeyCase::Ignored)?;
+                let tags =
+                    updated_tags(&user.value.tags, &self.put, &self.remove, TagKeyCase::Ignored)?;
                 cx.changes
                     .put(Key::User(cx.account_id, lower), &User { tags, ..user.value.clone() });
             }
             ObjectKind::Entity(EntityKind::Role) => {
                 let role = cx.account.require_role(&self.name)?;
-                let tags = updated_tags(&role.value.tags, self, TagKeyCase::Ignored)?;
+                let tags =
+                    updated_tags(&role.value.tags, &self.put, &self.remove, TagKeyCase::Ignored)?;
                 cx.changes
                     .put(Key::Role(cx.account_id, lower), &Role { tags, ..role.value.clone() });
             }
             ObjectKind::Policy => {
                 let mut meta = cx.policy(&self.name, "update")?.meta.clone();
-                meta.tags = updated_tags(&meta.tags, self, TagKeyCase::Distinct)?;
+                meta.tags =
+                    updated_tags(&meta.tags, &self.put, &self.remove, TagKeyCase::Distinct)?;
                 cx.changes.put(Key::Policy(cx.account_id, meta.name.to_ascii_lowercase()), &meta);
             }
             ObjectKind::Resource(kind) => {
                 let old = cx.account.resource(kind, &lower);
                 let old = old.ok_or_else(|| no_such_resource(cx.account, kind, &self.name))?;
-                let tags = updated_tags(&old.value.tags, self, TagKeyCase::Distinct)?;
+                let tags =
+                    updated_tags(&old.value.tags, &self.put, &self.remove, TagKeyCase::Distinct)?;
                 cx.changes.put(
                     Key::Resource(cx.account_id, kind, lower),
                     &Resource { tags, ..old.value.clone() },

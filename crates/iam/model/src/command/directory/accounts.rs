@@ -8,11 +8,13 @@ use tidegate_base::AccountId;
 use super::{ApplyToDirectory, DirectoryContext};
 use crate::{
     Key, Rejection, RejectionKind, Reply,
-    command::{account::ApplyResult, group::Changes},
+    command::{NewMember, account::ApplyResult, group::Changes},
     record::{AccountPlacement, EmailOwner},
     validate,
 };
 
+/// Maximum length of an account's name, in characters.
+pub(super) const ACCOUNT_NAME_MAX: usize = 50;
 /// Valid AWS partitions. Empty means `aws`.
 const PARTITIONS: [&str; 4] = ["", "aws", "aws-cn", "aws-us-gov"];
 
@@ -21,6 +23,8 @@ messages! {
     ReserveAccount {
         /// Placement of the account, which is not yet active.
         placement: Option<AccountPlacement> = (message, optional, tag = "1");
+        /// Set if an organization creates the account. The reply is then `Reply::CreatedAccount`.
+        member: Option<NewMember> = (message, optional, tag = "2");
     }
 
     /// Marks an account as active after its Raft group has created it.
@@ -56,6 +60,12 @@ messages! {
     ForgetAccount {
         account: u64 = (uint64, tag = "1");
     }
+}
+
+pub(super) fn is_valid_email(email: &str) -> bool {
+    email.len() <= 254
+        && !email.contains('\0')
+        && email.split_once('@').is_some_and(|(a, b)| !a.is_empty() && !b.is_empty())
 }
 
 pub(super) fn reserve(time: u64, placement: &AccountPlacement, changes: &mut Changes) {
@@ -94,56 +104,24 @@ impl ApplyToDirectory for ReserveAccount {
             .placement
             .as_ref()
             .ok_or_else(|| Rejection::invalid("The account definition is missing."))?;
-        let well_formed = requested.email.len() <= 254
-            && requested.email.split_once('@').is_some_and(|(a, b)| !a.is_empty() && !b.is_empty());
-        if !well_formed || requested.email.contains('\0') {
-            return Err(Rejection::invalid("A valid email address is required for the root user."));
+        match &self.member {
+            Some(member) => member.apply(cx, requested),
+            None => cx.reserve_account(requested).map(Reply::AccountPlacement),
         }
-        let is_name_valid = !requested.name.is_empty() && requested.name.chars().count() <= 50;
-        if !is_name_valid {
-            return Err(Rejection::invalid("The account name must be 1 to 50 characters long."));
-        }
-        let id = AccountId::from_u64(requested.account)
-            .map_err(|e| Rejection::invalid(e.to_string()))?;
-        if cx.directory.accounts.contains_key(&requested.account) {
-            return Err(Rejection::exists("Account", &id.to_string()));
-        }
-        if cx.directory.closed.contains(&requested.account) {
-            let message =
-                format!("The account ID {id} belonged to a closed account and cannot be reused.");
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
-        }
-        if cx.directory.is_encoded_in_reserved_key(requested.account) {
-            let message =
-                format!("The account ID {id} is encoded in an access key ID of another account.");
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
-        }
-        if !PARTITIONS.contains(&requested.partition.as_str()) {
-            let message = format!(
-                "`{}` is not a valid partition. Use aws, aws-cn or aws-us-gov.",
-                requested.partition
-            );
-            return Err(Rejection::invalid(message));
-        }
-        if cx.directory.emails.contains_key(requested.email.to_ascii_lowercase().as_str()) {
-            let message =
-                format!("The email address {} belongs to another account.", requested.email);
-            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
-        }
-        let group = cx
-            .directory
-            .group_for(requested.account)
-            .ok_or_else(|| Rejection::invalid("The cluster has no Raft group for accounts."))?;
-        let placement = AccountPlacement { group: group.0, active: false, ..requested.clone() };
-        reserve(cx.time, &placement, &mut cx.changes);
-        Ok(Reply::AccountPlacement(AccountPlacement { created: cx.time, ..placement }))
     }
 
     fn clear_generated(&mut self) {
+        if let Some(member) = self.member.as_mut() {
+            member.creation_id.clear();
+        }
         if let Some(placement) = self.placement.as_mut() {
             placement.root_key = None;
             placement.account = 0;
             placement.group = 0;
+            placement.creators.clear();
+            if let Some(role) = placement.access_role.as_mut() {
+                role.id.clear();
+            }
         }
     }
 }
@@ -151,7 +129,8 @@ impl ApplyToDirectory for ReserveAccount {
 impl ApplyToDirectory for ActivateAccount {
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let account = cx.directory.require_account(self.account)?;
-        let account = AccountPlacement { active: true, root_key: None, ..account.clone() };
+        let account =
+            AccountPlacement { active: true, root_key: None, access_role: None, ..account.clone() };
         cx.changes.put(Key::AccountPlacement(self.account), &account);
         Ok(Reply::AccountPlacement(account))
     }
@@ -191,6 +170,12 @@ impl ApplyToDirectory for CloseAccount {
         if !placement.active {
             return Err(Rejection::conflict("must wait until the account has been created"));
         }
+        // A member stays under its policies until it has been erased.
+        if let Some(organization) = cx.directory.organizations.of(account)
+            && organization.management_account().as_u64() == account
+        {
+            cx.delete_organization(organization)?;
+        }
         cx.release_resources(account);
         let placement = AccountPlacement { closing: true, ..placement.clone() };
         cx.changes.put(Key::AccountPlacement(account), &placement);
@@ -207,6 +192,7 @@ impl ApplyToDirectory for ForgetAccount {
         if !placement.closing {
             return Err(Rejection::conflict("must close the account first"));
         }
+        cx.leave_organization(account)?;
         cx.changes.delete(Key::Email(placement.email.to_ascii_lowercase()));
         for (alias, _) in cx.directory.aliases.iter().filter(|(_, (owner, _))| *owner == account) {
             cx.changes.delete(Key::Alias(alias.to_string()));
@@ -221,6 +207,7 @@ impl ApplyToDirectory for ForgetAccount {
             group: placement.group,
             closing: true,
             closed: cx.time.max(1),
+            sponsor: placement.sponsor,
             ..AccountPlacement::default()
         };
         cx.changes.put(Key::AccountPlacement(account), &closed);
@@ -231,6 +218,58 @@ impl ApplyToDirectory for ForgetAccount {
 }
 
 impl DirectoryContext<'_> {
+    /// Validates and reserves a new account, and returns its placement.
+    pub(super) fn reserve_account(
+        &mut self,
+        requested: &AccountPlacement,
+    ) -> Result<AccountPlacement, Rejection> {
+        if !is_valid_email(&requested.email) {
+            return Err(Rejection::invalid("A valid email address is required for the root user."));
+        }
+        let is_name_valid =
+            !requested.name.is_empty() && requested.name.chars().count() <= ACCOUNT_NAME_MAX;
+        if !is_name_valid {
+            return Err(Rejection::invalid("The account name must be 1 to 50 characters long."));
+        }
+        if let Some(role) = &requested.access_role {
+            validate::name("roleName", &role.name, 64)?;
+        }
+        let id = AccountId::from_u64(requested.account)
+            .map_err(|e| Rejection::invalid(e.to_string()))?;
+        if self.directory.accounts.contains_key(&requested.account) {
+            return Err(Rejection::exists("Account", &id.to_string()));
+        }
+        if self.directory.closed.contains(&requested.account) {
+            let message =
+                format!("The account ID {id} belonged to a closed account and cannot be reused.");
+            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+        }
+        if self.directory.is_encoded_in_reserved_key(requested.account) {
+            let message =
+                format!("The account ID {id} is encoded in an access key ID of another account.");
+            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+        }
+        if !PARTITIONS.contains(&requested.partition.as_str()) {
+            let message = format!(
+                "`{}` is not a valid partition. Use aws, aws-cn or aws-us-gov.",
+                requested.partition
+            );
+            return Err(Rejection::invalid(message));
+        }
+        if self.directory.emails.contains_key(requested.email.to_ascii_lowercase().as_str()) {
+            let message =
+                format!("The email address {} belongs to another account.", requested.email);
+            return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
+        }
+        let group = self
+            .directory
+            .group_for(requested.account)
+            .ok_or_else(|| Rejection::invalid("The cluster has no Raft group for accounts."))?;
+        let placement = AccountPlacement { group: group.0, active: false, ..requested.clone() };
+        reserve(self.time, &placement, &mut self.changes);
+        Ok(AccountPlacement { created: self.time, ..placement })
+    }
+
     /// Removes all registrations of an account.
     fn release_resources(&mut self, owner: u64) {
         for (key, _) in self.directory.registry.by_owner.get(&owner).into_iter().flatten() {

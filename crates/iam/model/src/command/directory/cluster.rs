@@ -4,10 +4,7 @@ use super::{ApplyToDirectory, DirectoryContext, accounts::reserve};
 use crate::{
     Key, Rejection, RejectionKind, Reply,
     command::{ControlUpdate, account::ApplyResult},
-    record::{
-        AccountPlacement, Cluster, ControlMinimum, Controls, Features, Node, Placement,
-        VirtualClock,
-    },
+    record::{AccountPlacement, Cluster, ControlMinimum, Controls, Node, Placement, VirtualClock},
 };
 
 /// Maximum offset of the development-mode clock from wall-clock time. Ten years is longer than any
@@ -33,14 +30,6 @@ messages! {
         run: u32 = (uint32, tag = "2");
         /// The proposer's wall-clock time, in milliseconds since the Unix epoch.
         wall_time: u64 = (uint64, tag = "3");
-    }
-
-    /// Enables or disables organization features. Fields that are `None` are left unchanged.
-    ChangeFeatures {
-        /// Allows the management account to manage root user credentials.
-        root_credentials: Option<bool> = (bool, optional, tag = "1");
-        /// Allows the management account to create task-scoped root sessions.
-        root_sessions: Option<bool> = (bool, optional, tag = "2");
     }
 
     /// Records that a complete backup has been stored.
@@ -128,20 +117,6 @@ impl ApplyToDirectory for SetClock {
             }
         };
         cx.changes.put(Key::Cluster, &Cluster { clock: Some(clock), ..cluster.clone() });
-        Ok(Reply::Done(true))
-    }
-
-    fn clear_generated(&mut self) {}
-}
-
-impl ApplyToDirectory for ChangeFeatures {
-    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
-        let old = cx.directory.features;
-        let features = Features {
-            root_credentials: self.root_credentials.unwrap_or(old.root_credentials),
-            root_sessions: self.root_sessions.unwrap_or(old.root_sessions),
-        };
-        cx.changes.put(Key::Features, &features);
         Ok(Reply::Done(true))
     }
 

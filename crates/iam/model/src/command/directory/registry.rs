@@ -283,8 +283,7 @@ impl DirectoryContext<'_> {
         let account = self.directory.accounts.get(&c.owner).filter(|a| a.active && !a.closing);
         let account =
             account.ok_or_else(|| Rejection::no_such("account", &format!("{:012}", c.owner)))?;
-        let partition = if account.partition.is_empty() { "aws" } else { &account.partition };
-        if !arn.can_belong_to(partition, c.owner) {
+        if !arn.can_belong_to(account.partition_name(), c.owner) {
             return Err(Rejection::invalid("The ARN's partition and account must be the owner's."));
         }
         if let Some(current) = current {

@@ -11,10 +11,10 @@ use crate::{
     CallerRef, Command, Key, RejectionKind,
     command::{
         AccountMoved, AccountReleased, ActivateAccount, AddGroup, AddSigningKey, Batch,
-        ChangeFeatures, ChangeVoters, CloseAccount, CreateCluster, DrainNode, EvictNode,
-        ForgetAccount, MembershipChange, MigrateAccount, OutcomeResult, RaiseVersion, ReadmitNode,
-        RecoverGroups, RecoveredGroup, RegisterNode, ReleaseAlias, RemoveNode, ReserveAccessKey,
-        ReserveAccount, ReserveAlias, RetireNode, SetClock, SetIssuing, VotersChanged, clock_run,
+        ChangeVoters, CloseAccount, CreateCluster, DrainNode, EvictNode, ForgetAccount,
+        MembershipChange, MigrateAccount, OutcomeResult, RaiseVersion, ReadmitNode, RecoverGroups,
+        RecoveredGroup, RegisterNode, ReleaseAlias, RemoveNode, ReserveAccessKey, ReserveAccount,
+        ReserveAlias, RetireNode, SetClock, SetIssuing, VotersChanged, clock_run,
     },
     ids,
     record::{AccountPlacement, Cluster, Node, Placement, caller::caller_kind, node_state},
@@ -312,7 +312,7 @@ fn alias_is_exclusive_until_released() {
             name: "n".to_owned(),
             ..AccountPlacement::default()
         };
-        let command = ReserveAccount { placement: Some(placement) };
+        let command = ReserveAccount { placement: Some(placement), member: None };
         run_at(&mut directory, 8, Command::ReserveAccount(command)).unwrap();
     }
     let reserve = |alias: &str, account| {
@@ -350,20 +350,6 @@ fn alias_is_exclusive_until_released() {
     assert_eq!(remaining, [Some(1_002), None, Some(1_001), None, Some(1_001)]);
 }
 
-#[test]
-fn features_change_independently() {
-    let mut directory = bootstrapped();
-    let change = |root_credentials, root_sessions| {
-        let change = ChangeFeatures { root_credentials, root_sessions };
-        Command::ChangeFeatures(change)
-    };
-    run_at(&mut directory, 9, change(Some(true), None)).unwrap();
-    run_at(&mut directory, 10, change(None, Some(true))).unwrap();
-    run_at(&mut directory, 11, change(Some(false), None)).unwrap();
-    let features = directory.features();
-    assert_eq!((features.root_credentials, features.root_sessions), (false, true));
-}
-
 fn reserve(account: u64) -> Command {
     let placement = AccountPlacement {
         account,
@@ -371,7 +357,7 @@ fn reserve(account: u64) -> Command {
         email: format!("{account}@x"),
         ..AccountPlacement::default()
     };
-    Command::ReserveAccount(ReserveAccount { placement: Some(placement) })
+    Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: None })
 }
 
 fn reserve_key(account: u64, id: &str) -> Command {
@@ -457,7 +443,7 @@ fn closed_account_id_is_never_reused() {
     // The email address and custom key IDs are released. Only the account ID is retained.
     let mut next = AccountPlacement { account: 8, name: "b".to_owned(), ..Default::default() };
     "7@x".clone_into(&mut next.email);
-    let next = ReserveAccount { placement: Some(next) };
+    let next = ReserveAccount { placement: Some(next), member: None };
     run(&mut directory, Command::ReserveAccount(next)).unwrap();
     run(&mut directory, reserve_key(8, CUSTOM_KEY_ID)).unwrap();
     let remaining: Vec<_> = records.iter().filter_map(|r| r.value.clone()).collect();

@@ -4,11 +4,14 @@ use tidegate_base::AccountId;
 
 use super::{ApplyToGroup, Changes, GroupResult, LogEntry, origin, records};
 use crate::{
-    DirectoryState, GroupState, Key, LocalPlacement, Rejection, Reply, ResourceKind,
-    command::{authorize::cluster_only, directory::not_for_directory},
+    DirectoryState, EntityKind, GroupState, Key, LocalPlacement, Rejection, Reply, ResourceKind,
+    command::{
+        account::roles::SESSION_SECONDS_DEFAULT, authorize::cluster_only,
+        directory::not_for_directory,
+    },
     record::{
-        AccessKey, Account, ControlMinimum, compliance::controls::ControlSettings,
-        resource::Resource,
+        AccessKey, AccessRole, Account, ControlMinimum, Edge, Role,
+        compliance::controls::ControlSettings, resource::Resource,
     },
 };
 
@@ -20,6 +23,8 @@ messages! {
         email: String = (string, tag = "2");
         /// The root user's first access key.
         root_key: Option<AccessKey> = (message, optional, tag = "3");
+        /// A role with `AdministratorAccess`, which is created atomically with the account.
+        access_role: Option<AccessRole> = (message, optional, tag = "4");
         /// AWS partition, or empty for `aws`.
         partition: String = (string, tag = "120");
         /// The cluster-wide minimum for controls, if one was set.
@@ -63,6 +68,9 @@ impl ApplyToGroup for InitAccount {
             let key = AccessKey { user: String::new(), active: true, created: time, ..key.clone() };
             changes.put(Key::AccessKey(account_number, key.id.clone()), &key);
         }
+        if let Some(role) = &self.access_role {
+            put_access_role(&account, role, &mut changes);
+        }
         let placement = LocalPlacement::default();
         Ok((
             records(origin(group.group), index, &placement, changes.writes),
@@ -77,4 +85,30 @@ impl ApplyToGroup for InitAccount {
     fn clear_generated(&mut self) {
         self.control_minimum = None;
     }
+}
+
+/// Writes the role as AWS Organizations creates it.
+fn put_access_role(account: &Account, requested: &AccessRole, changes: &mut Changes) {
+    let partition = if account.partition.is_empty() { "aws" } else { &account.partition };
+    let trust_policy = format!(
+        concat!(
+            r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Allow","#,
+            r#""Principal":{{"AWS":"arn:{}:iam::{:012}:root"}},"Action":"sts:AssumeRole"}}]}}"#,
+        ),
+        partition, requested.trusted_account
+    );
+    let role = Role {
+        name: requested.name.clone(),
+        path: "/".to_owned(),
+        id: requested.id.clone(),
+        created: account.created,
+        trust_policy,
+        session_seconds_max: SESSION_SECONDS_DEFAULT,
+        ..Role::default()
+    };
+    let lower = role.name.to_ascii_lowercase();
+    let policy = format!("arn:{partition}:iam::aws:policy/AdministratorAccess");
+    let attachment = Key::Attachment(account.id, EntityKind::Role, lower.clone(), policy);
+    changes.put(Key::Role(account.id, lower), &role);
+    changes.put(attachment, &Edge { created: account.created });
 }

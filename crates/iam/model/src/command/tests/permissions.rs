@@ -291,6 +291,7 @@ fn other_commands() -> Vec<(Command, &'static str)> {
         (Command::EraseAccount(EraseAccount::default()), ""),
         (Command::ExpireIdentity(ExpireIdentity::default()), ""),
         (Command::ImportLocalRecords(ImportLocalRecords::default()), ""),
+        (Command::ImportRecord(ImportRecord::default()), ""),
         (Command::Reseal(Reseal::default()), ""),
         (Command::SignIn(Box::default()), ""),
         (Command::UseMfaCode(UseMfaCode::default()), ""),

@@ -1,0 +1,82 @@
+//! The limit on the accounts that tenants create.
+//!
+//! A created account counts against its *sponsor* until it is closed, even after it has left the
+//! organization. The accounts that it creates in turn have the same sponsor, unless an operator has
+//! given it a limit of its own. A tenant therefore gains nothing by removing accounts, or by
+//! creating more organizations.
+
+use imbl::{OrdMap, OrdSet};
+use tidegate_base::AccountId;
+
+use crate::{
+    DirectoryState,
+    record::{
+        AccountPlacement,
+        organization::{ACCOUNT_LIMIT_DEFAULT, ACCOUNT_LIMIT_DEVELOPMENT},
+    },
+};
+
+/// The limit that applies when an account calls `CreateAccount`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AccountQuota {
+    /// The account whose limit applies: the account itself, or the sponsor that it was created for.
+    pub sponsor: u64,
+    /// The maximum of `used`. It is 0 if the sponsor has been deleted.
+    pub limit: u32,
+    /// The number of accounts that were created for the sponsor and are not closed.
+    pub used: u32,
+}
+
+/// An index of the accounts that have a sponsor.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct SponsoredAccounts {
+    /// Sponsor, closing time and account. The time is 0 for an open account, and `u64::MAX` for one
+    /// that is being closed.
+    by_sponsor: OrdSet<(u64, u64, u64)>,
+    /// Each account's entry in `by_sponsor`.
+    entries: OrdMap<u64, (u64, u64, u64)>,
+}
+
+impl SponsoredAccounts {
+    pub(crate) fn set(&mut self, account: u64, placement: Option<&AccountPlacement>) {
+        if let Some(old) = self.entries.remove(&account) {
+            self.by_sponsor.remove(&old);
+        }
+        if let Some(new) = placement.filter(|placement| placement.sponsor.is_some()) {
+            let closed = if new.closing && new.closed == 0 { u64::MAX } else { new.closed };
+            let entry = (new.sponsor(), closed, account);
+            self.by_sponsor.insert(entry);
+            self.entries.insert(account, entry);
+        }
+    }
+
+    /// Counts the sponsor's accounts that are being closed, or were closed at `time` or later.
+    pub(crate) fn closed_since(&self, sponsor: u64, time: u64) -> u32 {
+        self.count(sponsor, time.max(1), u64::MAX)
+    }
+
+    fn count(&self, sponsor: u64, from: u64, to: u64) -> u32 {
+        let count = self.by_sponsor.range((sponsor, from, 0)..=(sponsor, to, u64::MAX)).count();
+        u32::try_from(count).unwrap_or(u32::MAX)
+    }
+}
+
+impl DirectoryState {
+    /// Returns the limit of a sponsor for which no operator has set one.
+    pub fn default_account_limit(&self) -> u32 {
+        if self.cluster().is_some_and(|cluster| cluster.development) {
+            ACCOUNT_LIMIT_DEVELOPMENT
+        } else {
+            ACCOUNT_LIMIT_DEFAULT
+        }
+    }
+
+    /// Returns the limit on the accounts that `account` can create, and its usage.
+    pub fn account_quota(&self, account: AccountId) -> AccountQuota {
+        let without_limit = self.account(account).filter(|a| a.account_limit.is_none());
+        let sponsor = without_limit.and_then(|a| a.sponsor).unwrap_or_else(|| account.as_u64());
+        let default = self.default_account_limit();
+        let limit = self.accounts.get(&sponsor).map_or(0, |a| a.account_limit.unwrap_or(default));
+        AccountQuota { sponsor, limit, used: self.sponsored.count(sponsor, 0, 0) }
+    }
+}
