@@ -106,7 +106,8 @@ def envoy_allows(account: Account, who: Identity) -> bool:
 
     field, sts = protobuf_field, account.cluster.client("sts", keys=who.keys)
     http = entries(3, authorization=f"Bearer {authzen.bearer_token(sts, 'app')}") + field(4, "/")
-    route = entries(10, audience="app", action="records:read", resource=account.record + "a")
+    settings = {"audience": "app", "action": "records:read", "resource": account.record + "a"}
+    route = entries(10, **{f"tidegate_{name}": value for name, value in settings.items()})
     check = account.connection.channel.unary_unary("/envoy.service.auth.v3.Authorization/Check")
     return check(field(1, field(4, field(2, http)) + route)).startswith(field(1, b""))
 

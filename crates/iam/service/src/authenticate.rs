@@ -1,5 +1,7 @@
 //! Authenticates signed requests and enforces the caller's permissions.
 
+pub(crate) mod guardrails;
+
 use std::sync::Arc;
 
 use tidegate_authn::{

@@ -42,9 +42,9 @@ use self::{
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
+    authenticate::guardrails::without_organization_keys,
     authenticate::{check_permissions_within, check_principal},
     error::invalid,
-    guardrails::without_organization_keys,
     quarantine_status::{check_caller_status, find_quarantine, quarantine_message},
 };
 

@@ -19,8 +19,8 @@ use tidegate_policy::{Action, Budget, Context, PolicySet, Principal, Request, Wo
 use crate::{
     AssumedRole, Reason, ServiceError, View,
     authenticate::ENFORCEMENT_STEPS,
+    authenticate::guardrails::role_guardrails,
     error::invalid,
-    guardrails::role_guardrails,
     quarantine_status::check_caller_status,
     quarantine_status::check_not_quarantined,
     sts::{

@@ -28,7 +28,6 @@ mod federation;
 pub mod follower;
 #[cfg(test)]
 mod golden;
-mod guardrails;
 pub mod inactivity;
 mod quarantine;
 mod quarantine_status;
@@ -41,7 +40,8 @@ mod trusted;
 mod view;
 
 pub use authenticate::{
-    Caller, authenticate, check, check_in, check_permissions, unknown_key_error,
+    Caller, authenticate, check, check_in, check_permissions, guardrails::guardrails,
+    unknown_key_error,
 };
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
@@ -59,7 +59,6 @@ pub use external_access::{ExternalGrant, external_grant, policy_authors};
 pub use federation::{
     AssumeFederated, ProviderAssertion, assume_federated, derived_session_name, find_oidc_provider,
 };
-pub use guardrails::guardrails;
 pub use quarantine::{
     QuarantineRequest, QuarantineTarget, account_arn, check_foreign_lift, check_list, is_operator,
     lift, list_quarantines, quarantine, revoke_sessions_before,

@@ -40,7 +40,7 @@ pub(crate) use self::{
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS,
-    check_caller_status, claim_validator, error::invalid, guardrails::Memberships,
+    authenticate::guardrails::Memberships, check_caller_status, claim_validator, error::invalid,
     quarantine_status::check_not_quarantined, quarantine_status::rebase_lineage,
 };
 

@@ -8,9 +8,8 @@ use std::{borrow::Cow, sync::Arc};
 use crate::{
     CompiledPolicy, Decision, Organization, PolicySet, PolicySource, PolicyType, Request,
     StatementEffect, StatementRef,
-    combine::applies_to_caller,
     decide::combine,
-    type_results::{EvalContext, LevelResults, TypeResults},
+    type_results::{EvalContext, TypeResults},
 };
 
 /// What the organizations of a principal and of a resource's owner add to a request. The default
@@ -88,22 +87,11 @@ impl<'a> Guardrails<'a> {
         if self.is_empty() {
             return combine(results, eval.request);
         }
-        self.evaluate(results, eval);
+        results.evaluate_levels(self.service_control, self.resource_control, eval);
         let mut decision = combine(results, eval.request);
         omit_allows(&mut decision);
         self.conceal(&mut decision);
         decision
-    }
-
-    /// Sets the results of the SCPs and the RCPs.
-    #[inline]
-    pub(crate) fn evaluate(&self, results: &mut TypeResults<'a>, eval: EvalContext<'a>) {
-        let levels = |levels: &'a [Vec<_>], policy_type| {
-            (!levels.is_empty() && applies_to_caller(policy_type, eval.request))
-                .then(|| LevelResults::evaluate_each(levels, eval))
-        };
-        results.service_control = levels(self.service_control, PolicyType::ServiceControl);
-        results.resource_control = levels(self.resource_control, PolicyType::ResourceControl);
     }
 
     /// Removes the text of the guardrail that denied.

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    CompiledPolicy, Guardrails, PolicyDocument, PolicyKind, PolicySource, PolicyType, Request,
-    StatementEffect,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, PolicyType, Request, StatementEffect,
     type_results::{EvalContext, TypeResult, TypeResults},
 };
 
@@ -130,9 +129,7 @@ impl PolicySet {
         let mut results = TypeResults::new(self.resource.as_ref());
         results.identity = TypeResult::evaluate_each(&self.identity, eval);
         results.boundary = self.boundary.as_ref().map(|policy| evaluate_one(policy, eval));
-        let (service_control, resource_control) = (&*self.service_control, &*self.resource_control);
-        Guardrails { service_control, resource_control, ..Guardrails::default() }
-            .evaluate(&mut results, eval);
+        results.evaluate_levels(&self.service_control, &self.resource_control, eval);
         results.session =
             self.session.as_ref().map(|policies| TypeResult::evaluate_each(policies, eval));
         self.evaluate_resource(&mut results, self.resource.as_ref(), eval);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     CompiledPolicy, PolicyType, Request,
-    combine::{Relation, evaluation_order, resource_type},
+    combine::{Relation, applies_to_caller, evaluation_order, resource_type},
     index::{Candidate, StatementIndex},
     injected_bugs::{Bug, bug},
     principal_element::PrincipalMatch,
@@ -198,6 +198,22 @@ impl<'a> TypeResults<'a> {
             boundary: None,
             session: None,
         }
+    }
+
+    /// Sets the results of the SCPs and the RCPs.
+    #[inline]
+    pub(crate) fn evaluate_levels(
+        &mut self,
+        service_control: &'a [Vec<Arc<CompiledPolicy>>],
+        resource_control: &'a [Vec<Arc<CompiledPolicy>>],
+        eval: EvalContext<'a>,
+    ) {
+        let levels = |levels: &'a [Vec<_>], policy_type| {
+            (!levels.is_empty() && applies_to_caller(policy_type, eval.request))
+                .then(|| LevelResults::evaluate_each(levels, eval))
+        };
+        self.service_control = levels(service_control, PolicyType::ServiceControl);
+        self.resource_control = levels(resource_control, PolicyType::ResourceControl);
     }
 
     /// Returns `true` if any type denies.

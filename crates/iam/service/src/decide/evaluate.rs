@@ -20,8 +20,9 @@ use tidegate_policy::{
 
 use super::registered;
 use crate::{
-    Caller, ServiceError, View, check_session,
-    guardrails::{Memberships, can_read},
+    Caller, ServiceError, View,
+    authenticate::guardrails::{Memberships, can_read},
+    check_session,
     quarantine::is_operator,
     sts::{
         check_root_target, find_task, root_access,

@@ -18,7 +18,10 @@ use super::{
     evaluate::{Verdict, implicit_deny},
     evaluation, invalid,
 };
-use crate::{Caller, Reason, ServiceError, View, guardrails::Memberships, trusted::is_foreign_id};
+use crate::{
+    Caller, Reason, ServiceError, View, authenticate::guardrails::Memberships,
+    trusted::is_foreign_id,
+};
 
 const PASS_ROLE: &str = "iam:passrole";
 const CREATE_BUCKET: &str = "s3:createbucket";

@@ -24,9 +24,10 @@ use super::{
     lineage_of,
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View, check_caller_status,
+    Caller, Denial, Reason, ServiceError, View,
+    authenticate::guardrails::Memberships,
+    check_caller_status,
     error::invalid,
-    guardrails::Memberships,
     quarantine_status::lineage_subject,
     quarantine_status::{find_quarantine, quarantine_error},
 };

@@ -14,7 +14,7 @@ use tidegate_policy::{
 
 use crate::{
     Caller, Reason, ServiceError, View,
-    guardrails::{Memberships, role_guardrails},
+    authenticate::guardrails::{Memberships, role_guardrails},
     trusted::is_foreign_id,
 };
 

@@ -241,7 +241,7 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
             .iter()
             .any(tidegate_policy::explain::Check::is_hidden_guardrail)
         {
-            "A policy of the organization denies this request. Ask the organization’s administrator."
+            "A policy of the organization denies this request. Contact its administrator."
         } else if explanation.has_hidden_policy() {
             "The result also depends on a policy that you cannot view, so no change is suggested. \
              Viewing a trust policy requires iam:GetRole on a role in this account."

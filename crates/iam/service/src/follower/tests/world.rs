@@ -126,7 +126,7 @@ impl World {
             group: GroupId(1),
             state,
             context: context.with_fallback(Arc::new(default_context_keys(NOW))),
-            membership: self.view.membership(account),
+            membership: self.view.membership(account()),
             checks: None,
         }
     }
