@@ -42,6 +42,7 @@ const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
     r#""tidegate:ClaimResource","tidegate:ConfirmResourceClaim","tidegate:ActivateResource","#,
     r#""tidegate:ReleaseResource","tidegate:AdoptResource","tidegate:PutResourcePolicy","#,
     r#""tidegate:DeleteResourcePolicy","tidegate:PutPublicAccessBlock","#,
+    r#""tidegate:AddOrganizationMember","tidegate:RemoveOrganizationMember","#,
     r#""tidegate:PutCorsConfiguration","#,
     r#""tidegate:TransferLeader","tidegate:RevokeSessionsBefore""#,
     r#"]},"#,
@@ -102,7 +103,7 @@ fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
     let (name, path) = (text("name")?, text("path")?);
     let document = member("document")?.span();
     let mut document = line.get(document.start..document.end)?.to_owned();
-    if name.starts_with(COMPROMISED_KEY_PREFIX) {
+    if name.starts_with(COMPROMISED_KEY_PREFIX) && !document.contains("\"TidegateChanges\"") {
         document = document.replacen(r#""Statement":["#, COMPROMISED_KEY_EXTRA_DENY, 1);
     }
     Some(ManagedPolicy {
@@ -115,6 +116,20 @@ fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
         document: document.into(),
         compiled: OnceLock::new(),
     })
+}
+
+/// Compresses a policy for storage, because the largest ones do not fit in a record otherwise.
+///
+/// `policy` is a JSON object with the strings `name`, `path`, `default_version_id`, `create_date`
+/// and `update_date`, and the object `document`.
+pub fn compress(policy: &str) -> Vec<u8> {
+    miniz_oxide::deflate::compress_to_vec_zlib(policy.as_bytes(), 6)
+}
+
+/// Reads the output of [`compress`]. Returns `None` if it is malformed.
+pub fn decompress(bytes: &[u8]) -> Option<ManagedPolicy> {
+    let limit = crate::parse::DOCUMENT_MAX;
+    parse_line(&miniz_oxide::inflate::decompress_to_vec_zlib_with_limit(bytes, limit).ok()?)
 }
 
 /// Returns all built-in policies, sorted by ARN. They are decompressed on first use.

@@ -9,7 +9,9 @@ use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_model::{ids, node_local::ROOT_ENTITY};
 use tidegate_net::platform::random_id;
 use tidegate_replica::GroupId;
-use tidegate_service::{AssumeRoleAsService, AssumedRole, Reason, ServiceError};
+use tidegate_service::{AssumeRoleAsService, AssumedRole, Impersonation, Reason, ServiceError};
+
+use crate::seed::{self, SeedKey};
 
 /// The start of the year 9999, in milliseconds since the Unix epoch. A test can advance the clock,
 /// so no realistic lifetime would be long enough.
@@ -124,4 +126,43 @@ pub(crate) async fn assume_role_as_service(
     let (now, key) = (platform.wall(), cluster.cluster_key());
     let mut entropy = |bytes: &mut [u8]| platform.entropy(bytes);
     tidegate_service::assume_role_as_service(&view, request, now, &mut entropy, key)
+}
+
+/// Credentials with which a test acts as a principal.
+#[derive(Debug)]
+pub enum PrincipalCredentials {
+    /// A role's session.
+    Session(Box<AssumedRole>),
+    /// An access key. If it is new, a consistency token that covers it follows.
+    AccessKey(SeedKey, Option<String>),
+}
+
+/// Returns credentials for any principal. A user gets a new access key only if it has no usable
+/// one, because it can have only two.
+pub(crate) async fn impersonate(
+    cluster: &Cluster,
+    arn: &str,
+) -> Result<PrincipalCredentials, ServiceError> {
+    let (view, platform) = (latest_view(cluster).await, cluster.platform.as_ref());
+    let (now, key) = (platform.wall(), cluster.cluster_key());
+    let mut entropy = |bytes: &mut [u8]| platform.entropy(bytes);
+    let (account, user) = match tidegate_service::impersonate(&view, arn, now, &mut entropy, key)? {
+        Impersonation::Session(session) => return Ok(PrincipalCredentials::Session(session)),
+        Impersonation::AccessKey(account, user) => (account, user),
+    };
+    let state = view.account(account)?;
+    let usable =
+        state.access_keys(&user).find(|k| k.active && state.check_key_age(k, now.0).is_ok());
+    if let Some(stored) = usable {
+        let secret = key.open_secret(&stored.id, &stored.sealed_secret);
+        let secret = String::from_utf8(secret.map_err(ServiceError::internal)?);
+        let (id, secret) = (stored.id.clone(), secret.map_err(ServiceError::internal)?);
+        return Ok(PrincipalCredentials::AccessKey(SeedKey { user, id, secret }, None));
+    }
+    let (group, number) = (view.group_of(account)?, account.as_u64());
+    let id = ids::access_key_id(number, &random_id(platform));
+    let new = SeedKey { user, id, secret: hex::encode(random_id(platform)) };
+    let create = seed::create_key(cluster, number, &new)?;
+    let positions = seed::propose(cluster, group, number, &[create]).await?;
+    Ok(PrincipalCredentials::AccessKey(new, Some(cluster.token(&view, positions)?)))
 }

@@ -18,7 +18,7 @@ mod seed;
 mod startup;
 mod supervisor;
 
-pub use development::{ServiceSession, SessionIssuer};
+pub use development::{PrincipalCredentials, ServiceSession, SessionIssuer};
 pub use error::{NodeFailure, StartError};
 pub use node::Node;
 pub use seed::{SeedAccount, SeedKey};

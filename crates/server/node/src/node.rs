@@ -11,12 +11,13 @@ use tidegate_audit_log::{AuditLog, writer};
 use tidegate_base::AccountId;
 use tidegate_cluster::{Cluster, propagation_delay::PropagationDelay};
 use tidegate_controllers::{Controllers, membership::decommission, rollback_detection};
+use tidegate_model::Command;
 use tidegate_net::fault_injection::LinkModel;
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{AssumeRoleAsService, AssumedRole, ServiceError, Token, View};
 
 use crate::{
-    development::{self, ServiceSession},
+    development::{self, PrincipalCredentials, ServiceSession},
     error::NodeFailure,
     listeners::Listeners,
     seed::{self, SeedAccount},
@@ -131,7 +132,8 @@ impl Node {
         view.directory.cluster().map(|c| (c.id.clone(), c.development))
     }
 
-    /// Creates accounts with fixed IDs and keys. Returns a consistency token that covers them.
+    /// Creates accounts with fixed IDs and keys, and then applies the commands for the `directory`.
+    /// Returns a consistency token that covers all of it.
     ///
     /// # Errors
     /// The cluster is not in development mode, or a command is rejected. In the latter case some
@@ -139,8 +141,9 @@ impl Node {
     pub fn seed<'a>(
         &'a self,
         accounts: &'a [SeedAccount],
+        directory: &'a [Command],
     ) -> BoxFuture<'a, Result<String, ServiceError>> {
-        Box::pin(async move { seed::accounts(&self.cluster, accounts).await })
+        Box::pin(async move { seed::accounts(&self.cluster, accounts, directory).await })
     }
 
     /// Sets the password of the operator's root user, in development mode, unless it has one.
@@ -183,6 +186,17 @@ impl Node {
         request: AssumeRoleAsService<'a>,
     ) -> BoxFuture<'a, Result<AssumedRole, ServiceError>> {
         Box::pin(development::assume_role_as_service(&self.cluster, request))
+    }
+
+    /// Returns credentials for a root user, user, role or role session, whatever its policies are.
+    ///
+    /// # Errors
+    /// The cluster is not in development mode, or the principal does not exist.
+    pub fn impersonate<'a>(
+        &'a self,
+        arn: &'a str,
+    ) -> BoxFuture<'a, Result<PrincipalCredentials, ServiceError>> {
+        Box::pin(development::impersonate(&self.cluster, arn))
     }
 
     /// Returns the IDs of all accounts. It first waits for the writes that other nodes have

@@ -17,8 +17,12 @@ use tidegate_net::{blocking, platform::random_id};
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{Reason, ServiceError};
 
-/// Commands per log entry. Even with the largest documents, they fit the entry size limit.
-const COMMANDS_MAX: usize = 32;
+/// Maximum number of commands per log entry.
+const COMMANDS_MAX: usize = 128;
+/// Maximum size of the commands that share a log entry. A larger command has an entry to itself.
+const BATCH_BYTES_MAX: usize = 40 << 10;
+/// How many accounts are loaded at once. With more, proposals could time out in the queue.
+const CONCURRENT_ACCOUNTS: usize = 4;
 
 /// An access key with a fixed ID and secret.
 #[derive(Clone)]
@@ -48,15 +52,34 @@ pub struct SeedAccount {
     pub keys: Vec<SeedKey>,
 }
 
-async fn propose(
+/// Splits commands into batches that fit in a log entry.
+fn batches(commands: &[Envelope]) -> Vec<Vec<Envelope>> {
+    let (mut all, mut bytes) = (Vec::<Vec<Envelope>>::new(), 0);
+    for command in commands {
+        let size = command.to_bytes().len();
+        bytes += size;
+        match all.last_mut() {
+            Some(last) if last.len() < COMMANDS_MAX && bytes <= BATCH_BYTES_MAX => {
+                last.push(command.clone());
+            }
+            _ => {
+                all.push(vec![command.clone()]);
+                bytes = size;
+            }
+        }
+    }
+    all
+}
+
+pub(crate) async fn propose(
     cluster: &Cluster,
     group: GroupId,
     account: u64,
     commands: &[Envelope],
 ) -> Result<Clock, ServiceError> {
     let mut index = 0;
-    for commands in commands.chunks(COMMANDS_MAX) {
-        let batch = Command::Batch(Batch { commands: commands.to_vec() });
+    for commands in batches(commands) {
+        let batch = Command::Batch(Batch { commands });
         let mut batch = system_envelope(account, batch);
         // The idempotency key makes retries within the proposal safe.
         batch.request_id = format!("seed-{}", hex::encode(random_id(cluster.platform.as_ref())));
@@ -65,7 +88,11 @@ async fn propose(
     Ok(Clock::from_iter([(cluster.origin(group), index)]))
 }
 
-fn create_key(cluster: &Cluster, account: u64, key: &SeedKey) -> Result<Envelope, ServiceError> {
+pub(crate) fn create_key(
+    cluster: &Cluster,
+    account: u64,
+    key: &SeedKey,
+) -> Result<Envelope, ServiceError> {
     let sealed_secret = cluster.seal_secret(&key.id, key.secret.as_bytes())?;
     let create = CreateAccessKey { user: key.user.clone(), id: key.id.clone(), sealed_secret };
     Ok(system_envelope(account, Command::CreateAccessKey(create)))
@@ -78,6 +105,7 @@ fn group_commands(cluster: &Cluster, seed: &SeedAccount) -> Result<Vec<Envelope>
         name: placement.name.clone(),
         email: placement.email.clone(),
         root_key: None,
+        access_role: None,
         partition: placement.partition.clone(),
         control_minimum: cluster
             .views
@@ -101,7 +129,7 @@ fn directory_commands(seed: &[SeedAccount], exists: impl Fn(u64) -> bool) -> Vec
         let number = account.account;
         if !exists(number) {
             let placement = Some(account.clone());
-            all.push(Command::ReserveAccount(ReserveAccount { placement }));
+            all.push(Command::ReserveAccount(ReserveAccount { placement, member: None }));
             all.push(Command::ActivateAccount(ActivateAccount { account: number }));
         }
         for key in keys {
@@ -113,10 +141,11 @@ fn directory_commands(seed: &[SeedAccount], exists: impl Fn(u64) -> bool) -> Vec
 }
 
 /// Creates the accounts and returns a consistency token that covers them. The directory is updated
-/// last, so an account is not visible until it is complete.
+/// last, so an account is not visible until it is complete. `directory` has further commands.
 pub(crate) async fn accounts(
     cluster: &Cluster,
     seed: &[SeedAccount],
+    directory: &[Command],
 ) -> Result<String, ServiceError> {
     let view = cluster.views.load();
     if !view.directory.cluster().is_some_and(|c| c.development) {
@@ -139,11 +168,15 @@ pub(crate) async fn accounts(
         tasks.push(async move { propose(cluster, group, number, &commands).await });
     }
     let mut positions = Clock::default();
-    for reached in try_join_all(tasks).await? {
-        positions.join(&reached);
+    while !tasks.is_empty() {
+        let next = tasks.split_off(tasks.len().saturating_sub(CONCURRENT_ACCOUNTS));
+        for reached in try_join_all(next).await? {
+            positions.join(&reached);
+        }
     }
     let exists = |number: u64| view.directory.accounts().any(|a| a.account == number);
-    let commands = directory_commands(seed, exists);
+    let mut commands = directory_commands(seed, exists);
+    commands.extend(directory.iter().map(|command| system_envelope(0, command.clone())));
     if !commands.is_empty() {
         positions.join(&propose(cluster, GroupId::DIRECTORY, 0, &commands).await?);
     }

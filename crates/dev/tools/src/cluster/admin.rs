@@ -1,8 +1,8 @@
 //! The development cluster's admin endpoint: JSON over plain HTTP, authenticated with the token in
 //! the profile.
 //!
-//! Test suites in any language use it to reset the cluster, inject faults, and get findings and a
-//! role's credentials. `docs/guides/testing.md` lists the commands. Each needs
+//! Test suites in any language use it to reset the cluster, inject faults, and get findings and
+//! credentials. `docs/guides/testing.md` lists the commands. Each needs
 //! `authorization: Bearer TOKEN`.
 
 mod commands;

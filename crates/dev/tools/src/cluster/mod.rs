@@ -5,18 +5,21 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use tidegate_cli::BoxError;
 use tidegate_cluster::propagation_delay::PropagationModel;
+use tidegate_model::Command;
 use tidegate_net::platform::TokioPlatform;
-use tidegate_node::{Node, NodeFailure, StartError};
+use tidegate_node::{Node, NodeFailure, SeedAccount, StartError};
 use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
 pub(crate) mod findings;
 pub(crate) mod gateway;
+pub(crate) mod import;
 pub(crate) mod layout;
 mod pki;
 pub(crate) mod seed;
 
 use gateway::{DevGateways, GatewayOptions};
+use import::Import;
 use layout::{DevLayout, LayoutError, NetworkOptions};
 use seed::Seed;
 
@@ -41,6 +44,8 @@ pub(crate) enum DevError {
     NotReady,
     #[error("failed to apply the seed file: {0}")]
     Seed(String),
+    #[error("failed to import the organization: {0}")]
+    Import(String),
     #[error("{0}")]
     ResetUnsupported(&'static str),
     #[error("the gateway failed to start")]
@@ -49,17 +54,13 @@ pub(crate) enum DevError {
     ResetUpstream(#[source] BoxError),
 }
 
-fn seed_error(e: impl core::fmt::Display) -> DevError {
-    DevError::Seed(e.to_string())
-}
-
 /// Where the nodes store their data.
 #[derive(Clone, Debug)]
 pub(crate) enum StorageMode {
     /// In the data directory. An existing cluster is resumed.
     Disk,
-    /// In memory. Every start and reset begins empty, or from the seed if there is one.
-    Memory(Option<Arc<Seed>>),
+    /// In memory. Every start and reset begins with the import and the seed, if any.
+    Memory { import: Option<Arc<Import>>, seed: Option<Arc<Seed>> },
 }
 
 /// A running development cluster.
@@ -110,7 +111,7 @@ impl DevCluster {
             let config = self.layout.config(number)?;
             let platform = match self.storage {
                 StorageMode::Disk => TokioPlatform::new(),
-                StorageMode::Memory(_) => TokioPlatform::in_memory(),
+                StorageMode::Memory { .. } => TokioPlatform::in_memory(),
             };
             let node = Node::start(config, Arc::new(platform))
                 .await
@@ -158,12 +159,29 @@ impl DevCluster {
     }
 
     async fn seed(&self) -> Result<(), DevError> {
-        let StorageMode::Memory(Some(seed)) = &self.storage else { return Ok(()) };
+        let StorageMode::Memory { import, seed } = &self.storage else { return Ok(()) };
+        if let Some(import) = import {
+            self.load(&import.accounts, &import.directory, DevError::Import).await?;
+        }
+        if let Some(seed) = seed {
+            let accounts = seed.accounts(&mut rand::random);
+            self.load(&accounts, &[], DevError::Seed).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates accounts, and waits until every node has them.
+    async fn load(
+        &self,
+        accounts: &[SeedAccount],
+        directory: &[Command],
+        error: fn(String) -> DevError,
+    ) -> Result<(), DevError> {
         let Some(first) = self.nodes.first() else { return Ok(()) };
-        let accounts = seed.accounts(&mut rand::random);
-        let token = first.seed(&accounts).await.map_err(seed_error)?;
+        let token = first.seed(accounts, directory).await.map_err(|e| error(e.to_string()))?;
         for node in &self.nodes {
-            let covered = node.covers(&token, READY_TIMEOUT).await.map_err(seed_error)?;
+            let covered = node.covers(&token, READY_TIMEOUT).await;
+            let covered = covered.map_err(|e| error(e.to_string()))?;
             covered.ok_or(DevError::NotReady)?;
         }
         Ok(())

@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, watch};
 use crate::cluster::{
     DevCluster, StorageMode, admin,
     gateway::DevGateways,
+    import::Import,
     layout::{DevLayout, NetworkOptions},
     seed::Seed,
 };
@@ -65,6 +66,11 @@ pub struct DevArgs {
     /// Implies --in-memory. See docs/guides/testing.md.
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
+    /// Run a copy of the organization that was exported to this directory
+    ///
+    /// Implies --in-memory. See docs/guides/organization-export.md.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["write_configs_only", "add_node"])]
+    import: Option<PathBuf>,
     /// Keep all data in memory
     ///
     /// Data is discarded on restart and by `tidegate dev reset`.
@@ -96,7 +102,7 @@ enum DevCommand {
     /// An example is a subscription to a queue whose policy does not allow the topic. Exits with 1
     /// if there are findings. See docs/guides/application-testing.md.
     Findings,
-    /// Reset an in-memory cluster and reload its seed file, if any
+    /// Reset an in-memory cluster and reload its import and seed file, if any
     ///
     /// With --upstream, this also clears the access log, and deletes all data in the upstream if
     /// that is moto. Any other upstream keeps its data, and its buckets are inaccessible until
@@ -152,8 +158,11 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
 /// Runs the cluster until it is stopped.
 async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError> {
     let seed = args.seed.as_deref().map(Seed::read).transpose()?.map(Arc::new);
-    let is_in_memory = args.in_memory || seed.is_some();
-    let storage = if is_in_memory { StorageMode::Memory(seed) } else { StorageMode::Disk };
+    let import = args.import.as_deref().map(Import::read).transpose()?.map(Arc::new);
+    let import_summary = import.as_ref().map(|import| import.summary.clone()).unwrap_or_default();
+    let is_in_memory = args.in_memory || seed.is_some() || import.is_some();
+    let storage =
+        if is_in_memory { StorageMode::Memory { import, seed } } else { StorageMode::Disk };
     let gateway = args.gateway.options()?;
     let mut cluster = DevCluster::start(&args.data, network, storage).await?;
     if let Some(options) = gateway
@@ -181,7 +190,7 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     // Bind before printing `ready`, because a client may connect immediately.
     let admin_server = admin::serve(admin::bind(&admin).await?, state, &admin);
     tokio::pin!(admin_server);
-    eprint!("{text}");
+    eprint!("{text}{import_summary}");
     if args.print_ready {
         println!("ready");
     }

@@ -8,7 +8,8 @@ use prost::Message;
 use tidegate_model::{
     AccountState, EntityKind, Key, ResourceKind,
     record::{
-        Account, Disabled, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User, UserStatus,
+        Account, AwsPolicy, Disabled, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User,
+        UserStatus,
     },
     resource::{PasswordPolicy, Resource, ResourceBody, StoredDefinition},
 };
@@ -57,6 +58,10 @@ pub fn project(state: &AccountState, key: &Key) -> Vec<Entry> {
         Key::Group(_, name) => Entry::new(key, state.group(name).map(|found| group(&found.value))),
         Key::Role(_, name) => Entry::new(key, state.role(name).map(|found| role(&found.value))),
         Key::Policy(_, name) | Key::PolicyVersion(_, name, _) => return policy(state, name),
+        Key::AwsPolicy(_, arn) => {
+            let found = state.imported_aws_policies().find(|(other, _)| other == arn);
+            Entry::new(key, found.map(|(_, p)| AwsPolicy { compressed: p.compressed.clone() }))
+        }
         Key::Inline(_, kind, entity, name) => {
             let found = state.inline(*kind, entity).find(|p| p.name.eq_ignore_ascii_case(name));
             let copy =
@@ -83,6 +88,8 @@ pub fn snapshot(state: &AccountState) -> Box<dyn Iterator<Item = Entry> + Send +
     let entities =
         users.chain(groups).chain(roles).flat_map(|(kind, name)| entity_keys(state, kind, name));
     let policies = state.policies().map(move |p| Key::Policy(id, p.meta.name.to_ascii_lowercase()));
+    let imported = state.imported_aws_policies();
+    let policies = policies.chain(imported.map(move |(arn, _)| Key::AwsPolicy(id, arn.to_owned())));
     let resources = RESOURCE_KINDS.into_iter().flat_map(move |kind| {
         let names = state.resources(kind).map(|found| found.value.name.to_ascii_lowercase());
         names.map(move |name| Key::Resource(id, kind, name))

@@ -60,8 +60,9 @@ fn policies(input: &Fields, account: &AccountState) -> Result<Vec<String>, ApiEr
         let customer = account.policy(&arn).and_then(|p| p.versions.get(&p.meta.default_version));
         // AWS managed policies are too long for a token, and every node has them.
         let text = customer.map(|v| v.document.clone()).or_else(|| {
-            let name = account.aws_managed(&arn)?;
-            aws_managed::find(&name).map(|p| p.arn.to_string())
+            let policy = account.aws_policy(&arn)?;
+            let is_built_in = aws_managed::find(policy.arn.as_str()).is_some();
+            Some(if is_built_in { policy.arn.to_string() } else { policy.document.to_string() })
         });
         all.push(text.ok_or_else(|| {
             let message = format!("Session policy {arn} does not exist or is not attachable.");

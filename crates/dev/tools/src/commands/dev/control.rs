@@ -16,6 +16,9 @@ use tidegate_cli::{
 };
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A reset loads an imported organization again, which can be large.
+const RESET_TIMEOUT: Duration = Duration::from_secs(3_600);
+const RESET_PATH: &str = "/reset";
 const STOP_PATH: &str = "/stop";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -25,6 +28,11 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 pub(super) struct DevEnvArgs {
     #[command(flatten)]
     common: environment::EnvArgs,
+    /// Act as this user, role, role session or root user, whatever its policies allow
+    ///
+    /// A user without an active access key gets a new one.
+    #[arg(long, value_name = "ARN", conflicts_with = "role")]
+    principal: Option<String>,
     /// Use a session of this role, as the service that the role trusts would get it
     #[arg(long, value_name = "NAME_OR_ARN")]
     role: Option<String>,
@@ -48,9 +56,10 @@ async fn admin_request(
     let request = request.header(AUTHORIZATION, format!("Bearer {}", admin.token));
     let body = body.as_ref().map(Value::to_string).unwrap_or_default();
     let request = http_client::send(&admin.address, request, body, MAX_RESPONSE_BYTES);
-    let result = timeout(RESPONSE_TIMEOUT, request)
+    let limit = if path == RESET_PATH { RESET_TIMEOUT } else { RESPONSE_TIMEOUT };
+    let result = timeout(limit, request)
         .await
-        .map_err(|_| format!("`{}` did not respond within {RESPONSE_TIMEOUT:?}", admin.address))?;
+        .map_err(|_| format!("`{}` did not respond within {limit:?}", admin.address))?;
     if path == STOP_PATH && result.as_ref().is_err_and(|e| e.kind() == ErrorKind::UnexpectedEof) {
         // The process exited before it sent a response.
         return Ok((Value::Null, admin));
@@ -69,16 +78,17 @@ fn text<'a>(object: &'a Value, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Prints the environment variables, with a role's credentials if one is specified.
+/// Prints the environment variables, with a principal's credentials if one is specified.
 pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let mut credentials = None;
-    if let Some(role) = &args.role {
-        let request = json!({ "role": role, "service": args.service });
+    if args.role.is_some() || args.principal.is_some() {
+        let request =
+            json!({ "principal": args.principal, "role": args.role, "service": args.service });
         let (body, _) = admin_request(globals, "/credentials", Some(request)).await?;
         credentials = Some(Credentials {
             access_key_id: text(&body, "AccessKeyId").to_owned(),
             secret_access_key: text(&body, "SecretAccessKey").to_owned(),
-            session_token: Some(text(&body, "SessionToken").to_owned()),
+            session_token: body.get("SessionToken").and_then(Value::as_str).map(str::to_owned),
         });
     }
     environment::print_with(&args.common, globals, credentials).await
@@ -106,7 +116,7 @@ pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxErr
 
 /// Resets the cluster and prints the result.
 pub(super) async fn reset(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    let (body, _) = admin_request(globals, "/reset", Some(json!({}))).await?;
+    let (body, _) = admin_request(globals, RESET_PATH, Some(json!({}))).await?;
     if !output::print_structured(globals.output, &body)? {
         let id = body.get("cluster_id").and_then(Value::as_str).unwrap_or_default();
         let elapsed_ms = body.get("milliseconds").and_then(Value::as_f64);

@@ -23,7 +23,7 @@ use crate::{
 /// A customer managed or AWS managed policy.
 enum PolicyLookup<'a> {
     Customer(&'a Arc<PolicyState>),
-    Aws(&'static aws_managed::ManagedPolicy),
+    Aws(&'a aws_managed::ManagedPolicy),
 }
 
 fn find<'a>(account: &'a AccountState, arn: &str) -> Result<PolicyLookup<'a>, ApiError> {
@@ -32,7 +32,7 @@ fn find<'a>(account: &'a AccountState, arn: &str) -> Result<PolicyLookup<'a>, Ap
         return Err(Rejection::invalid_arn(arn).into());
     }
     let customer = account.policy(arn).map(PolicyLookup::Customer);
-    let aws = || aws_managed::find(&account.aws_managed(arn)?).map(PolicyLookup::Aws);
+    let aws = || account.aws_policy(arn).map(PolicyLookup::Aws);
     customer
         .or_else(aws)
         .ok_or_else(|| ApiError::new(Code::NoSuchEntity, format!("Policy {arn} was not found.")))
@@ -132,8 +132,9 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
             let fields = shapes::policy_summary(&account, &p.meta);
             (p.meta.name.to_ascii_lowercase(), extensions::policy(fields, &p.meta, p.revision))
         });
-    let mut aws: Vec<_> = aws_managed::all()
-        .iter()
+    let mut aws: Vec<_> = account
+        .aws_policies()
+        .into_iter()
         .filter(|p| scope != "Local" && p.path.starts_with(&prefix))
         .map(|p| (format!("~{}", p.arn), p))
         .filter(|(key, _)| *key > start)

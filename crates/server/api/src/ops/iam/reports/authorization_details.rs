@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{AccountState, EntityKind, PolicyState};
-use tidegate_policy::aws_managed;
-use tidegate_service::inactivity::AccountActivity;
+use tidegate_service::{View, display_role, inactivity::AccountActivity};
 
 use crate::{
     context::{Context, ResourceRef},
@@ -85,6 +84,7 @@ fn policy(account: &AccountState, p: &PolicyState) -> Fields {
 /// Returns the entries that match the filter, sorted by page key, from the key `start` on. Each is
 /// built only when it is reached.
 fn entries<'a>(
+    view: &'a View,
     activity: &'a AccountActivity<'a>,
     account: &'a AccountState,
     filter: &[String],
@@ -104,14 +104,14 @@ fn entries<'a>(
     let groups = first(DetailList::Groups, "Group").map(|name| account.groups_from(name));
     let groups = groups.into_iter().flatten().map(|g| &g.value);
     let roles = first(DetailList::Roles, "Role").map(|name| account.roles_from(name));
-    let roles = roles.into_iter().flatten().map(|r| &r.value);
+    let roles = roles.into_iter().flatten().map(move |r| display_role(view, &r.value));
     let local = first(DetailList::Policies, "LocalManagedPolicy");
     let local = local.map(|name| account.policies_from(name)).into_iter().flatten();
     // As in AWS, only policies that are in use are included.
     let aws = first(DetailList::Policies, "AWSManagedPolicy").into_iter();
     let mut aws: Vec<_> = aws
-        .flat_map(|_| aws_managed::all())
-        .filter(|p| account.entities_for(&account.aws_managed_arn(p.arn.as_str())).next().is_some())
+        .flat_map(|_| account.aws_policies())
+        .filter(|p| account.policy_usage(&account.aws_managed_arn(p.arn.as_str())) != (0, 0))
         .collect();
     aws.sort_by_cached_key(|p| p.arn.as_str().to_ascii_lowercase());
     let aws = aws.into_iter().map(move |p| {
@@ -122,7 +122,7 @@ fn entries<'a>(
     users
         .map(move |u| entry(DetailList::Users, &u.name, user(account, u)))
         .chain(groups.map(move |g| entry(DetailList::Groups, &g.name, group(account, g))))
-        .chain(roles.map(move |r| entry(DetailList::Roles, &r.name, role(activity, account, r))))
+        .chain(roles.map(move |r| entry(DetailList::Roles, &r.name, role(activity, account, &r))))
         .chain(local.map(move |p| entry(DetailList::Policies, &p.meta.name, policy(account, p))))
         .chain(aws)
 }
@@ -130,7 +130,8 @@ fn entries<'a>(
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let activity = cx.activity(&view, &account);
-    let entries = entries(&activity, &account, &input.texts("Filter"), &page_start(cx, input));
+    let entries =
+        entries(&view, &activity, &account, &input.texts("Filter"), &page_start(cx, input));
     let (page, mut output) = paginate(cx, input, entries)?;
     for (expected, member) in LISTS {
         let entries =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidegate_aws_protocol::{Code, Fields};
 use tidegate_base::Arn;
 use tidegate_model::{AccountState, EntityKind};
-use tidegate_policy::{PolicyDocument, PolicyKind, aws_managed};
+use tidegate_policy::{PolicyDocument, PolicyKind};
 
 use crate::{error::ApiError, ops::iam::support::no_such};
 
@@ -64,7 +64,7 @@ fn managed_text(account: &AccountState, arn: &str) -> Option<String> {
     let customer = account.policy(arn).and_then(|p| p.versions.get(&p.meta.default_version));
     Some(match customer {
         Some(version) => version.document.clone(),
-        None => aws_managed::find(&account.aws_managed(arn)?)?.document.to_string(),
+        None => account.aws_policy(arn)?.document.to_string(),
     })
 }
 

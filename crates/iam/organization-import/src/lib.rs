@@ -1,0 +1,26 @@
+//! Translates an organization export into the commands that build a copy of it.
+//!
+//! [`Plan::new`] does no I/O. It applies every command to a model first, so a plan that it returns
+//! also applies to a new cluster. `tidegate dev --import` proposes the commands.
+//!
+//! # Invariants
+//!
+//! - No principal gains a permission. An IAM policy or group that cannot be imported is replaced
+//!   with one that denies everything. A unit, SCP or RCP that cannot be imported fails the import.
+//! - Everything that is left out or changed is in the [`Report`].
+//! - The same export always yields the same plan.
+
+mod account;
+mod details;
+mod directory;
+mod plan;
+mod report;
+mod system;
+#[cfg(test)]
+mod tests;
+mod trust;
+
+pub use directory::{ImportError, Operator};
+pub use plan::{Plan, PlannedAccount};
+pub use report::Report;
+pub use system::envelope;
