@@ -43,7 +43,8 @@ def test_account_lifecycle(cluster, chromium, operator):
     with Console(cluster, chromium, operator) as console:
         console.follow("Accounts")
         fields = {"Account name": "Pay & <roll>", "email address": "payroll@example.com"}
-        console.submit("Create account", fields=fields)
+        expect(console.page.get_by_label("Administrator role")).to_have_value("")
+        console.submit("Create account", fields=fields | {"Administrator role": ROLE})
         account = re.search(r"\d{12}", console.page.inner_text(".lead"))[0]
         console.expect_text("Secret access key", "[data-secret]")
         console.check_page("account-created")

@@ -34,6 +34,7 @@ PAGES |= {
     "iam GetOpenIDConnectProvider": "/provider",
     "iam GetSAMLProvider": "/provider",
     "iam ListInstanceProfiles": "/instance-profiles",
+    "organizations DescribeOrganization": "/organization",
 }
 # Operations that need the result of another one.
 PREREQUISITES = {

@@ -40,6 +40,7 @@ PAGES = {
     "/simulator?principal=ada&action=s3:GetObject": "ada is allowed to",
     "/who-can?resource=role/reader": "can assume reader",
     "/resources": "No resources",
+    "/organization": "not in an organization",
     "/audit": "/event?",
     "/compliance/reviews": "No open reviews",
     "/compliance/report": "not a certification",

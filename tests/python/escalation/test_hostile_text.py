@@ -90,7 +90,7 @@ READS = {
 }
 # Commands that get hostile text as every required argument. Most fail, and quote it.
 ECHOES = {
-    "account": "create delete quotas set-quota",
+    "account": "create delete join-organization leave-organization quotas set-quota",
     "compliance exception": "delete",
     "compliance review": "assign cancel keep revoke sign-off",
     "group": "add-user attach create delete delete-policy detach policies put-policy remove-user",
@@ -124,7 +124,8 @@ OTHERS = {
     "status, gateway policy",
     "prints only valid bucket names": "gateway adopt",
     "is a server, whose log is escaped": "agent, metadata, node",
-    "does not read a tenant's data": "check, completions, demo, protocol, sim",
+    "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
+    "sim",
 }
 # The pages that need a query, or that no link leads to. The others are found by following links.
 PAGES = (
@@ -137,6 +138,8 @@ PAGES = (
     "/versions?arn={policy}",
     "/compliance/reviews/confirm?id=2&do=keep",
     "/suggestions?kind=user",
+    "/organization?account={account}&policy={scp}&hostile",
+    "/organization?q={text}&from={text}&account={account}&policy={text}",
     "/live",
 )
 
@@ -174,6 +177,7 @@ def values(cluster, hostile):
         "name": NAME,
         "object": f"{BUCKET}/{TEXTS[2]}",
         "policy": hostile.policy,
+        "scp": hostile.scp,
         "text": TEXTS[0],
         "user": hostile.user,
     }

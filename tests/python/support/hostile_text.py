@@ -85,6 +85,7 @@ class HostileAccount:
         self.create_credentials()
         self.create_saml_session()
         self.create_resources()
+        self.create_organization()
         self.create_evidence()
         self.root.connection.sync()
 
@@ -203,6 +204,24 @@ class HostileAccount:
                 "AccountService/CreateAccount", {"name": text, "email": "hostile@example.com"}
             )
         )[1]["account"]["id"]
+
+    def create_organization(self) -> None:
+        call, scp = self.thief.call_ok, "SERVICE_CONTROL_POLICY"
+        created = call("organizations CreateOrganization")["Organization"]["Id"]
+        root = call("organizations ListRoots")["Roots"][0]["Id"]
+        call("organizations EnablePolicyType", RootId=root, PolicyType=scp)
+        call(
+            "AccountService/AddOrganizationMember", account_id=self.account, organization_id=created
+        )
+        self.fill(
+            "organizations CreateOrganizationalUnit", lambda text: {"ParentId": root, "Name": text}
+        )
+        content = policy_document({"Effect": "Deny"} | statement(TEXTS[2]))
+        self.scp = self.fill(
+            "organizations CreatePolicy",
+            lambda text: {"Name": text, "Description": text, "Type": scp, "Content": content},
+        )[1]["Policy"]["PolicySummary"]["Id"]
+        call("organizations AttachPolicy", PolicyId=self.scp, TargetId=root)
 
     def create_evidence(self) -> None:
         def run(*args: str) -> None:

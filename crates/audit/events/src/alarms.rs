@@ -26,6 +26,16 @@ pub const EXTERNAL_ACCESS: &str = "externalAccess";
 /// The fact set with [`EXTERNAL_ACCESS`], and on the import of an access key. Its value is the ID
 /// of the account that is opened.
 pub const RESOURCE_OWNER: &str = "resourceOwner";
+/// The fact set on an event that can weaken an organization's policies. Its value describes the
+/// change.
+pub const GUARDRAIL: &str = "guardrailChange";
+/// The fact set on an event that adds an existing account to an organization, or removes one. Its
+/// value describes the change.
+pub const MEMBERSHIP: &str = "membershipChange";
+/// The fact set with [`MEMBERSHIP`]. Its value is the ID of the member account.
+pub const MEMBER_ACCOUNT: &str = "memberAccount";
+/// The fact set with [`MEMBERSHIP`]. Its value is the ID of the management account.
+pub const MANAGEMENT_ACCOUNT: &str = "managementAccount";
 /// The fact that has the time of the event that raised an alarm, in milliseconds since the Unix
 /// epoch.
 pub const CAUSE_TIME: &str = "causeTime";
@@ -83,6 +93,10 @@ pub enum Rule {
     AdministratorCredentialsChanged,
     /// A control or the cluster-wide minimum was weakened, or an exception was created.
     ControlWeakened,
+    /// A change to an organization can have lifted a restriction on its members.
+    GuardrailChanged,
+    /// An existing account was placed in an organization, or a member was removed.
+    OrganizationMembershipChanged,
     /// A resource or trust policy that grants access outside its account was written or unblocked.
     ExternalAccessGranted,
     /// One principal was denied many times.
@@ -105,7 +119,7 @@ pub enum Rule {
 
 impl Rule {
     /// All rules.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::SinkChanged,
@@ -115,6 +129,8 @@ impl Rule {
         Self::AdministratorChanged,
         Self::AdministratorCredentialsChanged,
         Self::ControlWeakened,
+        Self::GuardrailChanged,
+        Self::OrganizationMembershipChanged,
         Self::ExternalAccessGranted,
         Self::ManyAccessDenials,
         Self::CredentialSpraying,
@@ -220,6 +236,10 @@ fn alarm_for_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
             let change = event.facts.get(WEAKENED)?;
             return Some((Rule::ControlWeakened, format!("{caller} weakened {change}")));
         }
+        _ if event.facts.contains_key(GUARDRAIL) => {
+            let change = event.facts.get(GUARDRAIL)?;
+            return Some((Rule::GuardrailChanged, format!("{caller} {change}")));
+        }
         _ if event.facts.contains_key(SINK) => {
             let host = event.facts.get(SINK_HOST).map(|host| format!(", which delivers to {host}"));
             let sink = event.facts.get(SINK)?;
@@ -264,6 +284,23 @@ fn alarms_for_owner(event: &Event) -> Vec<Alarm> {
 fn access_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
     let own = external_access_alarm(event, caller).map(|(rule, text)| caused_by(event, rule, text));
     own.into_iter().chain(alarms_for_owner(event)).collect()
+}
+
+/// Returns the alarms for a change of membership: one each for the caller's account, the member
+/// and the management account.
+fn membership_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
+    let Some(change) = event.facts.get(MEMBERSHIP) else { return Vec::new() };
+    let rule = Rule::OrganizationMembershipChanged;
+    let others = [MEMBER_ACCOUNT, MANAGEMENT_ACCOUNT]
+        .into_iter()
+        .filter_map(|fact| event.facts.get(fact)?.parse::<u64>().ok())
+        .filter(|account| *account != event.account)
+        // These accounts cannot read the event, and must not learn the caller's name.
+        .map(|account| Alarm {
+            cause_time: Some(event.time),
+            ..Alarm::new(rule, account, format!("account {:012} {change}", event.account))
+        });
+    others.chain([caused_by(event, rule, format!("{caller} {change}"))]).collect()
 }
 
 fn caused_by(event: &Event, rule: Rule, message: String) -> Alarm {
@@ -382,6 +419,7 @@ impl AlarmDetector {
         if is_own && event.error_code.is_empty() && !event.is_report {
             triggered.extend(alarm_for_change(event, caller));
             alarms = access_alarms(event, caller);
+            alarms.extend(membership_alarms(event, caller));
         }
         alarms.extend(triggered.into_iter().map(|(rule, text)| caused_by(event, rule, text)));
         alarms

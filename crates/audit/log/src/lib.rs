@@ -34,6 +34,7 @@ mod blocks;
 mod capacity;
 pub mod coverage;
 mod log;
+pub mod organization;
 mod outbox;
 mod pressure;
 pub mod pull;

@@ -3,6 +3,7 @@
 //! An administrator creates the keys of everyone in an account, so denying all of them
 //! automatically would take the account down. Instead they are listed for a human to review.
 
+mod organizations;
 mod policies;
 
 use tidegate_base::{AccountId, shell::Command};
@@ -29,7 +30,7 @@ pub const RESIDUAL_ACCESS_MAX: usize = 100;
 /// The longest lifetime of any session, in milliseconds.
 const SESSION_MILLIS_MAX: u64 = 36 * 3_600_000;
 
-/// An audit sink, credential, provider or policy that a quarantine's target left behind.
+/// An account, audit sink, credential, provider or policy that a quarantine's target left behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResidualAccess {
     /// A human-readable description.
@@ -354,9 +355,14 @@ pub fn residual_access(
         .chain(resources(true))
         .chain(states.iter().flat_map(|state| policies::roles(view, quarantine, caller, state)))
         .chain(linked_credentials(Link::Traced))
+        .chain(
+            states.iter().flat_map(|s| organizations::other_changes(view, quarantine, caller, s)),
+        )
         .chain(resources(false))
         .chain(buckets(Link::Possible))
-        .chain(linked_credentials(Link::Possible));
+        .chain(linked_credentials(Link::Possible))
+        .chain(organizations::accounts(view, quarantine, caller))
+        .chain(states.iter().flat_map(|s| organizations::policies(view, quarantine, caller, s)));
     let found = all.by_ref().take(RESIDUAL_ACCESS_MAX);
     let (visible, hidden): (Vec<_>, Vec<_>) = found.partition(Option::is_some);
     let summary = (!hidden.is_empty()).then(|| ResidualAccess {

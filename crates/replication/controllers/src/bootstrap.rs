@@ -83,6 +83,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         name: account.name.clone(),
         email: account.email.clone(),
         root_key: account.root_key.clone(),
+        access_role: account.access_role.clone(),
         partition: account.partition.clone(),
         control_minimum: cluster
             .views

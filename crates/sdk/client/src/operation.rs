@@ -96,6 +96,9 @@ operations! {
     iam "tidegate.iam.v1.AccountService" {
         change CreateAccount CreateAccountRequest CreateAccountResponse;
         change DeleteAccount DeleteAccountRequest DeleteAccountResponse;
+        change AddOrganizationMember AddOrganizationMemberRequest AddOrganizationMemberResponse;
+        change RemoveOrganizationMember
+            RemoveOrganizationMemberRequest RemoveOrganizationMemberResponse;
         read ListQuotas ListQuotasRequest ListQuotasResponse;
         change SetQuota SetQuotaRequest SetQuotaResponse;
         change ImportAccessKey ImportAccessKeyRequest ImportAccessKeyResponse;

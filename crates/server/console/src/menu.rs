@@ -53,7 +53,10 @@ const MENU: &[&[Entry]] = &[
         ("/compliance/controls", "Controls", Requires::Action("tidegate:GetControls")),
         ("/compliance/report", "Report", Requires::Action("tidegate:GetComplianceReport")),
     ],
-    &[("/accounts", "Accounts", Requires::Operator("tidegate:ListAccounts"))],
+    &[
+        ("/accounts", "Accounts", Requires::Operator("tidegate:ListAccounts")),
+        ("/organization", "Organization", Requires::Action("organizations:DescribeOrganization")),
+    ],
     &[("/cluster", "Cluster", Requires::Operator("tidegate:DescribeCluster"))],
 ];
 

@@ -40,3 +40,4 @@ pub(crate) mod accounts;
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod development;
+pub(crate) mod organization;

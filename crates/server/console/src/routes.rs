@@ -11,8 +11,8 @@ use crate::{
     outcome::Outcome,
     pages::{
         accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
-        entity, home, instance_profiles, list, password_policy, policy, propagation, providers,
-        report, resources, reviews, services, simulator, suggestions, who_can,
+        entity, home, instance_profiles, list, organization, password_policy, policy, propagation,
+        providers, report, resources, reviews, services, simulator, suggestions, who_can,
     },
     submit,
 };
@@ -63,6 +63,7 @@ const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/compliance/report", "/compliance", |v| Box::pin(report::page(v))),
     ("/accounts", "/accounts", |v| Box::pin(accounts::list::page(v))),
     ("/account", "/accounts", |v| Box::pin(accounts::detail::page(v))),
+    ("/organization", "/organization", |v| Box::pin(organization::page(v))),
     ("/cluster", "/cluster", |v| Box::pin(cluster::page(v))),
     ("/development", "", |v| Box::pin(development::page(v))),
     ("/suggestions", "", |v| Box::pin(suggestions::page(v))),

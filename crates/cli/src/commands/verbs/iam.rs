@@ -2,6 +2,9 @@
 
 use super::{ArgKind, NO_LIST, Verb, VerbField, f};
 
+const ACCOUNT: VerbField = f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID");
+const ORGANIZATION: VerbField =
+    f("organization_id", "ORGANIZATION", ArgKind::Required, "Organization ID, from `account get`");
 const USER: VerbField = f("user_name", "USER", ArgKind::Required, "User name");
 const USER_OR_CALLER: VerbField =
     f("user_name", "USER", ArgKind::Optional, "User name [default: the caller]");
@@ -65,22 +68,22 @@ verbs! {
                 "aws, aws-cn or aws-us-gov [default: aws]"),
         ] NO_LIST;
     "account" "delete" "Delete an account and everything in it (operators only)"
-        Account/DeleteAccount [
-            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
-        ] NO_LIST;
+        Account/DeleteAccount [ACCOUNT] NO_LIST;
     "account" "get" "Show an account"
-        Account/GetAccount [
-            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
-        ] NO_LIST;
+        Account/GetAccount [ACCOUNT] NO_LIST;
     "account" "list" "List accounts (operators only)"
         Account/ListAccounts []
-        ("accounts", &["id", "name", "email", "state", "partition", "group"]);
+        ("accounts", &["id", "name", "email", "state", "partition", "group", "organization_id"]);
+    "account" "join-organization" "Hand an account over to an organization (operators only)"
+        Account/AddOrganizationMember [ACCOUNT, ORGANIZATION] NO_LIST;
+    "account" "leave-organization" "Remove an account from its organization (operators only)"
+        Account/RemoveOrganizationMember [ACCOUNT, ORGANIZATION] NO_LIST;
     "account" "quotas" "List an account's adjustable quotas"
-        Account/ListQuotas [f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID")]
+        Account/ListQuotas [ACCOUNT]
         ("quotas", &["name", "value", "default_value", "max_value"]);
     "account" "set-quota" "Raise or reset an account quota (operators only)"
         Account/SetQuota [
-            f("account_id", "ACCOUNT", ArgKind::Required, "12-digit account ID"),
+            ACCOUNT,
             f("name", "QUOTA", ArgKind::Required, "Quota name, such as RolesPerAccount"),
             f("value", "VALUE", ArgKind::Required, "New value"),
         ] NO_LIST;

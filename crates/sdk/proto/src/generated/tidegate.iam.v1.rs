@@ -27,6 +27,12 @@ pub struct Account {
     /// The Raft group that stores the account.
     #[prost(uint32, tag = "5")]
     pub group: u32,
+    /// The ID of the account's organization (`o-…`). Empty if it is in none.
+    #[prost(string, tag = "6")]
+    pub organization_id: ::prost::alloc::string::String,
+    /// The 12-digit ID of that organization's management account. Empty if it is in none.
+    #[prost(string, tag = "7")]
+    pub management_account_id: ::prost::alloc::string::String,
     /// ARN partition: `aws`, `aws-cn` or `aws-us-gov`.
     #[prost(string, tag = "120")]
     pub partition: ::prost::alloc::string::String,
@@ -341,6 +347,46 @@ pub struct DeleteAccountRequest {
 pub struct DeleteAccountResponse {
     /// Consistency token and revision. A node that has reached this token no longer authenticates the
     /// account's principals.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `AddOrganizationMember`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddOrganizationMemberRequest {
+    /// The 12-digit account ID.
+    #[prost(string, tag = "1")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The ID of the organization (`o-…`).
+    #[prost(string, tag = "2")]
+    pub organization_id: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Response message for `AddOrganizationMember`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddOrganizationMemberResponse {
+    /// Consistency token and revision of the write.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Request message for `RemoveOrganizationMember`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveOrganizationMemberRequest {
+    /// The 12-digit account ID.
+    #[prost(string, tag = "1")]
+    pub account_id: ::prost::alloc::string::String,
+    /// The ID of the organization (`o-…`).
+    #[prost(string, tag = "2")]
+    pub organization_id: ::prost::alloc::string::String,
+    /// Idempotency key. Retries with the same key take effect only once.
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Response message for `RemoveOrganizationMember`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveOrganizationMemberResponse {
+    /// Consistency token and revision of the write.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
 }
@@ -2147,6 +2193,68 @@ pub mod account_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("tidegate.iam.v1.AccountService", "DeleteAccount"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Places an existing account under the root of an organization, which gives the management
+        /// account control over it. Operators only. Raises an alarm in both accounts.
+        pub async fn add_organization_member(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddOrganizationMemberRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddOrganizationMemberResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.AccountService/AddOrganizationMember",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.iam.v1.AccountService",
+                        "AddOrganizationMember",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a member account from its organization, without changing its roles. Operators only.
+        /// Raises an alarm in the member and in the management account.
+        pub async fn remove_organization_member(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveOrganizationMemberRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveOrganizationMemberResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.AccountService/RemoveOrganizationMember",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.iam.v1.AccountService",
+                        "RemoveOrganizationMember",
+                    ),
                 );
             self.inner.unary(req, path, codec).await
         }

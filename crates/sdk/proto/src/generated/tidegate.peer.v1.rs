@@ -642,6 +642,9 @@ pub struct ReadFollowersRequest {
     /// The positions that the caller is waiting for, if any.
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<OriginPosition>,
+    /// True to include the members of the organization that the account manages.
+    #[prost(bool, tag = "3")]
+    pub includes_members: bool,
 }
 /// Response message for `ReadFollowers`.
 #[derive(Clone, PartialEq, ::prost::Message)]

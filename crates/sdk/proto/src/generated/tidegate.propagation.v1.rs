@@ -25,10 +25,12 @@ pub mod scope {
         Followers(super::Followers),
     }
 }
-/// The followers of one account.
+/// The followers of one account, or of an organization.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Followers {
-    /// The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+    /// The 12-digit account ID. Defaults to the caller's account and, if the token can contain a
+    /// change to an organization that it manages, all members. A management account can name a member,
+    /// and operators can name any account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// IDs of followers to wait for even if they are not connected, up to 4,096. To continue a wait,
@@ -46,7 +48,9 @@ pub struct Nodes {
 /// Request message for `WaitForPropagation`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitForPropagationRequest {
-    /// Consistency token of the changes to wait for.
+    /// Consistency token of the changes to wait for. If it is empty, the wait is for all changes to
+    /// the caller's account and organization that were committed before the request. Like a strong
+    /// read, that needs a quorum and does not include quarantines.
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
     /// The nodes and followers to wait for.
@@ -215,7 +219,8 @@ pub struct NodeStatus {
 /// Request message for `ListFollowers`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListFollowersRequest {
-    /// The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+    /// The 12-digit account ID. Defaults to the caller's account. A management account can name a
+    /// member, and operators can name any account.
     #[prost(string, tag = "1")]
     pub account_id: ::prost::alloc::string::String,
     /// Maximum number of results. 0 selects the default.

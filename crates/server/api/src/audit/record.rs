@@ -26,6 +26,7 @@ use tidegate_audit::{
 use tidegate_audit_log::{
     Payer,
     administrator::{flag_administrator_change, flag_command, flag_external_access},
+    organization::flag_organization_change,
     over_budget,
 };
 use tidegate_authn::merkle;
@@ -337,6 +338,7 @@ impl AuditRecord {
     fn flag_command(&self, event: &mut Event, envelope: &Envelope) {
         let view = self.api.cluster.views.load();
         flag_external_access(event, &view, envelope);
+        flag_organization_change(event, &view.directory, envelope);
         let id = tidegate_base::AccountId::from_u64(envelope.account).ok();
         let account = id.and_then(|id| view.account(id).ok());
         if let Some((account, command)) = account.zip(envelope.command.as_ref()) {

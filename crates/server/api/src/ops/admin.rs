@@ -11,6 +11,7 @@ pub(crate) mod development;
 pub(crate) mod group_time;
 pub(crate) mod membership;
 pub(crate) mod node;
+pub(crate) mod organization_members;
 pub(crate) mod quotas;
 pub(crate) mod recovery;
 

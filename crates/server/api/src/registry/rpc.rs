@@ -15,7 +15,7 @@ use crate::{
     ops::{
         admin::{
             access_keys, accounts, backup, cluster, development, group_time, membership, node,
-            quotas, recovery,
+            organization_members, quotas, recovery,
         },
         audit, compliance, decision, follower, gateway, hardware_tokens, propagation, quarantine,
         resources, service_definitions, sign_in, workload,
@@ -122,6 +122,8 @@ operations! {
         Tidegate GetAccount => unary accounts::get, Read;
         Tidegate ListAccounts => unary accounts::list, Read;
         Tidegate DeleteAccount => unary accounts::delete, Write;
+        Tidegate AddOrganizationMember => unary organization_members::add, Write;
+        Tidegate RemoveOrganizationMember => unary organization_members::remove, Write;
         Tidegate ListQuotas => unary quotas::list, Read;
         Tidegate SetQuota => unary quotas::set, Write;
         Tidegate ImportAccessKey => unary access_keys::import, Write;

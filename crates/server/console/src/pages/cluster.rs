@@ -22,7 +22,7 @@ use crate::{
 const RESAMPLE_DELAY: Duration = Duration::from_secs(1);
 
 /// The recommended first response to each audit alarm.
-const ADVICE: [(&str, &str); 18] = [
+const ADVICE: [(&str, &str); 20] = [
     ("TokenReused", "A token cache may have been copied. Inspect its owner’s device."),
     (
         "RootRecovery",
@@ -37,6 +37,8 @@ const ADVICE: [(&str, &str); 18] = [
     ("AdministratorChanged", "Confirm that the change was intended."),
     ("AdministratorCredentialsChanged", "Confirm the change with the administrator."),
     ("ControlWeakened", "Run tidegate compliance controls show, and confirm the change."),
+    ("GuardrailChanged", "Review the policies on the Organization page, and confirm the change."),
+    ("OrganizationMembershipChanged", "Confirm the change with the owners of both accounts."),
     ("ExternalAccessGranted", "Review the policy, and confirm that the access was intended."),
     (
         "ManyAccessDenials",

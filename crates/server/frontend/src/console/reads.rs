@@ -8,11 +8,15 @@ use tidegate_api::{
     ApiError, ClusterContext, Context, Kind, Operation, Service,
     context::ResourceRef,
     decide::{self, AuthorizationRequest},
+    ops::organizations::read_all,
     pipeline::{self, Codec, Outcome},
-    registry::browser,
+    registry::{aws::Handler, browser, organizations},
     request::{Payload, Protocol, RequestHead},
 };
-use tidegate_console::node::{ConsoleError, ExplainedDecision, Snapshot};
+use tidegate_aws_protocol::Fields;
+use tidegate_console::node::{
+    ConsoleError, ExplainedDecision, OrganizationRead, OrganizationSnapshot, Snapshot,
+};
 use tidegate_model::Collection;
 use tidegate_service::{Caller, Reason, ServiceError, View};
 
@@ -48,6 +52,20 @@ impl ConsoleAgent<'_> {
             .find(|row| (row.service, row.kind, row.name) == (Service::Iam, Kind::Read, operation));
         let missing = || ApiError::internal(format_args!("{operation} is not a console read"));
         self.run(*row.ok_or_else(|| to_console_error(missing()))?, ReadAccount(collection)).await
+    }
+
+    pub(super) async fn read_organization(
+        &self,
+        read: OrganizationRead,
+    ) -> Result<Option<OrganizationSnapshot>, ConsoleError> {
+        let operation = match read {
+            OrganizationRead::Summary => "DescribeOrganization",
+            OrganizationRead::Tree => "ListAccounts",
+            OrganizationRead::Policy(_) => "DescribePolicy",
+        };
+        let missing = || ApiError::internal(format_args!("{operation} is not registered"));
+        let route = organizations::find(operation).ok_or_else(|| to_console_error(missing()))?;
+        self.run(route.operation, ReadOrganization { read, handler: route.handler }).await
     }
 
     pub(super) async fn explain_request(
@@ -95,6 +113,43 @@ impl Codec for ReadAccount {
             let view = cx.current_view()?;
             let coverage = cx.coverage(&view);
             Ok(Snapshot::new(account, view, coverage, cx.now()))
+        })
+    }
+}
+
+/// Returns the caller's organization, if the API allows the same read.
+struct ReadOrganization {
+    read: OrganizationRead,
+    handler: Handler,
+}
+
+impl Codec for ReadOrganization {
+    type Input = Fields;
+    type Output = Option<OrganizationSnapshot>;
+
+    fn decode(&self, cx: &Context, _: Payload) -> Result<Fields, ApiError> {
+        let OrganizationRead::Policy(id) = &self.read else { return Ok(Fields::new()) };
+        let input = Fields::new().with("PolicyId", id.as_str());
+        cx.audit().request_fields(&input);
+        Ok(input)
+    }
+
+    fn dispatch<'a>(
+        &'a self,
+        cx: &'a ClusterContext,
+        input: Fields,
+    ) -> BoxFuture<'a, Result<Self::Output, ApiError>> {
+        Box::pin(async move {
+            let view = if matches!(self.read, OrganizationRead::Tree) {
+                let view = read_all(cx, &OrganizationRead::TREE_OPERATIONS).await;
+                view.map(|view| Arc::new(View::clone(&view)))
+            } else {
+                (self.handler)(cx, &input).await.and_then(|_| Ok(cx.current_view()?))
+            };
+            match view {
+                Err(e) if e.exception() == Some("AWSOrganizationsNotInUseException") => Ok(None),
+                view => Ok(OrganizationSnapshot::new(view?, cx.caller()?)),
+            }
         })
     }
 }

@@ -8,33 +8,34 @@ use tidegate_model::{
     Command, Reply,
     command::{CloseAccount, ReserveAccount},
     ids,
-    record::{AccessKey, AccountPlacement},
+    record::{AccessKey, AccessRole, AccountPlacement},
 };
 use tidegate_proto::iam::v1 as pb;
 use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError, View, creators_in_account};
+use tidegate_service::{Caller, Reason, ServiceError, View, creators_in_account, policy_authors};
 
 use super::confirm_operator;
 use crate::{
-    context::{ClusterContext, Context},
+    context::{CommitResult, Context},
     error::ApiError,
     ops::wire,
 };
 
+/// The default of `RoleName` in `organizations:CreateAccount`.
+const ACCESS_ROLE: &str = "OrganizationAccountAccessRole";
 /// The smallest generated account ID.
 const GENERATED_ID_FIRST: u64 = 1_000;
 /// The number of account IDs that can be generated. IDs have 12 digits.
 const GENERATED_IDS: u64 = 999_999_999_000;
 
 pub(crate) async fn create(
-    cx: &ClusterContext,
+    cx: &Context,
     request: pb::CreateAccountRequest,
 ) -> Result<pb::CreateAccountResponse, ApiError> {
     let action = "tidegate:CreateAccount";
     cx.authorize_operator(action, "*")?;
     let number = if request.account_id.is_empty() {
-        let fold = |number: u64, byte: &u8| (number << 8 | u64::from(*byte)) % GENERATED_IDS;
-        cx.random_id().iter().fold(0, fold) + GENERATED_ID_FIRST
+        generate_id(cx)
     } else {
         // Existing roles may trust an ID that is not yet an account of this cluster.
         cx.authorize("tidegate:ChooseAccountId", "*")?;
@@ -51,24 +52,22 @@ pub(crate) async fn create(
         ..AccessKey::default()
     };
     let placement = AccountPlacement {
-        account: number,
-        email: request.email,
-        name: request.name,
         root_key: Some(root_key),
         partition: request.partition,
-        ..AccountPlacement::default()
+        ..new_placement(creator, number, request.name, request.email)
     };
     let caller = cx.confirm(action, "*").await?;
     if request.validate_only {
         return Err(ApiError::invalid("CreateAccount does not support validate_only"));
     }
-    let reserve = Command::ReserveAccount(ReserveAccount { placement: Some(placement) });
+    let reserve =
+        Command::ReserveAccount(ReserveAccount { placement: Some(placement), member: None });
     let result = cx.commit_to_directory(&caller, reserve).await?;
     let Some(Reply::AccountPlacement(reserved)) = &result.reply.reply else {
         let message = "unexpected response from the directory: expected an account";
         return Err(ServiceError::new(Reason::Internal, message).into());
     };
-    wait_until_created(cx, reserved).await?;
+    creation(cx, reserved.account).await?;
     // A retry gets the first attempt's key, whose secret this attempt does not have.
     let key = reserved.root_key.clone();
     let key = key.ok_or_else(|| ApiError::internal("the reserved account has no root key"))?;
@@ -100,7 +99,7 @@ pub(crate) async fn get(
     });
     Ok(pb::GetAccountResponse {
         audit_share: Some(share),
-        account: Some(to_account(placement)),
+        account: Some(describe(&view, placement)),
         consistency_metadata: wire::read_metadata(cx)?,
     })
 }
@@ -112,8 +111,11 @@ pub(crate) async fn list(
     cx.authorize_operator("tidegate:ListAccounts", "*")?;
     let view = cx.view_of(&[GroupId::DIRECTORY]).await?;
     let start = cx.page_start(&request.page_token).parse().unwrap_or(0);
-    let items =
-        view.directory.accounts_from(start).map(to_account).map(|item| (item.id.clone(), item));
+    let items = view
+        .directory
+        .accounts_from(start)
+        .map(|placement| describe(&view, placement))
+        .map(|item| (item.id.clone(), item));
     let (accounts, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListAccountsResponse {
         accounts,
@@ -123,20 +125,14 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn delete(
-    cx: &ClusterContext,
+    cx: &Context,
     request: pb::DeleteAccountRequest,
 ) -> Result<pb::DeleteAccountResponse, ApiError> {
     let id = parse_account_id(&request.account_id)?;
     let caller = confirm_operator(cx, "tidegate:DeleteAccount", &cx.account_arn(id)).await?;
     let close = Command::CloseAccount(CloseAccount { account: id.as_u64() });
     let result = cx.commit_to_directory(&caller, close).await?;
-    let closed_at = result.position.map_or(0, |position| position.index);
-    let directory = cx.cluster()?.origin(GroupId::DIRECTORY);
-    let is_erased = |view: &View| {
-        view.positions.get(directory) >= closed_at && view.directory.account(id).is_none()
-    };
-    let timeout_message = format!("account {id} is closed and is being deleted; check again later");
-    wait_for_controller(cx, is_erased, &[GroupId::DIRECTORY], timeout_message).await?;
+    deletion(cx, id, &result).await?;
     Ok(pb::DeleteAccountResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
@@ -154,39 +150,81 @@ pub(crate) fn parse_account_id(text: &str) -> Result<AccountId, ApiError> {
     text.parse().map_err(|error: AccountIdError| ApiError::invalid(error.to_string()))
 }
 
-async fn wait_until_created(
-    cx: &ClusterContext,
-    reserved: &AccountPlacement,
-) -> Result<(), ApiError> {
-    let id = AccountId::from_u64(reserved.account)
-        .map_err(|error| ApiError::invalid(error.to_string()))?;
+fn generate_id(cx: &Context) -> u64 {
+    let fold = |number: u64, byte: &u8| (number << 8 | u64::from(*byte)) % GENERATED_IDS;
+    cx.random_id().iter().fold(0, fold) + GENERATED_ID_FIRST
+}
+
+/// Returns the directory entry of an account that `caller` creates, without any way to access it.
+fn new_placement(caller: &Caller, account: u64, name: String, email: String) -> AccountPlacement {
+    let (creator_account, creators) =
+        (caller.account.as_u64(), policy_authors(caller, caller.account));
+    AccountPlacement { account, email, name, creator_account, creators, ..Default::default() }
+}
+
+/// Returns the directory entry for `organizations:CreateAccount`. The root user has no credentials.
+/// The only way in is the role `role_name`, or the default role if that is empty.
+pub(crate) fn new_member(
+    cx: &Context,
+    name: String,
+    email: String,
+    role_name: &str,
+) -> Result<AccountPlacement, ApiError> {
+    let caller = cx.caller()?;
+    let role = AccessRole {
+        name: if role_name.is_empty() { ACCESS_ROLE } else { role_name }.to_owned(),
+        id: ids::unique_id(ids::IdKind::Role, &cx.random_id()),
+        trusted_account: caller.account.as_u64(),
+    };
+    Ok(AccountPlacement {
+        access_role: Some(role),
+        partition: caller.state.account().map(|own| own.partition.clone()).unwrap_or_default(),
+        ..new_placement(caller, generate_id(cx), name, email)
+    })
+}
+
+/// Waits for a reserved account to exist, but leaves time to respond if that takes long. The
+/// creation then continues, so the caller reports its state instead of an error.
+pub(crate) async fn wait_until_created(cx: &Context, account: u64) {
+    let _ = tokio::time::timeout(cx.remaining() / 2, creation(cx, account)).await;
+}
+
+/// Like [`wait_until_created`], for the deletion that the commit `closed` has started.
+pub(crate) async fn wait_until_erased(cx: &Context, id: AccountId, closed: &CommitResult) {
+    let _ = tokio::time::timeout(cx.remaining() / 2, deletion(cx, id, closed)).await;
+}
+
+async fn creation(cx: &Context, account: u64) -> Result<(), ServiceError> {
+    let id = AccountId::from_u64(account)
+        .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))?;
     let is_active = |view: &View| view.directory.account(id).is_some_and(|entry| entry.active);
     let timeout_message =
         format!("account {id} is reserved and is being created; check again later");
-    let groups = [GroupId::DIRECTORY, GroupId(reserved.group)];
-    Ok(wait_for_controller(cx, is_active, &groups, timeout_message).await?)
+    cx.wait_for_controller(is_active, timeout_message).await?;
+    let group = cx.current_view()?.group_of(id)?;
+    cx.include_writes_of(&[GroupId::DIRECTORY, group]).await
 }
 
-/// Waits until a controller has finished the change, and makes the response's token cover
-/// what it wrote to `groups`. Fails with `timeout_message` if the deadline passes first.
-pub(crate) async fn wait_for_controller(
-    cx: &ClusterContext,
-    is_finished: impl Fn(&View) -> bool,
-    groups: &[GroupId],
-    timeout_message: String,
-) -> Result<(), ServiceError> {
-    let cluster = cx.cluster()?;
-    let mut changes = cluster.views.changes();
-    let finished = tokio::time::timeout(cx.remaining(), async move {
-        while !is_finished(&cluster.views.load()) && changes.changed().await.is_ok() {}
-    });
-    if finished.await.is_err() {
-        return Err(ServiceError::new(Reason::UnknownOutcome, timeout_message));
+async fn deletion(cx: &Context, id: AccountId, closed: &CommitResult) -> Result<(), ServiceError> {
+    let closed_at = closed.position.map_or(0, |position| position.index);
+    let is_erased = |view: &View| {
+        view.positions.get(view.origin(GroupId::DIRECTORY)) >= closed_at
+            && view.directory.account(id).is_none()
+    };
+    let timeout_message = format!("account {id} is closed and is being deleted; check again later");
+    cx.wait_for_controller(is_erased, timeout_message).await?;
+    cx.include_writes_of(&[GroupId::DIRECTORY]).await
+}
+
+/// Like [`to_account`], with the account's organization.
+fn describe(view: &View, placement: &AccountPlacement) -> pb::Account {
+    let mut account = to_account(placement);
+    let id = AccountId::from_u64(placement.account).ok();
+    if let Some(membership) = id.and_then(|id| view.directory.membership(id)) {
+        account.organization_id = membership.organization.id().to_owned();
+        account.management_account_id = membership.management_account.to_string();
     }
-    for group in groups {
-        cx.add_committed(&cluster.read_index(*group, cx.remaining()).await?);
-    }
-    cx.wait_until_visible().await
+    account
 }
 
 fn to_account(placement: &AccountPlacement) -> pb::Account {
@@ -195,14 +233,14 @@ fn to_account(placement: &AccountPlacement) -> pb::Account {
         (_, true) => "ACTIVE",
         (_, false) => "PENDING",
     };
-    let partition = if placement.partition.is_empty() { "aws" } else { &placement.partition };
     pb::Account {
         id: format!("{:012}", placement.account),
         name: placement.name.clone(),
         email: placement.email.clone(),
         state: state.to_owned(),
         group: placement.group,
-        partition: partition.to_owned(),
+        partition: placement.partition_name().to_owned(),
+        ..pb::Account::default()
     }
 }
 

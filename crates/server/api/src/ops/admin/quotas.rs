@@ -1,6 +1,9 @@
 //! Account quotas. Operators set them, and an account can read its own.
 
-use tidegate_model::{Command, Quota, SetQuota};
+use tidegate_model::{
+    Command, Quota, SetQuota,
+    organization::{ACCOUNT_LIMIT_MAX, SetAccountLimit},
+};
 use tidegate_proto::iam::v1 as pb;
 
 use super::{
@@ -30,8 +33,15 @@ pub(crate) async fn list(
         default_value: saturated(quota.default),
         max_value: saturated(quota.max),
     });
+    let created_accounts = pb::Quota {
+        name: Quota::CREATED_ACCOUNTS.to_owned(),
+        value: view.directory.account_quota(id).limit,
+        default_value: view.directory.default_account_limit(),
+        max_value: ACCOUNT_LIMIT_MAX,
+    };
+    let quotas = quotas.into_iter().chain([created_accounts]).collect();
     let metadata = wire::read_metadata_for(cx, &view, &view.groups_of(id))?;
-    Ok(pb::ListQuotasResponse { quotas: quotas.into(), consistency_metadata: metadata })
+    Ok(pb::ListQuotasResponse { quotas, consistency_metadata: metadata })
 }
 
 pub(crate) async fn set(
@@ -40,7 +50,12 @@ pub(crate) async fn set(
 ) -> Result<pb::SetQuotaResponse, ApiError> {
     let id = parse_account_id(&request.account_id)?;
     let caller = confirm_operator(cx, SetQuota::ACTION, &cx.account_arn(id)).await?;
-    let command = Command::SetQuota(SetQuota { name: request.name, value: request.value });
-    let result = cx.commit_to_account(&caller, id, command).await?;
+    let result = if request.name == Quota::CREATED_ACCOUNTS {
+        let limit = SetAccountLimit { account: id.as_u64(), limit: request.value };
+        cx.commit_to_directory(&caller, Command::SetAccountLimit(limit)).await?
+    } else {
+        let command = Command::SetQuota(SetQuota { name: request.name, value: request.value });
+        cx.commit_to_account(&caller, id, command).await?
+    };
     Ok(pb::SetQuotaResponse { metadata: wire::write_metadata(cx, &result)? })
 }

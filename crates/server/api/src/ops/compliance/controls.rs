@@ -14,7 +14,7 @@ use tidegate_service::{ServiceError, View, control_preview, inactivity::Coverage
 use crate::{
     context::{ClusterContext, Context, ResourceRef},
     error::ApiError,
-    ops::{admin::accounts::wait_for_controller, iam::support::reply, wire},
+    ops::{iam::support::reply, wire},
 };
 
 /// Maximum number of effects that a preview lists.
@@ -151,7 +151,8 @@ pub(crate) async fn set_minimum(
             && pending_accounts(view, view.directory.control_minimum().version).next().is_none()
     };
     let timeout_message = "the minimum is saved, but has not reached every account yet".to_owned();
-    wait_for_controller(cx, is_copied, &groups, timeout_message).await?;
+    cx.wait_for_controller(is_copied, timeout_message).await?;
+    cx.include_writes_of(&groups).await?;
     Ok(pb::SetControlMinimumResponse { minimum, metadata: wire::write_metadata(cx, &result)? })
 }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub(super) const SERVICE: &str = "/tidegate.iam.v1.AccountService";
-/// The name that AWS Organizations gives to the same role.
+/// The role that an organization creates in its new accounts by default.
 pub(super) const ACCESS_ROLE: &str = "OrganizationAccountAccessRole";
 
 pub(super) fn page_url(id: &str) -> String {

@@ -6,7 +6,7 @@ use askama::Template;
 use serde_json::json;
 use tidegate_proto::iam::v1::{Account, CreateAccountRequest, CreateAccountResponse};
 
-use super::access::{ACCESS_ROLE, SERVICE, offer_switch, page_url};
+use super::access::{SERVICE, offer_switch, page_url};
 use crate::{
     command::Command,
     context::PageContext,
@@ -37,12 +37,13 @@ pub(super) fn form(ctx: &PageContext<'_>) -> Html {
         .resource("*")
         .dialog(
             "Create an account",
-            "The administrator role gives full access to everyone in your account who is allowed \
-             to assume it. Without it, the only way in is the root user’s access key.",
+            "The account is in no organization, and the only way in is the root user’s access \
+             key. If you name an administrator role, everyone in your account who is allowed to \
+             assume it has full access.",
         )
         .field(Field::text("name", "Account name"))
         .field(Field::text("email", "Root user’s email address"))
-        .field(Field::text("role", "Administrator role (optional)").value(ACCESS_ROLE).optional())
+        .field(Field::text("role", "Administrator role (optional)").optional())
         .field(Field::choice("partition", "Partition", &PARTITIONS).value(partition));
     if ctx.is_allowed("tidegate:ChooseAccountId", "*") {
         form = form.field(Field::text("id", "Account ID (optional, 12 digits)").optional());

@@ -28,6 +28,10 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         || "Unknown, because this node keeps only recent records".to_owned(),
         |share| format!("{} of {} used", units::size(share.bytes), units::size(share.limit_bytes)),
     );
+    let organization = match account.organization_id.as_str() {
+        "" => "None".to_owned(),
+        id => format!("{id}, managed by account {}", account.management_account_id),
+    };
     let mut summary = Section::new("Summary");
     summary.rows = vec![
         Row::new("State", "")
@@ -35,6 +39,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             .warning_if(account.state == "PENDING", "Being created")
             .warning_if(account.state == "CLOSING", "Being deleted"),
         Row::new("Root user’s email address", &*account.email),
+        Row::new("Organization", organization),
         Row::new("Partition", &*account.partition),
         Row::new("Raft group", account.group.to_string()),
         Row::new("Share of the audit log", share),
@@ -45,8 +50,8 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     if !is_own && account.partition == ctx.viewer.partition {
         let mut access = Section::new("Access");
         access.notes.push(format!(
-            "You need a role in this account that trusts yours. Accounts that are created in the \
-             console have {ACCESS_ROLE} by default."
+            "You need a role in this account that trusts yours. An account has none by default, \
+             unless your own organization created it with {ACCESS_ROLE}."
         ));
         offer_switch(ctx, &mut access, &account, ACCESS_ROLE);
         sections.push(access.into_html());
