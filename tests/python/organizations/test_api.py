@@ -47,7 +47,10 @@ def enter(org: Organization, account: str, role="OrganizationAccountAccessRole")
 
 
 def tenant(connection: Connection) -> Caller:
-    return connection.create_account(numbered("tenant"))[0]
+    voter = connection.at("n1")
+    root, _ = voter.create_account(numbered("tenant"))
+    connection.catch_up_with(voter)
+    return connection.caller(root.key)
 
 
 @pytest.fixture(scope="module")
