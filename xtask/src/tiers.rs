@@ -112,7 +112,7 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "workflows",
-        script: "actionlint",
+        script: "actionlint && shellcheck crates/cli/src/export/*.sh",
         requires: &[Requirement {
             description: "actionlint and ShellCheck",
             probe: "hash actionlint shellcheck",
@@ -216,7 +216,7 @@ pub(crate) const SOAK: &[Step] = &[
                    sim 100000 --world pure $coverage
                    sim 2000 --world nodes --seconds 300 $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
-                       password-guessing wrong-clocks inactivity power-loss; do
+                       password-guessing wrong-clocks inactivity power-loss organizations; do
                      sim 500 --scenario tests/sim/scenarios/$name.toml
                    done"#,
         requires: &[],

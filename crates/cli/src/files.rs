@@ -20,6 +20,24 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(|e| format!("failed to read `{}`: {e}", path.display()))
 }
 
+/// Lists a directory's entries by file name, except for hidden ones. A missing directory has none.
+pub(crate) fn sorted_entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, String> {
+    if !dir.is_dir() {
+        return Ok(Vec::new());
+    }
+    let read_error = |e| format!("failed to read `{}`: {e}", dir.display());
+    let mut all = Vec::new();
+    for entry in fs::read_dir(dir).map_err(read_error)? {
+        let path = entry.map_err(read_error)?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if !name.starts_with('.') {
+            all.push((name, path));
+        }
+    }
+    all.sort();
+    Ok(all)
+}
+
 /// Creates or replaces a text file.
 pub fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|e| format!("failed to write `{}`: {e}", path.display()))

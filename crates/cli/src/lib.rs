@@ -8,6 +8,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod commands;
+pub mod export;
 pub mod faults;
 pub mod files;
 pub mod http;

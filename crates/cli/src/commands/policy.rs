@@ -11,6 +11,7 @@ mod external;
 mod files;
 mod generate;
 mod lint;
+mod organization;
 mod registry;
 mod scenario;
 mod services;
@@ -25,7 +26,7 @@ use clap::{ArgMatches, FromArgMatches, Subcommand};
 use tidegate_policy::{PolicyKind, catalog::ServiceDefinitions};
 
 use self::{registry::Registry, services::ServiceArgs};
-use super::{BoxError, GlobalOptions, report::UsageError};
+use super::{BoxError, GlobalOptions, output::print, report::UsageError};
 
 /// Offline subcommands of `tidegate policy`.
 #[derive(Debug, Subcommand)]
@@ -48,7 +49,7 @@ enum PolicyCommand {
     Simulate(WithServices<simulate::SimulateArgs>),
     /// List the condition keys that policy files use (offline)
     ContextKeys(simulate::ContextKeysArgs),
-    /// Compare two versions of a policy or account (offline)
+    /// Compare two versions of a policy, account or organization (offline)
     ///
     /// Shows an example request for each difference.
     Compare(WithServices<compare::CompareArgs>),
@@ -60,6 +61,10 @@ enum PolicyCommand {
     WhatCan(WithServices<what_can::WhatCanArgs>),
     /// Find access from outside an account or organization (offline)
     External(WithServices<external::ExternalArgs>),
+    /// Print a read-only script that exports an AWS organization (offline)
+    ///
+    /// The script needs only bash and the AWS CLI. See docs/guides/organization-export.md.
+    ExportScript,
     /// Write a least-privilege policy from gateway access logs (offline)
     ///
     /// The policy allows the principal's requests that were allowed, or that audit-only mode
@@ -90,7 +95,11 @@ impl PolicyCommand {
             | Self::WhoCan(WithServices { services, .. })
             | Self::WhatCan(WithServices { services, .. })
             | Self::External(WithServices { services, .. }) => Some(services),
-            Self::Check(_) | Self::ContextKeys(_) | Self::Generate(_) | Self::Test(_) => None,
+            Self::Check(_)
+            | Self::ExportScript
+            | Self::ContextKeys(_)
+            | Self::Generate(_)
+            | Self::Test(_) => None,
         }
     }
 }
@@ -182,6 +191,7 @@ pub(crate) async fn run(
         PolicyCommand::External(c) => {
             external::run(&c.args, services, registry, globals.output).await
         }
+        PolicyCommand::ExportScript => print(crate::export::SCRIPT).map(|()| ExitCode::SUCCESS),
         PolicyCommand::Generate(args) => generate::run(args, globals),
         PolicyCommand::Test(args) => test::run(&args, globals.output),
     }

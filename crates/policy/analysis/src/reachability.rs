@@ -44,6 +44,7 @@ mod known;
 pub(crate) mod prove;
 mod registered;
 mod satisfy;
+mod simplify;
 mod symbolic;
 mod values;
 mod what_can;
@@ -52,14 +53,14 @@ mod witness;
 
 pub use account::{
     Account, AccountDetails, AccountError, AttachedPolicy, BoundaryDetail, Document, GroupDetail,
-    InlinePolicy, ManagedPolicyDetail, Member, PolicyLevels, RoleDetail, Tag, UserDetail,
-    VersionDetail,
+    InlinePolicy, ManagedPolicyDetail, Member, OrganizationAccounts, PolicyLevels, RoleDetail, Tag,
+    UserDetail, VersionDetail, check_last_page,
 };
 pub use caller::{Caller, CallerKind};
 pub use compare::{
-    AccessChange, CompareScope, Comparison, Coverage, Difference, SearchLimit, compare,
-    compare_accounts, compare_policies, compare_while, compare_with_resource_policy,
-    isolate_policy,
+    AccessChange, AccessKind, CompareScope, Comparison, Coverage, Difference, DifferenceGroup,
+    OrganizationComparison, SearchLimit, compare, compare_accounts, compare_organizations,
+    compare_policies, compare_while, compare_with_resource_policy, isolate_policy,
 };
 pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
 pub use formula::{Formula, Literal};
@@ -68,5 +69,8 @@ pub use prove::Outcome;
 pub use registered::{Registered, StatementAccess};
 pub use symbolic::{StatementMatch, SymbolicDecision, SymbolicRequest, Verdict, evaluate_symbolic};
 pub use what_can::{Grant, LevelAccess, ServiceAccess, WhatCan, what_can};
-pub use who_can::{PrincipalAccess, Target, who_can, who_can_while};
+pub use who_can::{
+    PrincipalAccess, Target, depends_on_resource_policy, who_can, who_can_in_organization,
+    who_can_while,
+};
 pub use witness::Witness;

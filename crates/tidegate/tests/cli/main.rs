@@ -5,4 +5,5 @@
 mod analysis;
 mod client;
 mod common;
+mod organization;
 mod policy;

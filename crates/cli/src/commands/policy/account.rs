@@ -3,12 +3,10 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use serde_json::Value;
 use tidegate_base::AccountId;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::reachability::{
@@ -19,17 +17,19 @@ use tidegate_policy_analysis::reachability::{
 use super::{
     super::{BoxError, report::UsageError},
     files::{self, is_policy_file},
+    organization::LoadedExport,
     scenario::parse_pair,
 };
+use crate::{export::is_export, files::sorted_entries};
 
 /// An account and its organization context.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccountArgs {
-    /// Account export or policy directory
+    /// Account export, organization export or policy directory
     ///
-    /// An export is the output of `aws iam get-account-authorization-details`. See
-    /// docs/guides/policy-analysis.md for both formats.
-    #[arg(long, value_name = "PATH")]
+    /// An account export is the output of `aws iam get-account-authorization-details`. See
+    /// docs/guides/policy-analysis.md and organization-export.md. Also named --export.
+    #[arg(long, alias = "export", value_name = "PATH")]
     account: PathBuf,
     #[command(flatten)]
     context: AccountContextArgs,
@@ -61,6 +61,15 @@ impl AccountArgs {
     pub(crate) fn read(&self) -> Result<Account, BoxError> {
         self.context.read(&self.account)
     }
+
+    /// Loads the input if it is an organization export.
+    pub(super) fn read_organization(
+        &self,
+        is_needed: impl Fn(AccountId) -> bool,
+    ) -> Result<Option<LoadedExport>, BoxError> {
+        let read = || self.context.read_organization(&self.account, is_needed);
+        is_export(&self.account).then(read).transpose()
+    }
 }
 
 impl AccountContextArgs {
@@ -69,11 +78,26 @@ impl AccountContextArgs {
         let details = if path.is_dir() {
             read_account_dir(path, self.account_id)?
         } else {
-            parse_export(&files::read(path)?).map_err(|e| {
+            AccountDetails::parse(&files::read(path)?).map_err(|e| {
                 format!("`{}` is not a valid account export: {e}", files::display_name(path))
             })?
         };
         self.with_organization(Account::new(&details, self.account_id)?)
+    }
+
+    /// Loads the organization export at `path`, which replaces all of these arguments.
+    pub(super) fn read_organization(
+        &self,
+        path: &Path,
+        is_needed: impl Fn(AccountId) -> bool,
+    ) -> Result<LoadedExport, BoxError> {
+        let has_policies = !(self.scp.is_empty() && self.rcp.is_empty());
+        if has_policies || self.account_id.is_some() || self.org.is_some() {
+            let message = "--account-id, --org, --scp and --rcp do not apply to an organization \
+                           export; edit a copy of it instead";
+            return Err(UsageError(message.to_owned()).into());
+        }
+        LoadedExport::read(path, is_needed)
     }
 
     /// Returns an account with no principals.
@@ -90,27 +114,6 @@ impl AccountContextArgs {
             compile_levels(&self.rcp, PolicyKind::ResourceControl, PolicySource::ResourceControl)?;
         Ok(account.in_organization(organization, service_control, resource_control))
     }
-}
-
-/// Parses an export. Any other JSON object would be an account without principals, about which
-/// every claim is proved.
-fn parse_export(text: &str) -> Result<AccountDetails, BoxError> {
-    let export: Value = serde_json::from_str(text)?;
-    let has = |member: &str| export.get(member).is_some_and(|value| !value.is_null());
-    if !["UserDetailList", "GroupDetailList", "RoleDetailList"].into_iter().any(has) {
-        return Err("expected `UserDetailList`, `GroupDetailList` or `RoleDetailList`".into());
-    }
-    check_last_page(&export)?;
-    Ok(serde_json::from_str(text)?)
-}
-
-/// Fails if an export has further pages.
-pub(super) fn check_last_page(export: &Value) -> Result<(), String> {
-    let has_token = export.get("NextToken").is_some_and(|token| !token.is_null());
-    if has_token || export.get("IsTruncated").and_then(Value::as_bool) == Some(true) {
-        return Err("it is truncated; export all pages".to_owned());
-    }
-    Ok(())
 }
 
 /// Returns `true` if `path` contains an account rather than a single policy.
@@ -156,24 +159,6 @@ fn skip_entry(path: &Path) -> Result<(), BoxError> {
         return Err(format!("unexpected `{}`: {layout}", path.display()).into());
     }
     Ok(())
-}
-
-/// Lists a directory's entries by file name, except for hidden ones. A missing directory has none.
-fn sorted_entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, BoxError> {
-    if !dir.is_dir() {
-        return Ok(Vec::new());
-    }
-    let read_error = |e| format!("failed to read `{}`: {e}", dir.display());
-    let mut all = Vec::new();
-    for entry in fs::read_dir(dir).map_err(read_error)? {
-        let path = entry.map_err(read_error)?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if !name.starts_with('.') {
-            all.push((name, path));
-        }
-    }
-    all.sort();
-    Ok(all)
 }
 
 /// The contents of the directory of one user, group or role.

@@ -1,5 +1,5 @@
-//! `tidegate policy compare`: finds requests that two versions of a policy or account decide
-//! differently.
+//! `tidegate policy compare`: finds requests that two versions of a policy, account or
+//! organization decide differently.
 
 use std::{
     fmt::Write as _,
@@ -33,11 +33,14 @@ use super::{
     files,
     who_can::verdict_json,
 };
+use crate::export::is_export;
+
+mod organizations;
 
 /// Arguments of `tidegate policy compare`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompareArgs {
-    /// Old version: a policy file, account export or policy directory
+    /// Old version: a policy file, account export, organization export or policy directory
     old: PathBuf,
     /// New version
     new: PathBuf,
@@ -80,6 +83,27 @@ pub(crate) fn run(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
+    let outcomes = if is_export(&args.old) || is_export(&args.new) {
+        organizations::run(args, services, format)?
+    } else {
+        compare_and_print(args, services, format)?
+    };
+    let [widened, narrowed] = outcomes.map(|outcome| outcome != Outcome::Proved);
+    let fails = match args.fail_on {
+        FailOn::Never => false,
+        FailOn::Widened => widened,
+        FailOn::Narrowed => narrowed,
+        FailOn::Different => widened || narrowed,
+    };
+    Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Compares two policies or accounts, and returns the outcome for each of [`CHANGES`].
+fn compare_and_print(
+    args: &CompareArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<[Outcome; 2], BoxError> {
     let comparison = match (account::is_account(&args.old)?, account::is_account(&args.new)?) {
         (true, true) => {
             let (old, new) = (args.context.read(&args.old)?, args.context.read(&args.new)?);
@@ -101,14 +125,7 @@ pub(crate) fn run(
     if !print_structured(format, &to_json(&comparison))? {
         print(&to_text(&comparison)?)?;
     }
-    let [widened, narrowed] = CHANGES.map(|change| comparison.outcome(change) != Outcome::Proved);
-    let fails = match args.fail_on {
-        FailOn::Never => false,
-        FailOn::Widened => widened,
-        FailOn::Narrowed => narrowed,
-        FailOn::Different => widened || narrowed,
-    };
-    Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(CHANGES.map(|change| comparison.outcome(change)))
 }
 
 fn compare_files(
@@ -189,19 +206,20 @@ fn change_name(change_name: AccessChange) -> &'static str {
     }
 }
 
+fn difference_json(difference: &Difference) -> Json {
+    json!({
+        "change": change_name(difference.change),
+        "principals": difference.callers.iter().map(|name| &**name).collect::<Vec<_>>(),
+        "actions": difference.actions,
+        "resources": difference.resources,
+        "assumption": difference.assumption,
+        "before": verdict_json(&difference.before),
+        "after": verdict_json(&difference.after),
+        "witness": witness_json(&difference.witness),
+    })
+}
+
 fn to_json(comparison: &Comparison) -> Json {
-    let difference_json = |difference: &Difference| {
-        json!({
-            "change": change_name(difference.change),
-            "principals": difference.callers.iter().map(|name| &**name).collect::<Vec<_>>(),
-            "actions": difference.actions,
-            "resources": difference.resources,
-            "assumption": difference.assumption,
-            "before": verdict_json(&difference.before),
-            "after": verdict_json(&difference.after),
-            "witness": witness_json(&difference.witness),
-        })
-    };
     let result_json = |change| {
         json!({
             "result": comparison.outcome(change).name(),
@@ -229,30 +247,41 @@ pub(crate) fn truncated_list(list: &[String]) -> String {
     }
 }
 
+/// Describes a difference. `callers` and `assumption` must already be escaped.
+fn write_difference(
+    out: &mut String,
+    difference: &Difference,
+    callers: &str,
+    assumption: Option<&str>,
+) -> std::fmt::Result {
+    let heading = match difference.change {
+        AccessChange::Widened => "newly allowed",
+        AccessChange::Narrowed => "newly denied",
+    };
+    // For a wildcard, the comparison lists only the actions that apply to its example.
+    let actions = match difference.actions.split_at_checked(MAX_LISTED) {
+        Some((first, rest @ [_, ..])) => {
+            format!("{} and at least {} more", truncated_list(first), rest.len())
+        }
+        _ => truncated_list(&difference.actions),
+    };
+    writeln!(out, "{heading}: {actions}")?;
+    writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
+    writeln!(out, "  by       {callers}")?;
+    if let Some(assumption) = assumption {
+        writeln!(out, "  applies  {assumption}")?;
+    }
+    writeln!(out, "  before   {}", escape(&difference.before.to_string()))?;
+    writeln!(out, "  after    {}", escape(&difference.after.to_string()))?;
+    writeln!(out, "  example  {}", escape(&difference.witness.to_string()))?;
+    Ok(())
+}
+
 fn to_text(comparison: &Comparison) -> Result<String, BoxError> {
     let mut out = String::new();
     for difference in &comparison.differences {
-        let heading = match difference.change {
-            AccessChange::Widened => "newly allowed",
-            AccessChange::Narrowed => "newly denied",
-        };
-        // For a wildcard, the comparison lists only the actions that apply to its example.
-        let actions = match difference.actions.split_at_checked(MAX_LISTED) {
-            Some((first, rest @ [_, ..])) => {
-                format!("{} and at least {} more", truncated_list(first), rest.len())
-            }
-            _ => truncated_list(&difference.actions),
-        };
-        writeln!(out, "{heading}: {actions}")?;
-        writeln!(out, "  on       {}", truncated_list(&difference.resources))?;
         let callers: Vec<String> = difference.callers.iter().map(ToString::to_string).collect();
-        writeln!(out, "  by       {}", truncated_list(&callers))?;
-        if let Some(assumption) = difference.assumption {
-            writeln!(out, "  applies  {assumption}")?;
-        }
-        writeln!(out, "  before   {}", escape(&difference.before.to_string()))?;
-        writeln!(out, "  after    {}", escape(&difference.after.to_string()))?;
-        writeln!(out, "  example  {}", escape(&difference.witness.to_string()))?;
+        write_difference(&mut out, difference, &truncated_list(&callers), difference.assumption)?;
     }
     if !comparison.differences.is_empty() && !comparison.limits.is_empty() {
         let limits: Vec<&str> = comparison.limits.iter().map(|limit| limit.description()).collect();

@@ -21,13 +21,16 @@ use tidegate_policy::{
 use super::{
     super::{
         BoxError,
-        output::{OutputFormat, print_structured, print_styled},
+        output::{OutputFormat, print, print_structured, print_styled},
         report::decision_exit_code,
     },
     decision::{decision_json, effect_name, statement_json},
     files,
+    organization::Gaps,
     scenario::ScenarioArgs,
 };
+
+mod export;
 
 /// Arguments of `tidegate policy explain`.
 #[derive(Debug, clap::Args)]
@@ -37,6 +40,12 @@ pub(crate) struct ExplainArgs {
     /// Resource ARN
     #[arg(default_value = "*")]
     resource: String,
+    /// Organization export that supplies the principal and the policies
+    ///
+    /// The principal can then also be a role. See docs/guides/organization-export.md.
+    #[arg(long, value_name = "DIR")]
+    #[arg(conflicts_with_all = ["scp", "rcp", "principal_org", "principal_id"])]
+    export: Option<PathBuf>,
     #[command(flatten)]
     scenario: ScenarioArgs,
 }
@@ -47,17 +56,22 @@ pub(crate) fn run(
     services: &ServiceDefinitions,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
-    let scenario = args.scenario.to_scenario(&actions, &resources)?;
-    let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
+    let (situation, gaps) = if let Some(path) = &args.export {
+        export::resolve(args, path)?
+    } else {
+        let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
+        let scenario = args.scenario.to_scenario(&actions, &resources)?;
+        (scenario.resolve(&files::loader(PathBuf::new()))?, Gaps::default())
+    };
     let request = situation.requests().next().ok_or("no request to evaluate")?;
     let request = Request { services: Some(services), ..request };
     let explanation = explain(&situation.policies, &request);
-    if !print_structured(format, &explanation_json(&explanation, &request))? {
+    if !print_structured(format, &gaps.add_to(explanation_json(&explanation, &request)))? {
         let use_color = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         for (index, line) in explanation.lines().iter().enumerate() {
             print_styled(&line.text, if use_color { color(line.style, index) } else { "" })?;
         }
+        print(&gaps.to_text())?;
     }
     Ok(decision_exit_code(explanation.decision.is_allowed()))
 }

@@ -11,8 +11,8 @@ use tidegate_base::AccountId;
 use tidegate_base::text::escape;
 use tidegate_policy::{PolicyKind, PolicySource, PrincipalKind, catalog::ServiceDefinitions};
 use tidegate_policy_analysis::reachability::{
-    Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, SearchLimit, TrustZone,
-    external_access,
+    Account, Exposure, ExternalAccess, ExternalAccessReport, Outcome, Registered, SearchLimit,
+    TrustZone, external_access,
 };
 
 use super::{
@@ -25,24 +25,30 @@ use super::{
     compare::{truncated_list, witness_json},
     decision::statement_json,
     files::pluralize,
+    organization::{Gaps, account_in},
     registry::{Registry, note_restriction},
     scenario::parse_pair,
     who_can::{policy_must_allow, verdict_json},
 };
+use crate::export::is_export;
 
 /// Arguments of `tidegate policy external`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExternalArgs {
-    /// Account whose roles to analyze
+    /// Account or organization whose roles to analyze
     ///
-    /// The output of `aws iam get-account-authorization-details`, or a policy directory.
-    #[arg(long, value_name = "PATH")]
+    /// The output of `aws iam get-account-authorization-details`, an organization export or a
+    /// policy directory. Also named --export.
+    #[arg(long, alias = "export", value_name = "PATH")]
     account: Option<PathBuf>,
     #[command(flatten)]
     context: AccountContextArgs,
     /// Resource and its policy file (repeatable)
     #[arg(long, value_name = "ARN=FILE", value_parser = parse_pair)]
     resource_policy: Vec<(String, String)>,
+    /// Account in an organization export that owns the resources whose ARNs name none
+    #[arg(long, value_name = "ACCOUNT", requires = "account")]
+    resource_account: Option<AccountId>,
     /// Also analyze the account's resources in the cluster
     #[arg(long)]
     pub(super) registry: bool,
@@ -79,48 +85,34 @@ pub(super) async fn run(
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let account = Account { services: services.clone(), ..load_account(args, registry).await? };
-    let registered = match registry {
-        Some(registry) => registry.owned_by(account.id).await?,
-        None => Vec::new(),
+    let (mut accounts, gaps) = match args.account.as_ref().filter(|path| is_export(path)) {
+        Some(_) if registry.is_some() => {
+            let message = "--registry does not apply to an organization export";
+            return Err(UsageError(message.to_owned()).into());
+        }
+        Some(path) => {
+            let export = args.context.read_organization(path, |_| true)?;
+            let gaps = export.gaps();
+            (export.compiled.accounts.into_values().collect(), gaps)
+        }
+        None => (vec![load_account(args, registry).await?], Gaps::default()),
     };
-    let zone = TrustZone {
-        accounts: args.trust.iter().copied().chain([account.id]).collect(),
-        organization: args.context.org.as_ref().map(|(id, _)| id.clone()),
-        networks: args.network.iter().cloned().collect(),
-    };
-    let mut result = ExternalAccessReport::default();
-    let mut analyze = |resource: &str, policy: &_| {
-        let must_allow = policy_must_allow(resource);
-        let ExternalAccessReport { findings: found, limits, unknown } =
-            external_access(&account, &zone, resource, policy, must_allow);
-        result.findings.extend(found);
-        result.limits.extend(limits);
-        result.unknown.extend(unknown);
-    };
-    for (role, policy) in &account.trust {
-        analyze(role, policy);
-    }
-    for (resource, file) in &args.resource_policy {
-        let source = PolicySource::Resource(resource.as_str().into());
-        analyze(resource, &compile_policy(Path::new(file), PolicyKind::Resource, source)?);
-    }
-    for resource in &registered {
-        note_restriction(resource);
-        if let Some(policy) = resource.policy.as_ref().filter(|_| !resource.is_restricted) {
-            analyze(&resource.arn, policy);
+    let mut registered = Vec::new();
+    for account in &mut accounts {
+        account.services = services.clone();
+        if let Some(registry) = registry {
+            registered.extend(registry.owned_by(account.id).await?);
         }
     }
-    let roles = account.members.iter().filter(|m| m.principal.kind == PrincipalKind::AssumedRole);
-    for role in roles.filter(|role| !account.trust.contains_key(&*role.arn)) {
-        result.unknown.insert((role.arn.to_string(), Exposure::Public, SearchLimit::NoTrustPolicy));
+    let mut result = analyze(args, &accounts, &registered)?;
+    for (id, _) in gaps.0.iter().flatten() {
+        result.unknown.insert((id.to_string(), Exposure::Public, SearchLimit::UnreadAccount));
     }
-    let is_registered = |arn: &str| registered.iter().any(|resource| resource.arn == arn);
-    result
-        .findings
-        .retain(|found| !(found.caller.is_unique_id() && is_registered(&found.resource)));
-    let (roles, resources) = (account.trust.len(), args.resource_policy.len() + registered.len());
-    print_result(format, &to_json(&result), || to_text(&result, roles, resources))?;
+    let roles = accounts.iter().map(|account| account.trust.len()).sum();
+    let resources = args.resource_policy.len() + registered.len();
+    print_result(format, &gaps.add_to(to_json(&result)), || {
+        to_text(&result, roles, resources) + &gaps.to_text()
+    })?;
     let exposure = match args.fail_on {
         FailOn::Never => None,
         FailOn::Public => Some(Exposure::Public),
@@ -129,6 +121,56 @@ pub(super) async fn run(
     };
     let fails = exposure.is_some_and(|exposure| result.outcome(exposure) != Outcome::Proved);
     Ok(if fails { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Finds access from outside of `accounts`, which are all in the zone of trust.
+fn analyze(
+    args: &ExternalArgs,
+    accounts: &[Account],
+    registered: &[Registered],
+) -> Result<ExternalAccessReport, BoxError> {
+    let zone = TrustZone {
+        accounts: accounts.iter().map(|account| account.id).chain(args.trust.clone()).collect(),
+        organization: accounts.iter().find_map(|a| Some(a.organization.as_ref()?.id().to_owned())),
+        networks: args.network.iter().cloned().collect(),
+    };
+    let mut result = ExternalAccessReport::default();
+    let mut add = |resource: &str, policy: &_| {
+        let id = account_in(resource).or(args.resource_account);
+        let owner = accounts.iter().find(|account| accounts.len() == 1 || Some(account.id) == id);
+        let owner = owner.ok_or_else(|| {
+            UsageError(format!("no exported account owns `{resource}`; see --resource-account"))
+        })?;
+        let found = external_access(owner, &zone, resource, policy, policy_must_allow(resource));
+        result.findings.extend(found.findings);
+        result.limits.extend(found.limits);
+        result.unknown.extend(found.unknown);
+        Ok::<(), UsageError>(())
+    };
+    for (role, policy) in accounts.iter().flat_map(|account| &account.trust) {
+        add(role, policy)?;
+    }
+    for (resource, file) in &args.resource_policy {
+        let source = PolicySource::Resource(resource.as_str().into());
+        add(resource, &compile_policy(Path::new(file), PolicyKind::Resource, source)?)?;
+    }
+    for resource in registered {
+        note_restriction(resource);
+        if let Some(policy) = resource.policy.as_ref().filter(|_| !resource.is_restricted) {
+            add(&resource.arn, policy)?;
+        }
+    }
+    for Account { members, trust, .. } in accounts {
+        let roles = members.iter().filter(|m| m.principal.kind == PrincipalKind::AssumedRole);
+        for role in roles.map(|role| role.arn.to_string()).filter(|arn| !trust.contains_key(arn)) {
+            result.unknown.insert((role, Exposure::Public, SearchLimit::NoTrustPolicy));
+        }
+    }
+    let is_registered = |arn: &str| registered.iter().any(|resource| resource.arn == arn);
+    result
+        .findings
+        .retain(|found| !(found.caller.is_unique_id() && is_registered(&found.resource)));
+    Ok(result)
 }
 
 async fn load_account(

@@ -6,19 +6,19 @@ use super::super::{BoxError, report::UsageError};
 
 /// The principal, resource and policies of a simulated request. Each policy is a JSON or YAML file,
 /// or the ARN of an AWS managed policy.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ScenarioArgs {
     /// Principal making the request
     ///
     /// The ARN of a root user, user, role session or federated session, a service, or `anonymous`.
     #[arg(long)]
-    principal: Option<String>,
+    pub(super) principal: Option<String>,
     /// Unique ID of the user or role (AIDA… or AROA…)
     #[arg(long, value_name = "ID")]
     principal_id: Option<String>,
     /// ARN of the role (with its path) or user that issued the session
     #[arg(long, value_name = "ARN")]
-    session_issuer: Option<String>,
+    pub(super) session_issuer: Option<String>,
     /// Organization ID of the principal's account, and the account's path
     #[arg(long, value_name = "ID=PATH", value_parser = parse_pair)]
     principal_org: Option<(String, String)>,

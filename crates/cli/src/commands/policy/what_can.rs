@@ -20,6 +20,7 @@ use super::{
     },
     account::AccountArgs,
     decision::statement_json,
+    organization::{Gaps, account_in},
     registry::Registry,
     who_can::{describe_access, verdict_json},
 };
@@ -46,7 +47,12 @@ pub(super) async fn run(
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let account = Account { services: services.clone(), ..args.account.read()? };
+    let is_own = |id| Some(id) == account_in(&args.principal);
+    let (account, gaps) = match args.account.read_organization(is_own)? {
+        Some(export) => (export.member(&args.principal)?.0.clone(), export.gaps()),
+        None => (args.account.read()?, Gaps::default()),
+    };
+    let account = Account { services: services.clone(), ..account };
     let member = account.member(&args.principal).ok_or_else(|| {
         UsageError(format!("`{}` is not a user or role in account {}", args.principal, account.id))
     })?;
@@ -61,7 +67,7 @@ pub(super) async fn run(
         }
         members.insert("resource_policies".into(), statements.iter().map(access_json).collect());
     }
-    if !print_structured(format, &json)? {
+    if !print_structured(format, &gaps.add_to(json))? {
         let has_own_table = !found.grants.is_empty() || statements.is_empty();
         if has_own_table {
             print(&to_text(&found, expand)?)?;
@@ -70,6 +76,7 @@ pub(super) async fn run(
             let separator = if has_own_table { "\n" } else { "" };
             print(&format!("{separator}{}", statements_table(&statements)))?;
         }
+        print(&gaps.to_text())?;
     }
     let is_empty = found.grants.is_empty()
         && statements.iter().all(|found| found.access.outcome == Outcome::Proved);

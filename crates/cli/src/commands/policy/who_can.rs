@@ -15,7 +15,7 @@ use tidegate_policy::{
 };
 use tidegate_policy_analysis::{
     checks::validate_action,
-    reachability::{Outcome, PrincipalAccess, Target, Verdict, who_can},
+    reachability::{Outcome, PrincipalAccess, Target, Verdict, who_can, who_can_in_organization},
 };
 
 use super::{
@@ -27,6 +27,7 @@ use super::{
     account::{AccountArgs, compile_policy},
     compare::witness_json,
     decision::statement_json,
+    organization::{Gaps, LoadedExport},
     registry::{Registry, note_restriction},
 };
 
@@ -79,7 +80,6 @@ pub(super) async fn run(
 ) -> Result<ExitCode, BoxError> {
     validate_action(&args.action, &Catalog::new(services))
         .map_err(|error| UsageError(error.to_string()))?;
-    let account = args.account.read()?;
     let read = |path: &PathBuf| {
         let is_trust = Target::new(&args.action, &args.resource).is_only_roles();
         let name = args.resource.as_str().into();
@@ -95,6 +95,11 @@ pub(super) async fn run(
         is_policy_unknown: resource_policy.is_none(),
         ..Target::new(&args.action, &args.resource)
     };
+    if let Some(export) = args.account.read_organization(|_| true)? {
+        let found = search_organization(args, &export, &target)?;
+        return report(args, &found, &export.gaps(), format);
+    }
+    let account = args.account.read()?;
     let found = if let Some(registry) = registry {
         let resource = registry.containing(&args.resource).await?;
         note_restriction(&resource);
@@ -109,21 +114,61 @@ pub(super) async fn run(
     } else {
         let mut rows = who_can(&account, &target);
         note_missing_policy(&target, account.id, &rows);
-        // The example was confirmed only against an assumed policy.
-        for row in rows.iter_mut().filter(|row| row.requires_resource_policy_allow) {
-            (row.outcome, row.witness) = (Outcome::Unknown, None);
-        }
+        discard_assumed_examples(&mut rows);
         rows
     };
+    report(args, &found, &Gaps::default(), format)
+}
+
+fn search_organization(
+    args: &WhoCanArgs,
+    export: &LoadedExport,
+    target: &Target<'_>,
+) -> Result<Vec<PrincipalAccess>, UsageError> {
+    if args.registry {
+        return Err(UsageError("--registry does not apply to an organization export".to_owned()));
+    }
+    let owner = target.known_owner();
+    if owner.is_none() && target.policy.is_some() {
+        return Err(UsageError("the owner is unknown; pass --resource-account".to_owned()));
+    }
+    let mut rows = who_can_in_organization(&export.compiled, target);
+    if owner.is_none() {
+        notice!(
+            "note: each account is analyzed as the owner; to name one, pass --resource-account"
+        );
+    }
+    let analyzed = owner.filter(|owner| export.compiled.accounts.contains_key(owner));
+    note_missing_policy(target, analyzed.unwrap_or(export.export.management_account), &rows);
+    discard_assumed_examples(&mut rows);
+    Ok(rows)
+}
+
+/// Marks the rows as unknown whose example was confirmed only against an assumed policy.
+fn discard_assumed_examples(rows: &mut [PrincipalAccess]) {
+    for row in rows.iter_mut().filter(|row| row.requires_resource_policy_allow) {
+        (row.outcome, row.witness) = (Outcome::Unknown, None);
+    }
+}
+
+/// Prints the rows, and returns the exit code.
+fn report(
+    args: &WhoCanArgs,
+    found: &[PrincipalAccess],
+    gaps: &Gaps,
+    format: OutputFormat,
+) -> Result<ExitCode, BoxError> {
     let shown: Vec<&PrincipalAccess> =
         found.iter().filter(|access| args.all || access.outcome != Outcome::Proved).collect();
-    if !print_structured(format, &shown.iter().map(|access| access_json(access)).collect())? {
+    let rows: Value = shown.iter().map(|access| access_json(access)).collect();
+    let json = if gaps.0.is_some() { gaps.add_to(json!({ "access": rows })) } else { rows };
+    if !print_structured(format, &json)? {
         let principals: BTreeSet<_> = found.iter().map(|access| &access.caller.name).collect();
-        print(&to_text(&shown, principals.len()))?;
+        print(&(to_text(&shown, principals.len()) + &gaps.to_text()))?;
     }
     let has = |outcome| found.iter().any(|access| access.outcome == outcome);
     // One unknown row makes the list unreliable, even if other rows are confirmed.
-    Ok(if has(Outcome::Unknown) {
+    Ok(if has(Outcome::Unknown) || gaps.has_unread_accounts() {
         ExitCode::FAILURE
     } else if has(Outcome::Refuted) {
         ExitCode::SUCCESS

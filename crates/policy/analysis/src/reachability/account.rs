@@ -8,14 +8,14 @@ use std::{
 use tidegate_base::{AccountId, Arn, ArnError};
 use tidegate_policy::{
     CompiledPolicy, Organization, PolicyDocument, PolicyError, PolicyKind, PolicySet, PolicySource,
-    Principal, aws_managed, catalog::ServiceDefinitions, with_rcp_full_access,
+    Principal, ResourceFacts, aws_managed, catalog::ServiceDefinitions, with_rcp_full_access,
 };
 
 mod details;
 
 pub use details::{
     AccountDetails, AttachedPolicy, BoundaryDetail, Document, GroupDetail, InlinePolicy,
-    ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail,
+    ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail, check_last_page,
 };
 
 /// Organization policies by level, as in [`PolicySet`].
@@ -46,6 +46,15 @@ pub struct Account {
     pub resource_control: PolicyLevels,
     /// The account's own services.
     pub services: ServiceDefinitions,
+}
+
+/// The active accounts of an organization, prepared for analysis.
+#[derive(Clone, Debug, Default)]
+pub struct OrganizationAccounts {
+    /// Each account with the SCPs and RCPs in effect for it. An unread one has only its root user.
+    pub accounts: BTreeMap<AccountId, Account>,
+    /// The accounts whose users and roles are unknown, with the reason.
+    pub unread: BTreeMap<AccountId, String>,
 }
 
 /// A principal of the account: the root user, a user, or a role with any session name.
@@ -103,40 +112,50 @@ impl Account {
     pub fn new(details: &AccountDetails, id: Option<AccountId>) -> Result<Self, AccountError> {
         let arns = details.user_detail_list.iter().map(|user| &user.arn);
         let mut arns = arns.chain(details.role_detail_list.iter().map(|role| &role.arn));
-        let first = || Arn::parse(arns.next()?).ok()?.account_id();
-        let id = id.or_else(first).ok_or(AccountError::UnknownAccount)?;
-        let mut reader =
-            AccountCompiler { details, id, managed: BTreeMap::new(), groups: BTreeMap::new() };
+        let first = arns.next();
+        let id = id.or_else(|| Arn::parse(first?).ok()?.account_id());
+        let partition = first.and_then(|arn| arn.split(':').nth(1)).unwrap_or("aws");
+        Self::in_partition(details, id.ok_or(AccountError::UnknownAccount)?, partition)
+    }
+
+    /// Like [`Self::new`], for an account whose ID and partition are known.
+    pub(crate) fn in_partition(
+        details: &AccountDetails,
+        id: AccountId,
+        partition: &str,
+    ) -> Result<Self, AccountError> {
+        let (managed, groups) = (BTreeMap::new(), BTreeMap::new());
+        let mut reader = AccountCompiler { details, id, partition, managed, groups };
         reader.read_groups()?;
-        let root = Principal::root(id);
-        let mut members = vec![Member {
-            arn: Arc::clone(&root.arn),
-            principal: root,
-            identity: Vec::new(),
-            boundary: None,
-        }];
+        let mut account = Self::empty(id, partition);
         for user in &details.user_detail_list {
-            members.push(reader.user(user)?);
+            account.members.push(reader.user(user)?);
         }
-        let mut trust = BTreeMap::new();
         for role in &details.role_detail_list {
             let (member, name) = reader.role(role)?;
             if let Some(document) = &role.assume_role_policy_document {
                 let source = PolicySource::Trust(name.as_str().into());
                 let policy = compile(document, PolicyKind::Trust, source)?;
-                trust.insert(role.arn.clone(), policy);
+                account.trust.insert(role.arn.clone(), policy);
             }
-            members.push(member);
+            account.members.push(member);
         }
-        Ok(Self {
+        Ok(account)
+    }
+
+    /// Creates an account that has only its root user.
+    pub(crate) fn empty(id: AccountId, partition: &str) -> Self {
+        let principal = Principal::root(id).in_partition(partition);
+        let arn = Arc::clone(&principal.arn);
+        Self {
             id,
-            members,
-            trust,
+            members: vec![Member { arn, principal, identity: Vec::new(), boundary: None }],
+            trust: BTreeMap::new(),
             organization: None,
             service_control: Vec::new(),
             resource_control: Vec::new(),
             services: ServiceDefinitions::default(),
-        })
+        }
     }
 
     /// Sets the account's organization and the organization policies that apply to it.
@@ -164,6 +183,20 @@ impl Account {
         let any = format!("{role}/{ANY_SESSION}");
         let member = self.members.iter().find(|member| *member.principal.arn == *any)?;
         Some(member.with_session_name(session))
+    }
+
+    /// Returns the RCPs that apply to one of the account's resources. They do not affect assuming
+    /// a service-linked role (AWS, "Resource control policies (RCPs)").
+    pub fn resource_control_for(&self, resource: &str) -> PolicyLevels {
+        let is_exempt = Arn::parse(resource).is_ok_and(|arn| {
+            arn.service() == "iam" && arn.resource().starts_with("role/aws-service-role/")
+        });
+        if is_exempt { Vec::new() } else { self.resource_control.clone() }
+    }
+
+    /// Returns the attributes that all of the account's resources have.
+    pub(crate) fn resource_facts(&self) -> ResourceFacts {
+        ResourceFacts { organization: self.organization.clone(), ..ResourceFacts::default() }
     }
 
     /// Returns the policies that apply when `member` accesses a resource in this account.
@@ -235,6 +268,7 @@ fn compile(
 struct AccountCompiler<'a> {
     details: &'a AccountDetails,
     id: AccountId,
+    partition: &'a str,
     /// Cache of compiled managed policies, by policy type and ARN.
     managed: BTreeMap<(PolicyKind, String), Arc<CompiledPolicy>>,
     groups: BTreeMap<String, Vec<Arc<CompiledPolicy>>>,
@@ -285,7 +319,7 @@ impl AccountCompiler<'_> {
         let principal = Principal::user(self.id, &path, &name, id);
         Ok(Member {
             arn: user.arn.as_str().into(),
-            principal: with_tags(principal, &user.tags),
+            principal: with_tags(principal.in_partition(self.partition), &user.tags),
             identity,
             boundary: self.boundary(user.permissions_boundary.as_ref(), &user.arn)?,
         })
@@ -308,7 +342,7 @@ impl AccountCompiler<'_> {
         let principal = Principal::role_session(self.id, &path, &name, id, ANY_SESSION);
         let member = Member {
             arn: role.arn.as_str().into(),
-            principal: with_tags(principal, &role.tags),
+            principal: with_tags(principal.in_partition(self.partition), &role.tags),
             identity,
             boundary: self.boundary(role.permissions_boundary.as_ref(), &role.arn)?,
         };

@@ -34,6 +34,7 @@ use tidegate_policy::{
 mod accounts;
 mod changes;
 mod contexts;
+mod organizations;
 mod proof;
 mod result;
 mod scope;
@@ -42,6 +43,9 @@ mod targets;
 pub use accounts::compare_accounts;
 pub(crate) use contexts::resource_policy;
 pub use contexts::{compare_policies, compare_with_resource_policy};
+pub use organizations::{
+    AccessKind, DifferenceGroup, OrganizationComparison, compare_organizations,
+};
 pub(crate) use proof::{allow_statements, relevant_classes};
 pub use result::{AccessChange, Comparison, Difference, SearchLimit};
 pub(crate) use scope::callers_in_condition;
@@ -70,17 +74,24 @@ pub fn compare_while(
     Effort::listing(should_continue).compare([old, new], scope)
 }
 
+/// Like [`compare`], but also lists the actions for resource types that have no example.
+fn compare_all_actions(old: &PolicySet, new: &PolicySet, scope: &CompareScope) -> Comparison {
+    Effort { lists_all_actions: true, ..Effort::listing(&|| true) }.compare([old, new], scope)
+}
+
 /// The work that comparisons do.
 #[derive(Clone, Copy)]
 struct Effort<'a> {
     should_continue: &'a dyn Fn() -> bool,
     /// If not set, each change has only one example. The outcomes are the same or unknown.
     lists_differences: bool,
+    /// If not set, a difference lists only the actions that apply to its example resources.
+    lists_all_actions: bool,
 }
 
 impl<'a> Effort<'a> {
     fn listing(should_continue: &'a dyn Fn() -> bool) -> Self {
-        Self { should_continue, lists_differences: true }
+        Self { should_continue, lists_differences: true, lists_all_actions: false }
     }
 
     fn compare(self, [old, new]: [&PolicySet; 2], scope: &CompareScope) -> Comparison {
@@ -92,7 +103,7 @@ fn compare_sets(
     old: &PolicySet,
     new: &PolicySet,
     scope: &CompareScope,
-    Effort { should_continue, lists_differences }: Effort<'_>,
+    Effort { should_continue, lists_differences, lists_all_actions }: Effort<'_>,
 ) -> Comparison {
     let mut documents = DocumentCache::default();
     documents.load(old);
@@ -119,6 +130,7 @@ fn compare_sets(
         statements,
         changed_statements,
         aborted_searches,
+        lists_all_actions,
         should_continue,
     };
     if lists_differences {
@@ -184,6 +196,7 @@ struct Comparer<'a> {
     statements: Vec<StatementRef>,
     changed_statements: Option<Vec<StatementRef>>,
     aborted_searches: Cell<usize>,
+    lists_all_actions: bool,
     should_continue: &'a dyn Fn() -> bool,
 }
 
@@ -309,8 +322,15 @@ impl Comparer<'_> {
                     return;
                 }
                 let base = base(&action, &resource.text);
-                let pair =
-                    RequestClass { caller, base, pool: &pool, cell, resource, is_applicable };
+                let pair = RequestClass {
+                    caller,
+                    base,
+                    pool: &pool,
+                    cell,
+                    texts,
+                    resource,
+                    is_applicable,
+                };
                 self.compare_pair(&pair, comparison, groups);
             }
         }
@@ -393,7 +413,7 @@ impl Comparer<'_> {
                 (*is_applicable, *difference) = (true, new);
             }
             if pair.is_applicable == *is_applicable {
-                extend_unique(&mut difference.actions, pair.actions());
+                extend_unique(&mut difference.actions, pair.actions(self.lists_all_actions));
                 extend_unique(&mut difference.resources, [pair.base.resource.clone()]);
             }
         }
@@ -431,6 +451,7 @@ struct RequestClass<'a> {
     base: BaseRequest,
     pool: &'a CandidatePool,
     cell: &'a ActionCell<'a>,
+    texts: &'a ResourceCell<'a>,
     resource: &'a TypedResource<'a>,
     /// True if the action applies to the resource's type.
     is_applicable: bool,
@@ -438,8 +459,14 @@ struct RequestClass<'a> {
 
 impl RequestClass<'_> {
     /// Returns the actions in the cell, limited to those that apply to the resource if the
-    /// representative does.
-    fn actions(&self) -> Vec<String> {
+    /// representative does. With `whole_cell`, they can apply to any resource in its cell.
+    fn actions(&self, whole_cell: bool) -> Vec<String> {
+        if whole_cell && self.is_applicable {
+            // The cell with `*` also has the resources that no pattern singles out.
+            let all = self.cell.catalog_actions.iter();
+            let all = all.filter(|a| self.texts.iter().any(|r| r.text == "*" || r.supports(a)));
+            return all.map(ToString::to_string).collect();
+        }
         self.cell.action_names(self.is_applicable.then_some(self.resource))
     }
 }

@@ -159,7 +159,7 @@ fn list_representatives(
         if inside || report.findings.iter().any(|f| f.caller.principal == caller.principal) {
             continue;
         }
-        let set = foreign_set(Some(policy), account, owner);
+        let set = foreign_set(Some(policy), account, owner, resource);
         let mut documents = DocumentCache::default();
         documents.load(&set);
         let statements: Vec<StatementRef> = statements(&set).collect();

@@ -16,8 +16,13 @@ use super::{
 use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PolicyType, Request,
+    authorize,
 };
+
+mod organization;
+
+pub use organization::who_can_in_organization;
 
 /// The action and resource to analyze.
 #[derive(Clone, Copy, Debug)]
@@ -202,6 +207,20 @@ fn assumed_policy(
     }))
 }
 
+/// Returns `true` if `request` needs an allow in a resource policy that `set` lacks, and would be
+/// allowed with one.
+pub fn depends_on_resource_policy(set: &PolicySet, request: &Request<'_>) -> bool {
+    let must_allow = request.is_cross_account()
+        || request.resource_facts.is_some_and(|facts| facts.policy_must_allow);
+    // IAM's resources have no policies.
+    let resource = resource_policy(&json!({
+        "Effect": "Allow", "Principal": "*", "NotAction": "iam:*", "Resource": "*",
+    }));
+    must_allow
+        && set.resource.is_none()
+        && authorize(&PolicySet { resource, ..set.clone() }, request).is_allowed()
+}
+
 struct AccessEvaluator<'a> {
     account: &'a Account,
     target: &'a Target<'a>,
@@ -223,13 +242,16 @@ impl AccessEvaluator<'_> {
         for member in &account.members {
             let named = member.named_sessions(&document).into_iter();
             let named: Vec<_> = named.map(|session| member.with_session_name(session)).collect();
-            all.extend(core::iter::once(member).chain(&named).map(|m| self.evaluate_member(m)));
+            all.extend(
+                core::iter::once(member).chain(&named).map(|m| self.evaluate_member(account, m)),
+            );
         }
         all.extend(others);
         all
     }
 
-    fn evaluate_member(&mut self, member: &Member) -> PrincipalAccess {
+    /// Evaluates a member of the account `home`.
+    fn evaluate_member(&mut self, home: &Account, member: &Member) -> PrincipalAccess {
         if !(self.should_continue)() {
             return PrincipalAccess {
                 caller: Caller::from_member(member),
@@ -242,7 +264,8 @@ impl AccessEvaluator<'_> {
                 requires_resource_policy_allow: false,
             };
         }
-        let mut set = self.account.policy_set(member, self.policy);
+        let mut set = home.policy_set(member, self.policy);
+        set.resource_control = self.account.resource_control_for(self.target.resource);
         if self.owner != self.account.id {
             set.resource_control.clear();
         }
@@ -294,7 +317,7 @@ impl AccessEvaluator<'_> {
         if self.policy.is_none() {
             return Vec::new();
         }
-        let set = foreign_set(self.policy, self.account, self.owner);
+        let set = foreign_set(self.policy, self.account, self.owner, self.target.resource);
         let mut documents = DocumentCache::default();
         documents.load(&set);
         let mut all: Vec<PrincipalAccess> =
@@ -425,6 +448,7 @@ pub(crate) fn foreign_set(
     policy: Option<&Arc<CompiledPolicy>>,
     account: &Account,
     owner: AccountId,
+    resource: &str,
 ) -> PolicySet {
     let all: Vec<Arc<CompiledPolicy>> = allow_all_policy().into_iter().collect();
     PolicySet {
@@ -432,7 +456,7 @@ pub(crate) fn foreign_set(
         session: Some(all),
         resource: policy.cloned(),
         resource_control: if owner == account.id {
-            account.resource_control.clone()
+            account.resource_control_for(resource)
         } else {
             Vec::new()
         },

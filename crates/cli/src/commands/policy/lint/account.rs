@@ -5,8 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tidegate_base::percent_decode;
 use tidegate_policy::PolicyKind;
-
-use super::super::account::check_last_page;
+use tidegate_policy_analysis::reachability::check_last_page;
 
 /// One policy from an account export.
 #[derive(Debug)]

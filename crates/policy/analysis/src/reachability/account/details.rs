@@ -1,6 +1,7 @@
 //! The output format of `aws iam get-account-authorization-details`.
 
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use serde_yaml_ng::Value as Yaml;
 
 /// The parts of a `GetAccountAuthorizationDetails` response that affect decisions. Other members
@@ -13,6 +14,37 @@ pub struct AccountDetails {
     pub role_detail_list: Vec<RoleDetail>,
     /// Managed policies.
     pub policies: Vec<ManagedPolicyDetail>,
+}
+
+impl AccountDetails {
+    /// Parses a complete response.
+    ///
+    /// # Errors
+    ///
+    /// Fails for a truncated response, and for any other JSON object. That would be an account
+    /// without principals, about which every claim is proved.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let response: Value = serde_json::from_str(text).map_err(|e| e.to_string())?;
+        let has = |member: &str| response.get(member).is_some_and(|value| !value.is_null());
+        if !["UserDetailList", "GroupDetailList", "RoleDetailList"].into_iter().any(has) {
+            return Err("expected `UserDetailList`, `GroupDetailList` or `RoleDetailList`".into());
+        }
+        check_last_page(&response)?;
+        serde_json::from_str(text).map_err(|e| e.to_string())
+    }
+}
+
+/// Checks that a saved response is complete.
+///
+/// # Errors
+///
+/// Fails if the response has further pages.
+pub fn check_last_page(response: &Value) -> Result<(), String> {
+    let has_token = response.get("NextToken").is_some_and(|token| !token.is_null());
+    if has_token || response.get("IsTruncated").and_then(Value::as_bool) == Some(true) {
+        return Err("it is truncated; export all pages".to_owned());
+    }
+    Ok(())
 }
 
 /// An IAM user.

@@ -8,7 +8,8 @@ use crate::reachability::{
     documents::policies,
 };
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PrincipalKind, internals::PrincipalMatch,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, Principal, PrincipalKind,
+    internals::PrincipalMatch,
 };
 
 const LIMITED_SESSION: &str = "in a session whose policy omits it";
@@ -71,16 +72,16 @@ fn compare_with_effort(
 }
 
 /// A role's trust policy in the old and in the new account.
-struct Trust<'a> {
-    arn: &'a str,
+pub(super) struct Trust<'a> {
+    pub(super) arn: &'a str,
     owner: &'a Account,
-    policies: [Option<&'a Arc<CompiledPolicy>>; 2],
-    documents: Vec<PolicyDocument>,
+    pub(super) policies: [Option<&'a Arc<CompiledPolicy>>; 2],
+    pub(super) documents: Vec<PolicyDocument>,
     is_changed: bool,
 }
 
 impl<'a> Trust<'a> {
-    fn new(accounts: [&'a Account; 2], arn: &'a str) -> Self {
+    pub(super) fn new(accounts: [&'a Account; 2], arn: &'a str) -> Self {
         let policies = accounts.map(|account| account.trust.get(arn));
         let documents = policies.iter().flatten().filter_map(|policy| policy.document()).collect();
         let ([before, after], [_, owner]) = (policies.map(|p| p.map(|p| p.text())), accounts);
@@ -88,7 +89,7 @@ impl<'a> Trust<'a> {
     }
 
     /// Restricts `scope` to the requests that the trust policy governs.
-    fn restrict(&self, scope: CompareScope) -> CompareScope {
+    pub(super) fn restrict(&self, scope: CompareScope) -> CompareScope {
         CompareScope {
             owner: Some(self.owner.id),
             policy_must_allow: true,
@@ -111,8 +112,14 @@ impl<'a> Trust<'a> {
         total
     }
 
+    /// Returns `true` if a statement of either version can apply to `principal`.
+    pub(super) fn matches(&self, principal: &Principal) -> bool {
+        let mut statements = self.policies.iter().flatten().flat_map(|policy| policy.statements());
+        statements.any(|statement| statement.match_principal(principal, true).is_some())
+    }
+
     /// Returns `true` if either version names `member` other than by its account.
-    fn names(&self, member: &Member) -> bool {
+    pub(super) fn names(&self, member: &Member) -> bool {
         // A `NotPrincipal` matches the most callers if they have a boundary.
         self.policies.iter().flatten().flat_map(|policy| policy.statements()).any(|statement| {
             statement.match_principal(&member.principal, true) > Some(PrincipalMatch::Account)

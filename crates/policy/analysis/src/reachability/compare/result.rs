@@ -86,6 +86,10 @@ pub enum SearchLimit {
     Attributes,
     /// The result depends on an ID, but only the principal's ARN was given.
     UniqueId,
+    /// A policy depends on an account's path or another attribute that changed.
+    Position,
+    /// An organization export lacks an account's users and roles.
+    UnreadAccount,
 }
 
 impl SearchLimit {
@@ -102,6 +106,8 @@ impl SearchLimit {
             Self::Budget => "the policies are too complex for the analysis budget",
             Self::Unconfirmed => "a request could be neither ruled out nor constructed",
             Self::Attributes => "a principal's tags or ID changed, and a policy may refer to them",
+            Self::Position => "a policy tests an organization path or attribute that changed",
+            Self::UnreadAccount => "the account was not read",
             Self::UniqueId => "a policy names an ID, which the principal's ARN does not determine",
         }
     }

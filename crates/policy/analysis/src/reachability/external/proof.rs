@@ -37,7 +37,7 @@ pub(super) fn complete(
     resource: Resource<'_>,
     report: &mut ExternalAccessReport,
 ) {
-    let set = foreign_set(Some(resource.policy), account, resource.owner);
+    let set = foreign_set(Some(resource.policy), account, resource.owner, resource.arn);
     let mut documents = DocumentCache::default();
     documents.load(&set);
     let trusted: Vec<AccountId> =

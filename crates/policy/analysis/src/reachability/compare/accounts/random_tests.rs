@@ -234,7 +234,7 @@ fn real_changes(accounts: [&Account; 2]) -> Vec<(AccessChange, &'static str, Str
 fn check_random_edits(cases: u32) {
     let config =
         Config { cases, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
-    let effort = Effort { should_continue: &|| true, lists_differences: false };
+    let effort = Effort { lists_differences: false, ..Effort::listing(&|| true) };
     let counts = [(); 3].map(|()| Cell::new(0));
     let inputs = Just(()).prop_perturb(|(), rng| {
         let mut generator = Generator(rng);

@@ -1,0 +1,191 @@
+//! Compares two organization exports, and prints who gains and loses what.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    sync::Arc,
+};
+
+use serde_json::{Value, json};
+use tidegate_base::{AccountId, text::escape};
+use tidegate_policy::catalog::ServiceDefinitions;
+use tidegate_policy_analysis::{
+    export::OrganizationExport,
+    reachability::{
+        AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, Outcome,
+        compare_organizations,
+    },
+};
+
+use super::{CHANGES, CompareArgs, change_name, difference_json, truncated_list, write_difference};
+use crate::{
+    BoxError,
+    commands::{
+        output::{OutputFormat, print, print_structured},
+        policy::{
+            files::pluralize,
+            organization::{Gaps, account_in},
+        },
+        report::UsageError,
+    },
+};
+
+/// Maximum lines of principals for one difference in text output.
+const PRINCIPAL_LINES_MAX: usize = 20;
+
+/// Prints the comparison, and returns the outcome for each of [`CHANGES`].
+pub(super) fn run(
+    args: &CompareArgs,
+    services: &ServiceDefinitions,
+    format: OutputFormat,
+) -> Result<[Outcome; 2], BoxError> {
+    if args.kind.is_some() || args.resource_account.is_some() {
+        let message = "--kind and --resource-account do not apply to an organization export";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    let old = args.context.read_organization(&args.old, |_| true)?;
+    let new = args.context.read_organization(&args.new, |_| true)?;
+    let only = args.principal.as_deref();
+    if let Some(arn) = only {
+        old.member(arn).or_else(|_| new.member(arn))?;
+    }
+    let result = compare_organizations([&old.compiled, &new.compiled], only, services);
+    let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
+    if format == OutputFormat::Table {
+        print(&(to_text(&result, &new.export)? + &gaps.to_text()))?;
+    } else {
+        print_structured(format, &gaps.add_to(to_json(&result)))?;
+    }
+    Ok(CHANGES.map(|change| result.outcome(change)))
+}
+
+fn to_json(result: &OrganizationComparison) -> Value {
+    let ids = |ids: &BTreeSet<AccountId>| ids.iter().map(AccountId::as_str).collect::<Value>();
+    let differences = result.groups.iter().map(|group| {
+        let access = match group.kind {
+            AccessKind::Identity => "identity",
+            AccessKind::OwnAccount => "own_account",
+            AccessKind::Role(_) => "role",
+            AccessKind::ResourcePolicy => "resource_policy",
+            AccessKind::AnyCaller => "any_caller",
+        };
+        let mut entry = difference_json(&group.difference);
+        if let Value::Object(members) = &mut entry {
+            members.insert("access".into(), access.into());
+            members.insert("assumption".into(), assumption(group).into());
+            members.insert("resource_accounts".into(), ids(&group.resource_accounts));
+        }
+        entry
+    });
+    let unknown = result.unknown.iter().map(|((reason, change), subjects)| {
+        let subjects: Value = subjects.iter().map(|subject| &**subject).collect();
+        json!({"change": change_name(*change), "reason": reason, "subjects": subjects})
+    });
+    json!({
+        "not_widened": {"result": result.outcome(AccessChange::Widened).name()},
+        "not_narrowed": {"result": result.outcome(AccessChange::Narrowed).name()},
+        "differences": differences.collect::<Value>(),
+        "unknown": unknown.collect::<Value>(),
+        "moved_accounts": ids(&result.moved),
+        "limits": result.limits.iter().map(|limit| limit.description()).collect::<Value>(),
+    })
+}
+
+/// Returns the policy outside the export that a difference depends on.
+fn assumption(group: &DifferenceGroup) -> Option<&'static str> {
+    match group.kind {
+        AccessKind::ResourcePolicy | AccessKind::AnyCaller => {
+            Some("only with a resource policy that allows it")
+        }
+        _ => group.difference.assumption,
+    }
+}
+
+fn to_text(
+    result: &OrganizationComparison,
+    export: &OrganizationExport,
+) -> Result<String, BoxError> {
+    let mut out = String::new();
+    for group in &result.groups {
+        let mut by = principal_lines(&group.difference.callers, export).join("\n           ");
+        let mut applies = assumption(group).map(str::to_owned);
+        match group.kind {
+            AccessKind::AnyCaller => by.insert_str(0, "callers such as "),
+            AccessKind::OwnAccount => applies = Some("in the principal's own account".to_owned()),
+            _ => {}
+        }
+        if let (Some(applies), false) = (&mut applies, group.resource_accounts.is_empty()) {
+            write!(applies, ", in {}", account_list(&group.resource_accounts, export))?;
+        }
+        write_difference(&mut out, &group.difference, &by, applies.as_deref())?;
+        out.push('\n');
+    }
+    if !result.limits.is_empty() {
+        let limits: Vec<&str> = result.limits.iter().map(|limit| limit.description()).collect();
+        writeln!(out, "there may be more examples: {}", limits.join(", "))?;
+    }
+    let mut unknown = BTreeMap::<_, Vec<_>>::new();
+    for ((reason, change), subjects) in &result.unknown {
+        unknown.entry((reason, subjects)).or_default().push(change_name(*change));
+    }
+    for ((reason, subjects), changes) in unknown {
+        let subjects: Vec<String> = subjects.iter().map(ToString::to_string).collect();
+        let (changes, subjects) = (changes.join(" or "), truncated_list(&subjects));
+        writeln!(out, "unknown whether {changes} for {subjects}: {reason}")?;
+    }
+    writeln!(out, "gain access: {}", summary(result, AccessChange::Widened))?;
+    writeln!(out, "lose access: {}", summary(result, AccessChange::Narrowed))?;
+    if !result.moved.is_empty() {
+        let moved = account_list(&result.moved, export);
+        writeln!(out, "note: {moved} moved; check resource policies for aws:PrincipalOrgPaths")?;
+    }
+    Ok(out)
+}
+
+/// Counts the principals that have a change.
+fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
+    let (mut certain, mut possible, mut has_any_caller) = (BTreeSet::new(), BTreeSet::new(), false);
+    for group in result.groups.iter().filter(|group| group.difference.change == change) {
+        match (&group.kind, assumption(group)) {
+            (AccessKind::AnyCaller, _) => has_any_caller = true,
+            (_, Some(_)) => possible.extend(&group.difference.callers),
+            (_, None) => certain.extend(&group.difference.callers),
+        }
+    }
+    let count = |number| (number > 0).then(|| pluralize(number, "principal", "principals"));
+    let mut parts = Vec::from_iter(count(certain.len()));
+    let possible = count(possible.difference(&certain).count());
+    parts.extend(possible.map(|count| format!("{count} depending on policies outside the export")));
+    parts.extend(has_any_caller.then(|| "callers that resource policies allow".to_owned()));
+    if result.unknown.keys().any(|(_, unknown)| *unknown == change) {
+        let text = if parts.is_empty() { "none found, but some are" } else { "others are" };
+        parts.push(format!("{text} unknown"));
+    }
+    if parts.is_empty() { "nobody (proved)".to_owned() } else { parts.join("; ") }
+}
+
+/// Lists principals by name, since most roles exist in many accounts.
+fn principal_lines(principals: &[Arc<str>], export: &OrganizationExport) -> Vec<String> {
+    let (mut by_name, mut outside) = (BTreeMap::<&str, BTreeSet<AccountId>>::new(), Vec::new());
+    for arn in principals {
+        let account = account_in(arn).filter(|id| export.accounts.contains_key(id));
+        match account.zip(arn.splitn(6, ':').last()) {
+            Some((account, name)) => by_name.entry(name).or_default().extend([account]),
+            None => outside.push(arn.to_string()),
+        }
+    }
+    let mut lines = Vec::from_iter((!outside.is_empty()).then(|| truncated_list(&outside)));
+    for (name, accounts) in by_name.iter().take(PRINCIPAL_LINES_MAX) {
+        lines.push(format!("{} in {}", escape(name), account_list(accounts, export)));
+    }
+    let omitted: usize = by_name.values().skip(PRINCIPAL_LINES_MAX).map(BTreeSet::len).sum();
+    lines.extend((omitted > 0).then(|| format!("and {omitted} more; `-o json` lists all")));
+    lines
+}
+
+fn account_list(ids: &BTreeSet<AccountId>, export: &OrganizationExport) -> String {
+    let label = |id: &AccountId| {
+        export.accounts.get(id).map_or_else(|| id.to_string(), |a| format!("{} ({id})", a.name))
+    };
+    truncated_list(&ids.iter().map(label).collect::<Vec<_>>())
+}

@@ -1,0 +1,191 @@
+//! The result of comparing two organizations, grouped by what the principals gain or lose.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{Principal, PrincipalKind};
+
+use super::super::{AccessChange, CHANGES, Comparison, Difference, SearchLimit, extend_unique};
+use crate::reachability::{Member, Outcome, Witness};
+
+/// The requests that a difference is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AccessKind {
+    /// What the principal's own policies allow, regardless of the resource owner's RCPs.
+    Identity,
+    /// What its own policies allow in its own account, with that account's RCPs.
+    OwnAccount,
+    /// Assuming the role with this ARN.
+    Role(String),
+    /// What a resource policy, which the export lacks, could grant the principal.
+    ResourcePolicy,
+    /// What a resource policy could grant any caller. The listed callers are examples.
+    AnyCaller,
+}
+
+/// The principals that gain or lose the same actions under the same conditions.
+#[derive(Clone, Debug)]
+pub struct DifferenceGroup {
+    pub kind: AccessKind,
+    /// Its resources and its witness are examples, each for some of its callers.
+    pub difference: Difference,
+    /// The accounts whose RCPs cause the difference, unless they follow from `kind`.
+    pub resource_accounts: BTreeSet<AccountId>,
+}
+
+/// The result of [`super::compare_organizations`].
+#[derive(Clone, Debug, Default)]
+pub struct OrganizationComparison {
+    /// Sorted by kind, with gains before losses.
+    pub groups: Vec<DifferenceGroup>,
+    /// By reason and change, the principals and accounts for which it was not decided.
+    pub unknown: BTreeMap<(&'static str, AccessChange), BTreeSet<Arc<str>>>,
+    /// The accounts whose path in the organization changed.
+    pub moved: BTreeSet<AccountId>,
+    /// Reasons why `groups` may lack further examples.
+    pub limits: BTreeSet<SearchLimit>,
+}
+
+impl OrganizationComparison {
+    /// Returns the result for the claim that no request has this change.
+    pub fn outcome(&self, change: AccessChange) -> Outcome {
+        if self.groups.iter().any(|group| group.difference.change == change) {
+            Outcome::Refuted
+        } else if self.unknown.keys().any(|(_, unknown)| *unknown == change) {
+            Outcome::Unknown
+        } else {
+            Outcome::Proved
+        }
+    }
+
+    pub(super) fn add_unknown(&mut self, subject: &str, reason: &'static str) {
+        for change in CHANGES {
+            self.unknown.entry((reason, change)).or_default().insert(subject.into());
+        }
+    }
+}
+
+/// One comparison, and everything that it applies to.
+struct SharedResult {
+    kind: AccessKind,
+    comparison: Rc<Comparison>,
+    change: AccessChange,
+    /// If empty, the comparison names its own callers.
+    principals: Vec<Arc<str>>,
+    /// The first of the principals.
+    example: Option<Member>,
+    resource_accounts: BTreeSet<AccountId>,
+}
+
+/// Restates a shared example for `member`, which is equivalent to the example's principal.
+fn made_by(witness: &Witness, member: Option<&Member>) -> Witness {
+    let found = &witness.principal;
+    let Some(member) = member.filter(|member| member.principal.entity_arn != found.entity_arn)
+    else {
+        return witness.clone();
+    };
+    let own = member.with_session_name(found.arn.rsplit('/').next().unwrap_or_default()).principal;
+    let mut principal = Principal { session: found.session.clone(), ..own };
+    if found.kind == PrincipalKind::AssumedRole {
+        // The example can depend on session tags.
+        principal.tags = Arc::clone(&found.tags);
+    }
+    Witness { principal, ..witness.clone() }
+}
+
+/// What a comparison was made for.
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    /// A principal, and optionally another account whose resources it uses.
+    Principal(&'a Member, Option<AccountId>),
+    /// Any callers that the user or role with this ARN affects.
+    Entity(&'a str),
+    /// Any callers of an account's resources.
+    Resources(AccountId),
+}
+
+/// Collects comparisons. A shared one is grouped only once.
+#[derive(Default)]
+pub(super) struct Collector {
+    pub(super) report: OrganizationComparison,
+    results: Vec<SharedResult>,
+    positions: BTreeMap<(usize, AccessKind, AccessChange), usize>,
+}
+
+impl Collector {
+    /// Records what `comparison` found in the directions `changes`.
+    pub(super) fn add(
+        &mut self,
+        subject: Subject<'_>,
+        kind: &AccessKind,
+        comparison: &Rc<Comparison>,
+        changes: &[AccessChange],
+    ) {
+        let (name, principal, owner) = match &subject {
+            Subject::Principal(member, owner) => (&*member.arn, Some(*member), *owner),
+            Subject::Entity(arn) => (*arn, None, None),
+            Subject::Resources(owner) => (owner.as_str(), None, Some(*owner)),
+        };
+        for &change in changes {
+            if let Some(reason) = comparison.unknown_reason(change) {
+                let subjects = self.report.unknown.entry((reason.description(), change));
+                subjects.or_default().insert(name.into());
+            }
+            if !comparison.has_change(change) {
+                continue;
+            }
+            let key = (Rc::as_ptr(comparison).addr(), kind.clone(), change);
+            let position = *self.positions.entry(key).or_insert_with(|| {
+                self.results.push(SharedResult {
+                    kind: kind.clone(),
+                    comparison: Rc::clone(comparison),
+                    change,
+                    principals: Vec::new(),
+                    example: principal.cloned(),
+                    resource_accounts: BTreeSet::new(),
+                });
+                self.results.len() - 1
+            });
+            if let Some(result) = self.results.get_mut(position) {
+                result.principals.extend(principal.map(|member| Arc::clone(&member.arn)));
+                result.resource_accounts.extend(owner);
+            }
+        }
+    }
+
+    pub(super) fn finish(mut self) -> OrganizationComparison {
+        let mut groups = BTreeMap::new();
+        for SharedResult { kind, comparison, change, principals, example, resource_accounts } in
+            &self.results
+        {
+            self.report.limits.extend(&comparison.limits);
+            for found in comparison.differences.iter().filter(|found| found.change == *change) {
+                let actions: BTreeSet<&String> = found.actions.iter().collect();
+                let conditions = (found.before.to_string(), found.after.to_string());
+                let key = (kind, change, found.assumption, resource_accounts, actions, conditions);
+                let group = groups.entry(key).or_insert_with(|| DifferenceGroup {
+                    kind: kind.clone(),
+                    difference: Difference {
+                        callers: Vec::new(),
+                        witness: made_by(&found.witness, example.as_ref()),
+                        ..found.clone()
+                    },
+                    resource_accounts: resource_accounts.clone(),
+                });
+                let callers = if principals.is_empty() { &found.callers } else { principals };
+                group.difference.callers.extend_from_slice(callers);
+                extend_unique(&mut group.difference.resources, found.resources.iter().cloned());
+            }
+        }
+        for mut group in groups.into_values() {
+            group.difference.callers.sort();
+            group.difference.callers.dedup();
+            self.report.groups.push(group);
+        }
+        self.report
+    }
+}

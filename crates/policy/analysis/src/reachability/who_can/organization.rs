@@ -1,0 +1,138 @@
+//! Finds the principals of all of an organization's accounts that can access a target.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{
+    Action, CompiledPolicy, Context, PolicySet, Principal, Request, internals::Key,
+};
+
+use super::{AccessEvaluator, PrincipalAccess, Target, who_can};
+use crate::reachability::{
+    OrganizationAccounts, account::Account, caller::CallerKind, documents::DocumentCache,
+    glob::Glob, simplify::Simplifier, symbolic::resource_glob,
+};
+
+/// Like [`who_can`], but evaluates callers from the organization's other accounts with their own
+/// policies and SCPs, if the resource's policy or trust policy names them.
+///
+/// If the target has no known owner, each account is analyzed as its owner in turn. The users and
+/// roles of unread accounts are not listed.
+pub fn who_can_in_organization(
+    organization: &OrganizationAccounts,
+    target: &Target<'_>,
+) -> Vec<PrincipalAccess> {
+    let mut finder = Finder { organization, simplifier: Simplifier::default() };
+    let accounts = &organization.accounts;
+    let Some(owner) = target.known_owner() else {
+        return accounts.values().flat_map(|owner| finder.access_to(owner, target)).collect();
+    };
+    let lacks_trust = target.is_only_roles()
+        && target.policy.is_none()
+        && organization.unread.contains_key(&owner);
+    if let Some(owner) = accounts.get(&owner).filter(|_| !lacks_trust) {
+        return finder.access_to(owner, target);
+    }
+    let own_rows = |account: &Account| {
+        let mut rows = who_can(account, target);
+        rows.retain(|row| row.caller.principal.account == Some(account.id));
+        rows
+    };
+    accounts.values().flat_map(own_rows).collect()
+}
+
+struct Finder<'a> {
+    organization: &'a OrganizationAccounts,
+    simplifier: Simplifier,
+}
+
+impl Finder<'_> {
+    /// Returns everyone's access to the matching resources of `owner`.
+    fn access_to(&mut self, owner: &Account, target: &Target<'_>) -> Vec<PrincipalAccess> {
+        let is_any_role = target.is_only_roles() && target.known_owner().is_none();
+        let target = &Target { owner: Some(owner.id), ..*target };
+        let owner = &self.resolve(owner, owner);
+        let mut rows = who_can(owner, target);
+        let roles = owner.members.iter().filter(|member| member.is_any_session());
+        if is_any_role && roles.count() == owner.trust.len() {
+            // A pattern for the roles of all accounts need not match one in each of them.
+            rows.retain(|row| row.role.is_some());
+        }
+        let mut policies: BTreeMap<Option<String>, &Arc<CompiledPolicy>> = BTreeMap::new();
+        for role in rows.iter().map(|row| &row.role) {
+            let policy = role.as_ref().map_or(target.policy, |role| owner.trust.get(role));
+            policies.extend(policy.map(|policy| (role.clone(), policy)));
+        }
+        let OrganizationAccounts { accounts, unread } = self.organization;
+        let is_other = |id: &AccountId| *id != owner.id && !unread.contains_key(id);
+        // The rows that assume an allow in a known account are replaced by its actual principals.
+        rows.retain(|PrincipalAccess { caller, .. }| {
+            let home = caller.principal.account.filter(is_other).and_then(|id| accounts.get(&id));
+            home.is_none_or(|home| {
+                caller.kind != CallerKind::Account && home.member(&caller.name).is_none()
+            })
+        });
+        for home in accounts.values().filter(|home| is_other(&home.id) && !policies.is_empty()) {
+            let home = self.resolve(home, owner);
+            for (role, policy) in &policies {
+                let resource = role.as_deref().unwrap_or(target.resource);
+                let found = named_members(&home, owner, &Target { resource, ..*target }, policy);
+                rows.extend(found.into_iter().map(|r| PrincipalAccess { role: role.clone(), ..r }));
+            }
+        }
+        rows
+    }
+
+    /// Evaluates the conditions on the resource's organization in an account's SCPs and RCPs.
+    fn resolve(&mut self, account: &Account, owner: &Account) -> Account {
+        let (principal, action) = (Principal::anonymous(), Action::placeholder());
+        let (context, facts) = (Context::default(), owner.resource_facts());
+        let request = Request {
+            resource_facts: Some(&facts),
+            ..Request::new(&principal, &action, "*", &context)
+        };
+        let set = PolicySet {
+            service_control: account.service_control.clone(),
+            resource_control: account.resource_control.clone(),
+            ..PolicySet::default()
+        };
+        let is_fixed = |key: &Key| matches!(key, Key::ResourceOrgId(_) | Key::ResourceOrgPaths(_));
+        let PolicySet { service_control, resource_control, .. } =
+            self.simplifier.resolve(&set, &request, is_fixed);
+        Account { service_control, resource_control, ..account.clone() }
+    }
+}
+
+/// Returns the access of the members of `home` that the `policy` of another account matches.
+fn named_members(
+    home: &Account,
+    owner: &Account,
+    target: &Target<'_>,
+    policy: &Arc<CompiledPolicy>,
+) -> Vec<PrincipalAccess> {
+    let (action, document) = (target.action.to_ascii_lowercase(), policy.document());
+    let root = home.members.first().map_or("", |member| &*member.arn);
+    let mut evaluator = AccessEvaluator {
+        account: owner,
+        target,
+        owner: owner.id,
+        policy: Some(policy),
+        patterns: (Glob::new(&action), resource_glob(&action, target.resource, root)),
+        documents: &mut DocumentCache::default(),
+        should_continue: &|| true,
+    };
+    let mut rows = Vec::new();
+    for member in &home.members {
+        let sessions = member.named_sessions(&document).into_iter();
+        let sessions: Vec<_> = sessions.map(|name| member.with_session_name(name)).collect();
+        for caller in [member].into_iter().chain(&sessions) {
+            let mut statements = policy.statements().iter();
+            if statements
+                .any(|s| s.match_principal(&caller.principal, caller.boundary.is_some()).is_some())
+            {
+                rows.push(evaluator.evaluate_member(home, caller));
+            }
+        }
+    }
+    rows
+}
