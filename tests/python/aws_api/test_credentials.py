@@ -214,13 +214,3 @@ def test_policies_granting_service_access(iam, eve):
     ]
     found = {g["ServiceNamespace"]: [p["PolicyName"] for p in g["Policies"]] for g in granting}
     assert found == {"iam": ["own"], "ec2": []}, granting
-
-
-def test_organizations_access_report_fails_for_an_unknown_path(iam):
-    features = iam.list_organizations_features()
-    root = f"{features['OrganizationId']}/r-"
-    job = iam.generate_organizations_access_report(EntityPath=f"{root}0000")["JobId"]
-    failed = iam.get_organizations_access_report(JobId=job)
-    assert failed["JobStatus"] == "FAILED" and failed["ErrorDetails"]["Code"] == "InvalidInput", (
-        failed
-    )

@@ -10,10 +10,8 @@ from support.aws import (
     TRUST,
     allow,
     assert_error,
-    error_code,
 )
 from support.cluster import ACCOUNT
-from support.wait import wait_until
 
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/"
 TAGGED_SESSION = {
@@ -204,53 +202,6 @@ def test_decode_authorization_message(cluster, iam, tom, sts):
     )
     iam.put_user_policy(UserName="tom", PolicyName="own", PolicyDocument=allow("s3:*"))
     assert_error("AccessDenied", 403, sts.decode_authorization_message, EncodedMessage=encoded)
-
-
-def test_assume_root_in_a_member_account(cluster, iam):
-    number, keys = cluster.create_account("member")
-    member = cluster.client("iam", keys=keys, path="/read-your-writes")
-    sts = cluster.client("sts")
-    task = {"arn": "arn:aws:iam::aws:policy/root-task/IAMDeleteRootUserCredentials"}
-    assert iam.list_organizations_features()["EnabledFeatures"] == []
-    assert_error("AccessDenied", 403, sts.assume_root, TargetPrincipal=number, TaskPolicyArn=task)
-    enabled = iam.enable_organizations_root_credentials_management()["EnabledFeatures"]
-    assert enabled == ["RootCredentialsManagement"], enabled
-    enabled = iam.enable_organizations_root_sessions()["EnabledFeatures"]
-    assert enabled == ["RootCredentialsManagement", "RootSessions"], enabled
-    assert_error(
-        "AccessDenied",
-        403,
-        cluster.client("sts", keys=keys).assume_root,
-        TargetPrincipal="000000000001",
-        TaskPolicyArn=task,
-    )
-    assert_error(
-        "AccessDenied", 403, sts.assume_root, TargetPrincipal="000000000001", TaskPolicyArn=task
-    )
-    other = {"arn": "arn:aws:iam::aws:policy/AdministratorAccess"}
-    assert_error(
-        "ValidationError", 400, sts.assume_root, TargetPrincipal=number, TaskPolicyArn=other
-    )
-    assumed = sts.assume_root(TargetPrincipal=number, TaskPolicyArn=task, DurationSeconds=600)[
-        "Credentials"
-    ]
-    temporary = (assumed["AccessKeyId"], assumed["SecretAccessKey"])
-    root = cluster.client("iam", keys=temporary, token=assumed["SessionToken"])
-    identity = cluster.client(
-        "sts", keys=temporary, token=assumed["SessionToken"]
-    ).get_caller_identity()
-    assert identity["Arn"] == f"arn:aws:iam::{number}:root" and identity["Account"] == number, (
-        identity
-    )
-    # The session is limited to its task policy.
-    assert_error("AccessDenied", 403, root.create_user, UserName="mallory")
-    root.delete_access_key(AccessKeyId=keys[0])
-    wait_until(
-        lambda: error_code(member.list_users) == "InvalidClientTokenId",
-        "the deleted root key is rejected",
-    )
-    iam.disable_organizations_root_sessions()
-    assert iam.disable_organizations_root_credentials_management()["EnabledFeatures"] == []
 
 
 def test_expired_session_gets_the_code_that_makes_clients_refresh(empty_cluster):

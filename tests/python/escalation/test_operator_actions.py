@@ -122,7 +122,7 @@ def test_organizations_report_is_authorized_by_entity_path(env):
     """As in AWS, the resource of an organizations access report is its entity path."""
     reports = env.arn("access-report/*")
     eve = env.user(EVERYTHING, {"Effect": "Deny", "Action": "iam:*", "Resource": reports})
-    path = env.as_root("ListOrganizationsFeatures")["OrganizationId"] + "/r-none"
+    path = env.organization() + "/r-none"
     env.assert_denied(eve, "GenerateOrganizationsAccessReport", or_invalid=True, EntityPath=path)
 
 

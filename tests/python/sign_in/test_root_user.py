@@ -14,7 +14,7 @@ from support.wait import wait_until
 MISMATCH = "Incorrect account or code"
 
 
-def test_operator_deletes_a_root_password_with_assume_root(cluster):
+def test_management_account_deletes_a_root_password_with_assume_root(cluster):
     saved, email = cluster.folder / "mall.toml", "owner@mall.example"
     account = cluster.tidegate_json("account", "create", "mall", email, "--save-profile", saved)[
         "account"
@@ -48,6 +48,10 @@ def test_operator_deletes_a_root_password_with_assume_root(cluster):
     for call in (administrator.get_login_profile, administrator.delete_login_profile):
         assert_error("ValidationError", 400, call)
     browser = Browser(cluster).signed_in(email)
+    organizations = cluster.client("organizations")
+    organization = organizations.create_organization()["Organization"]["Id"]
+    organizations.enable_aws_service_access(ServicePrincipal="iam.amazonaws.com")
+    cluster.tidegate("account", "join-organization", account, organization)
     cluster.iam.enable_organizations_root_credentials_management()
     cluster.iam.enable_organizations_root_sessions()
     task = {"arn": "arn:aws:iam::aws:policy/root-task/IAMDeleteRootUserCredentials"}

@@ -187,9 +187,18 @@ class Environment:
         request = {"target": {"principal_arn": arn}, "reason": "a test", "duration": "3600s"}
         return self.root.call_ok(QUARANTINE, **request)["accepted"]
 
+    def organization(self) -> str:
+        """Returns the ID of the operator's organization, which is created on first use."""
+        if self.root.call("organizations CreateOrganization").ok:
+            service = {"ServicePrincipal": "iam.amazonaws.com"}
+            self.root.call_ok("organizations EnableAWSServiceAccess", **service)
+        return self.root.call_ok("organizations DescribeOrganization")["Organization"]["Id"]
+
     def assume_root(self, caller: Caller, account: str) -> Response:
-        """Attempts to get a session as the root user of a member account."""
-        self.call(self.root, "EnableOrganizationsRootCredentialsManagement")
+        """Adds an account to the operator's organization, and attempts to assume its root user."""
+        member = {"account_id": account, "organization_id": self.organization()}
+        self.root.call_ok("AccountService/AddOrganizationMember", **member)
+        self.as_root("EnableOrganizationsRootCredentialsManagement")
         task = {"arn": "arn:aws:iam::aws:policy/root-task/IAMAuditRootUserCredentials"}
         return caller.call("sts AssumeRoot", {"TargetPrincipal": account, "TaskPolicyArn": task})
 

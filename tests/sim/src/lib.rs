@@ -29,6 +29,7 @@ mod hostile;
 mod inactivity;
 pub mod network;
 pub mod operator;
+mod organizations;
 pub mod outcome;
 mod password_guessing;
 pub mod plan;

@@ -13,6 +13,7 @@ use crate::{
     history::{self, OpKind},
     hostile, inactivity,
     operator::{self, SharedRoster},
+    organizations,
     outcome::Outcome,
     password_guessing,
     plan::{self, FaultEvent},
@@ -100,6 +101,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
         Some(Script::WrongClocks) => return wrong_clocks::run(&mut sim, &mut cluster, seed),
         Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),
+        Some(Script::Organizations) => return organizations::run(&mut sim, &mut cluster, seed),
         None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);

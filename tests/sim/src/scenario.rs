@@ -33,6 +33,8 @@ pub enum Script {
     WrongClocks,
     /// Days pass while nodes are isolated, and the cluster disables unused users.
     Inactivity,
+    /// Accounts are created and moved in an organization during partitions and power failures.
+    Organizations,
 }
 
 /// A parsed scenario file.

@@ -291,7 +291,7 @@ async fn read_register(
     Ok(parse_read(client.send(&message).await?))
 }
 
-fn parse_read(response: AuthorizeResponse) -> RegisterRead {
+pub(crate) fn parse_read(response: AuthorizeResponse) -> RegisterRead {
     let consistency_metadata = response.consistency_metadata.unwrap_or_default();
     let statements = response.decision.map(|a| a.statements).unwrap_or_default();
     let value = statements.first().and_then(|s| s.sid.strip_prefix('W')?.parse().ok());

@@ -138,13 +138,15 @@ func (*Scope_Nodes) isScope_Scope() {}
 
 func (*Scope_Followers) isScope_Scope() {}
 
-// The followers of one account.
+// The followers of one account, or of an organization.
 type Followers struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+	// The 12-digit account ID. Defaults to the caller's account and, if the token can contain a
+	// change to an organization that it manages, all members. A management account can name a member,
+	// and operators can name any account.
 	AccountId string `protobuf:"bytes,1,opt,name=account_id,json=accountId,proto3" json:"account_id,omitempty"`
 	// IDs of followers to wait for even if they are not connected, up to 4,096. To continue a wait,
 	// pass the followers that it has not reached.
@@ -252,7 +254,9 @@ type WaitForPropagationRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// Consistency token of the changes to wait for.
+	// Consistency token of the changes to wait for. If it is empty, the wait is for all changes to
+	// the caller's account and organization that were committed before the request. Like a strong
+	// read, that needs a quorum and does not include quarantines.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The nodes and followers to wait for.
 	Scope *Scope `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
@@ -1069,7 +1073,8 @@ type ListFollowersRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+	// The 12-digit account ID. Defaults to the caller's account. A management account can name a
+	// member, and operators can name any account.
 	AccountId string `protobuf:"bytes,1,opt,name=account_id,json=accountId,proto3" json:"account_id,omitempty"`
 	// Maximum number of results. 0 selects the default.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`

@@ -71,12 +71,15 @@ pub enum ClientCommand {
     },
     /// Wait until a change has propagated
     Wait {
-        /// Consistency token of the change
+        /// Consistency token of the change [default: all changes so far to your account and
+        /// organization, except quarantines]
+        #[arg(default_value = "", hide_default_value = true)]
         token: String,
         /// Nodes to wait for: all, followers, quorum, region:NAME or nodes:n4,n5
         ///
-        /// `followers` means all nodes and the connected followers of your account. Operators can
-        /// name another account with `followers:ACCOUNT`.
+        /// `followers` means all nodes and the connected followers of your account, and those of
+        /// the members after a change to your organization. A management account or an operator
+        /// can name one account with `followers:ACCOUNT`.
         #[arg(long, default_value = "all", value_parser = parse_wait_scope)]
         scope: WaitScope,
     },
@@ -99,7 +102,7 @@ pub enum PropagationCommand {
     ///
     /// Exits with 3 if a node did not respond, because its followers are then unknown.
     Followers {
-        /// Account ID; only operators can name another [default: the caller's]
+        /// ID of a member account, or of any account for operators [default: the caller's]
         #[arg(long, default_value = "", hide_default_value = true)]
         account: String,
     },

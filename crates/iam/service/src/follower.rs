@@ -7,13 +7,15 @@
 //!
 //! # Invariants
 //!
-//! - An entry contains only allowlisted fields of one account, and no secret.
+//! - An entry contains only allowlisted fields of one account, and no secret. Of its
+//!   organization, it contains only the account's path and the policies in effect for it.
 //! - Unless [`Replica::needs_node`] selects a request, [`decide`](crate::decide()) has the same
 //!   result on the replica as on the view that it was projected from. The exception is a quarantine
 //!   that an earlier node reported and this one has not received: it stays in effect.
 
 pub(crate) mod cursor;
 mod fold;
+pub(crate) mod membership;
 pub(crate) mod profile;
 mod projection;
 mod projector;

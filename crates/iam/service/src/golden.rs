@@ -5,7 +5,12 @@ use std::path::Path;
 use tidegate_golden::{Format, check, unlisted_messages};
 
 use crate::{
-    follower::{AuditSelector, Cursor, NodeSettings, cursor::Position, profile::Profile},
+    follower::{
+        AuditSelector, Cursor, NodeSettings,
+        cursor::Position,
+        membership::{Level, MembershipOutline},
+        profile::Profile,
+    },
     token::{PositionV1, TokenV1},
 };
 
@@ -19,6 +24,8 @@ fn golden_messages_round_trip() {
         Format::message::<Profile>(),
         Format::message::<NodeSettings>(),
         Format::message::<AuditSelector>(),
+        Format::message::<MembershipOutline>(),
+        Format::message::<Level>(),
     ];
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(unlisted_messages(&dir.join("src"), &forms), [""; 0]);

@@ -74,17 +74,18 @@ impl Default for Followers {
 }
 
 impl Followers {
-    /// Returns an account's followers, ordered by ID.
-    pub fn of_account(&self, account: AccountId) -> Vec<FollowerStatus> {
+    /// Returns the followers of the selected accounts, ordered by account and ID.
+    pub fn connected(&self, is_selected: impl Fn(AccountId) -> bool) -> Vec<FollowerStatus> {
         let by_account = self.by_account.lock();
-        by_account.get(&account).into_iter().flat_map(BTreeMap::values).cloned().collect()
+        let selected = by_account.iter().filter(|(account, _)| is_selected(**account));
+        selected.flat_map(|(_, followers)| followers.values()).cloned().collect()
     }
 
-    /// Returns an account's followers whose streams closed a moment ago.
-    pub fn recently_closed(&self, account: AccountId) -> Vec<FollowerStatus> {
+    /// Returns the followers of the selected accounts whose streams closed a moment ago.
+    pub fn recently_closed(&self, is_selected: impl Fn(AccountId) -> bool) -> Vec<FollowerStatus> {
         let closed = self.closed.lock();
         let recent = closed.iter().filter(|(at, _)| at.elapsed() < CLOSED_RETENTION);
-        recent.map(|(_, status)| status).filter(|s| s.account == account).cloned().collect()
+        recent.map(|(_, status)| status).filter(|s| is_selected(s.account)).cloned().collect()
     }
 
     fn remember_closed(&self, status: FollowerStatus) {

@@ -15,7 +15,7 @@ Case = collections.namedtuple("Case", "operation code message parameters client"
 SCENARIOS = {
     validation.missing_entities: None,
     validation.invalid_input: None,
-    validation.management_account_only: None,
+    validation.root_access: validation.set_up_organizations,
     conflicts.invalid_credentials: conflicts.set_up_credentials,
     conflicts.duplicate_names: conflicts.set_up_duplicates,
     conflicts.entities_in_use: conflicts.set_up_dependents,

@@ -460,28 +460,28 @@ def invalid_input():
         )
 
 
-def management_account_only():
+def set_up_organizations(account):
+    cluster, service = account.cluster, {"ServicePrincipal": "iam.amazonaws.com"}
+    ids, keys = {}, {}
+    for name in ("outsider", "untrusting", "member", "delegate"):
+        ids[name], keys[name] = cluster.create_account(name)
+        setattr(account, name, cluster.client("iam", keys=keys[name]))
+    cluster.client("organizations", keys=keys["untrusting"]).create_organization()
+    organizations = cluster.client("organizations")
+    organization = organizations.create_organization()["Organization"]["Id"]
+    organizations.enable_aws_service_access(**service)
+    for name in ("member", "delegate"):
+        cluster.tidegate("account", "join-organization", ids[name], organization)
+    organizations.register_delegated_administrator(AccountId=ids["delegate"], **service)
+
+
+def root_access():
+    features = ("RootCredentialsManagement", "RootSessions")
+    changes = [f"{verb}Organizations{f}" for verb in ("Enable", "Disable") for f in features]
     message = "not the management account"
-    both = ("RootCredentialsManagement", "RootSessions")
-    yield (
-        "ListOrganizationsFeatures",
-        "AccountNotManagementOrDelegatedAdministratorException",
-        message,
-        {},
-        "member",
-    )
-    for feature in both:
-        yield (
-            f"EnableOrganizations{feature}",
-            "CallerIsNotManagementAccountException",
-            message,
-            {},
-            "member",
-        )
-        yield (
-            f"DisableOrganizations{feature}",
-            "AccountNotManagementOrDelegatedAdministratorException",
-            message,
-            {},
-            "member",
-        )
+    for name in ("ListOrganizationsFeatures", *changes):
+        yield name, "OrganizationNotFoundException", "not a member", {}, "outsider"
+        yield name, "ServiceAccessNotEnabledException", "Trusted access", {}, "untrusting"
+        yield name, "AccountNotManagementOrDelegatedAdministratorException", message, {}, "member"
+        if name.startswith("Enable"):
+            yield name, "CallerIsNotManagementAccountException", message, {}, "delegate"

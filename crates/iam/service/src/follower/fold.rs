@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
+use tidegate_base::AccountId;
 use tidegate_model::{
     BadRecord, DirectoryState, GroupState, Key, node_local::Quarantine, record::AccountPlacement,
 };
@@ -12,6 +13,7 @@ use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use super::{
     Entry, Replica,
+    membership::{self, ControlPolicies},
     profile::{PROFILE_KEY, Profile},
 };
 use crate::View;
@@ -34,6 +36,7 @@ impl From<BadRecord> for FoldError {
 struct State {
     profile: Profile,
     directory: DirectoryState,
+    control_policies: ControlPolicies,
     group: GroupState,
     /// The copies of each quarantine, by ID. They outlast streams and snapshots, because the next
     /// node may not have received them.
@@ -48,6 +51,7 @@ impl Default for State {
         Self {
             profile: Profile::default(),
             directory: DirectoryState::default(),
+            control_policies: ControlPolicies::default(),
             group: GroupState::new(GROUP),
             quarantines: OrdMap::new(),
             stored_quarantines: 0,
@@ -74,6 +78,9 @@ impl State {
         if key == PROFILE_KEY {
             let value = value.ok_or_else(|| FoldError("the profile has no value".to_owned()))?;
             return self.set_profile(decode(value)?);
+        }
+        if let Some(policy) = membership::parse_key(&key) {
+            return self.control_policies.apply(Entry { key, value }, policy);
         }
         match Key::decode(&key) {
             Some(Key::Registration(_)) => self.directory.apply_record(&record(key, value))?,
@@ -133,8 +140,12 @@ pub struct Fold {
 impl Fold {
     /// Discards the changes since the last checkpoint. Call it before each new stream.
     pub fn restart(&mut self) {
-        // The first update of a stream contains the whole directory.
-        self.staged = State { directory: DirectoryState::default(), ..self.checkpointed.clone() };
+        // The first update of a stream contains all that comes from the directory.
+        self.staged = State {
+            directory: DirectoryState::default(),
+            control_policies: ControlPolicies::default(),
+            ..self.checkpointed.clone()
+        };
         self.replica = None;
     }
 
@@ -162,7 +173,7 @@ impl Fold {
     ///
     /// # Errors
     ///
-    /// The state lacks the account or the caller.
+    /// The state lacks the account, the caller or a policy of the account's organization.
     pub fn checkpoint(&mut self) -> Result<Arc<Replica>, FoldError> {
         if let Some(replica) = &self.replica {
             return Ok(Arc::clone(replica));
@@ -170,7 +181,11 @@ impl Fold {
         if self.staged.have_quarantines_changed {
             self.staged.store_quarantines()?;
         }
+        let State { profile, control_policies, .. } = &self.staged;
+        let membership = profile.membership.as_ref().map(|m| control_policies.resolve(m));
+        let account = AccountId::from_u64(profile.caller.account).ok();
         let view = View {
+            followed: account.zip(membership.transpose()?.map(Arc::new)),
             directory: self.staged.directory.clone(),
             groups: OrdMap::unit(GROUP.0, self.staged.group.clone()),
             ..View::default()

@@ -13,6 +13,7 @@ use tidegate_model::{
 };
 use tidegate_policy::Context;
 
+use super::membership::MembershipOutline;
 use crate::{Caller, View, is_operator};
 
 /// The key of the [`Profile`] entry. No record has this key.
@@ -67,6 +68,9 @@ pub(crate) struct Profile {
     /// True if any other account has registered a bucket. A bucket's ARN does not name its owner.
     #[prost(bool, tag = "7")]
     pub(super) has_foreign_buckets: bool,
+    /// The account's place in its organization, if it has one.
+    #[prost(message, optional, tag = "8")]
+    pub(super) membership: Option<MembershipOutline>,
 }
 
 impl Profile {
@@ -78,7 +82,6 @@ impl Profile {
     ) -> Self {
         let cluster = view.directory.cluster().map(|cluster| Cluster {
             id: cluster.id.clone(),
-            organization: cluster.organization.clone(),
             operator: if is_operator(view, caller) { cluster.operator } else { 0 },
             clock: cluster.clock.filter(|_| cluster.development),
             ..Cluster::default()
@@ -109,6 +112,7 @@ impl Profile {
             context: encode_context(&context),
             expires: expiration(caller),
             has_foreign_buckets,
+            membership: view.membership(caller.account).as_deref().map(MembershipOutline::new),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Projects the parts of a view that are outside the account's Raft group: the profile, registered
-//! resources and quarantines.
+//! resources, the organization's policies and quarantines.
 //!
 //! They are small, so each stream starts with all of them and then sends the differences.
 
@@ -17,6 +17,7 @@ use tidegate_replica::{GroupId, Origin};
 
 use super::{
     Entry, NodeSettings,
+    membership::changed_policies,
     profile::{PROFILE_KEY, Profile},
 };
 use crate::{Caller, View, claim_validator};
@@ -75,6 +76,8 @@ impl Projector {
                 key.starts_with("s3:") && found.is_active() && found.owner() != account
             });
             entries = changed_resources(&self.directory, &view.directory, account);
+            let (old, new) = (self.directory.membership(account), view.membership(account));
+            entries.extend(changed_policies(old.as_deref(), new.as_deref()));
             (self.directory, self.directory_position) = (view.directory.clone(), position);
         }
         // The profile precedes the quarantines, which a profile of another cluster discards.
@@ -93,6 +96,15 @@ impl Projector {
     }
 }
 
+/// Returns the keys that were removed, and then those that were added or have another value.
+pub(super) fn changed_keys<'a, K: Ord, V: PartialEq>(
+    old: &'a BTreeMap<K, V>,
+    new: &'a BTreeMap<K, V>,
+) -> impl Iterator<Item = &'a K> {
+    let removed = old.keys().filter(|key| !new.contains_key(*key));
+    removed.chain(new.keys().filter(|key| old.get(*key) != new.get(*key)))
+}
+
 /// Returns an account's active registrations by key.
 fn registrations(directory: &DirectoryState, owner: AccountId) -> BTreeMap<&str, &Registration> {
     let active = directory.registered_resources(Some(owner)).filter(|(_, found)| found.is_active());
@@ -101,8 +113,6 @@ fn registrations(directory: &DirectoryState, owner: AccountId) -> BTreeMap<&str,
 
 fn changed_resources(old: &DirectoryState, new: &DirectoryState, owner: AccountId) -> Vec<Entry> {
     let (old, new) = (registrations(old, owner), registrations(new, owner));
-    let removed = old.keys().filter(|key| !new.contains_key(*key));
-    let changed = new.keys().filter(|key| old.get(*key) != new.get(*key));
     let entry = |key: &&str| {
         let value = new.get(key).map(|record| Registration {
             arn: record.arn.clone(),
@@ -114,7 +124,7 @@ fn changed_resources(old: &DirectoryState, new: &DirectoryState, owner: AccountI
         });
         Entry::new(&Key::Registration((*key).to_owned()), value)
     };
-    removed.chain(changed).map(entry).collect()
+    changed_keys(&old, &new).map(entry).collect()
 }
 
 /// Returns the quarantines that are known to be in effect or to have ended. A claim whose issuer
@@ -136,10 +146,8 @@ fn quarantines(view: &View, account: &AccountState, now: UnixMillis) -> Quaranti
 }
 
 fn changed_quarantines(old: &Quarantines, new: &Quarantines, account: AccountId) -> Vec<Entry> {
-    let removed = old.keys().filter(|id| !new.contains_key(*id));
-    let changed = new.keys().filter(|id| old.get(*id) != new.get(*id));
     let mut entries = Vec::new();
-    for id in removed.chain(changed) {
+    for id in changed_keys(old, new) {
         let key = Key::ImportedQuarantine(account.as_u64(), id.clone());
         let copies = new.get(id).map_or(&[][..], Vec::as_slice);
         if copies.is_empty() {

@@ -1,5 +1,6 @@
 //! Tests what a follower receives, and that it never moves backward.
 
+mod organization;
 mod parity;
 mod world;
 

@@ -20,11 +20,12 @@ use tidegate_replica::{
 use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
 
+pub(super) use self::followers::Accounts;
 use self::followers::FollowerUpdate;
 pub use self::followers::read_followers;
 use super::wire::{self, MessageStream};
 use crate::{
-    consistency::parse_tokens,
+    consistency::{Consistency, ReadView, parse_tokens},
     context::{ClusterContext, Context},
     error::ApiError,
     state::Api,
@@ -43,7 +44,14 @@ pub(crate) async fn wait(
 ) -> Result<MessageStream<pb::WaitForPropagationResponse>, ApiError> {
     cx.authorize("tidegate:WaitForPropagation", "*")?;
     let cluster = Arc::clone(cx.cluster()?);
-    let positions = parse_tokens(&cluster, [request.token.as_str()])?;
+    let positions = if request.token.is_empty() {
+        let account = cx.caller()?.account;
+        let view =
+            ReadView::for_account(&cluster, &Consistency::Strong, account, cx.remaining()).await?;
+        view.positions_of(&view.groups_of(account))
+    } else {
+        parse_tokens(&cluster, [request.token.as_str()])?
+    };
     let timeout = parse_timeout(cx, request.timeout.as_ref())?;
     let progress = match request.scope.and_then(|scope| scope.scope) {
         Some(pb::scope::Scope::Followers(pb::Followers { account_id, follower_ids })) => {
@@ -52,7 +60,11 @@ pub(crate) async fn wait(
                 let message = format!("a wait can name at most {FOLLOWER_IDS_MAX} followers");
                 return Err(ApiError::invalid(message));
             }
-            track_with_followers(cx.api()?, account, follower_ids, positions, timeout)
+            // An organization's policies are in the directory, and take effect in its members.
+            let includes_members =
+                account_id.is_empty() && positions.latest_of_group(GroupId::DIRECTORY).is_some();
+            let accounts = Accounts { account, includes_members };
+            track_with_followers(cx.api()?, accounts, follower_ids, positions, timeout)
         }
         scope => {
             let scope = parse_scope(&cluster.views.load(), scope)?;
@@ -97,7 +109,7 @@ pub(crate) async fn list_followers(
     Ok(pb::ListFollowersResponse { followers, next_page_token, unreachable_nodes })
 }
 
-/// Returns the account whose followers a request is about. Only operators may name another's.
+/// Returns the account whose followers a request is about, if the caller may see them.
 fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
     let (view, caller) = (cx.current_view()?, cx.caller()?);
     if text.is_empty() {
@@ -105,8 +117,10 @@ fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
     }
     let account: AccountId =
         text.parse().map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
-    if account != caller.account && !is_operator(&view, caller) {
-        let message = "only a cluster operator can see the followers of another account";
+    let managed = Accounts { account: caller.account, includes_members: true };
+    if !managed.contains(&view, account) && !is_operator(&view, caller) {
+        let message = "only a cluster operator can see the followers of another account, unless \
+                       your account manages its organization";
         return Err(ServiceError::new(Reason::AccessDenied, message).into());
     }
     // A mistyped ID would have no followers, and so be covered at once.
@@ -244,17 +258,17 @@ pub(super) fn track(
     }
 }
 
-/// Like [`track`] for all nodes, and also waits for the connected followers of `account` and for
+/// Like [`track`] for all nodes, and also waits for the connected followers of `accounts` and for
 /// those in `required`.
 pub(super) fn track_with_followers(
     api: &Arc<Api>,
-    account: AccountId,
+    accounts: Accounts,
     required: Vec<String>,
     positions: Clock,
     timeout: Duration,
 ) -> MessageStream<Progress> {
     let nodes = track(Arc::clone(&api.cluster), positions.clone(), CoverageScope::All, timeout);
-    let followers = followers::track(Arc::clone(api), account, required, positions, timeout);
+    let followers = followers::track(Arc::clone(api), accounts, required, positions, timeout);
     let followers = followers.map(|update| match update {
         FollowerUpdate::Progress(follower) => Ok(Progress::Follower(follower)),
         FollowerUpdate::Finished(finished) => Ok(Progress::Finished(finished)),

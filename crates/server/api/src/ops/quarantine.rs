@@ -22,7 +22,7 @@ use tidegate_service::{
 };
 
 use super::{
-    propagation::{Progress, parse_timeout, track, track_with_followers},
+    propagation::{Accounts, Progress, parse_timeout, track, track_with_followers},
     wire::{self, MessageStream},
 };
 use crate::{
@@ -76,7 +76,7 @@ pub(crate) async fn create(
     let progress = if request.wait_for_followers {
         let account = AccountId::from_u64(quarantine.account)
             .map_err(|_| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))?;
-        track_with_followers(cx.api()?, account, Vec::new(), position, timeout)
+        track_with_followers(cx.api()?, Accounts::only(account), Vec::new(), position, timeout)
     } else {
         track(Arc::clone(cluster), position, CoverageScope::All, timeout).boxed()
     };

@@ -163,6 +163,25 @@ fn deleted_keys_stay_deleted_after_power_loss() {
 
 #[test]
 #[ignore = "integration tier"]
+fn members_are_never_seen_without_their_policies() {
+    let scenario = "scenarios/organizations.toml";
+    let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);
+    let stdout = stdout_text(&output);
+    assert!(output.status.success(), "{stdout}");
+    for outcome in [
+        "first decisions for a new member",
+        "decisions with a former parent's SCP",
+        "SCP checks: strong",
+        "SCP checks on followers: at least as fresh",
+        "SCP checks on followers: staleness bound",
+        "SCP checks on followers: propagated write is visible",
+    ] {
+        assert!(stdout.contains(outcome), "no {outcome}:\n{stdout}");
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn only_inactive_users_are_disabled() {
     let scenario = "scenarios/inactivity.toml";
     let [output] = run_parallel([&["--shrink", "0", "--scenario", scenario, "--seeds", "0..2"]]);

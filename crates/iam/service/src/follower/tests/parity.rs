@@ -12,7 +12,10 @@ use tidegate_model::{
 };
 use tidegate_policy::{Budget, Context};
 
-use super::world::{ACCOUNT, NOW, OTHER, Stream, World, account, user};
+use super::{
+    organization::UNITS,
+    world::{ACCOUNT, NOW, OTHER, Stream, World, account, user},
+};
 use crate::{
     AuthorizationRequest, Caller, View, decide, default_context_keys, detail_level,
     follower::NodeSettings,
@@ -83,6 +86,8 @@ enum Step {
     Bucket { owner: Option<u64>, is_active: bool, has_policy: bool },
     Quarantine(u8, &'static str),
     Lift(u8),
+    Parent(Option<&'static str>),
+    Scp(&'static str, usize),
     Reconnect { needs_snapshot: bool },
 }
 
@@ -112,6 +117,10 @@ fn step() -> impl Strategy<Value = Step> {
         2 => prop_oneof![
             (0..3_u8).prop_map(|n| Step::Quarantine(n, if n == 0 { "AROAw" } else { "AIDAAda" })),
             (0..3_u8).prop_map(Step::Lift),
+        ],
+        4 => prop_oneof![
+            prop::option::weighted(0.8, select(&UNITS[..])).prop_map(Step::Parent),
+            (select(&UNITS[..]), 0..STATEMENTS.len()).prop_map(|(unit, n)| Step::Scp(unit, n)),
         ],
         2 => flag().prop_map(|needs_snapshot| Step::Reconnect { needs_snapshot }),
     ]
@@ -223,6 +232,8 @@ fn apply(world: &mut World, stream: &mut Stream, step: &Step) {
         }
         Step::Quarantine(number, entity) => world.quarantine(&format!("q{number}"), entity),
         Step::Lift(number) => world.put(Key::Lift(ACCOUNT, format!("q{number}")), &Lift::default()),
+        Step::Parent(parent) => world.set_parent(ACCOUNT, parent),
+        Step::Scp(unit, statement) => world.set_scp(unit, document(statement)),
         Step::Reconnect { needs_snapshot } => stream.reconnect(needs_snapshot),
         _ => change_identities(world, step),
     }
@@ -282,6 +293,7 @@ proptest! {
         updates in prop::collection::vec(prop::collection::vec(step(), 0..8), 1..7),
     ) {
         let (mut world, mut stream) = (World::new(), Stream::new(NodeSettings::default()));
+        world.create_organization();
         let crew = Group { name: "Crew".into(), path: "/".into(), ..Group::default() };
         world.put(Key::Group(ACCOUNT, "crew".into()), &crew);
         world.put(Key::User(ACCOUNT, "ada".into()), &user("Ada"));

@@ -1,5 +1,7 @@
 //! Tests for lifting, listing and issuing quarantines.
 
+use tidegate_model::organization::{IAM_SERVICE_PRINCIPAL, Member, ServiceGrant};
+
 use super::*;
 
 #[test]
@@ -169,14 +171,32 @@ fn copied_unique_id_cannot_assume_role() {
 #[test]
 fn assume_root_decision_checks_task_and_quarantine() {
     let mut fixture = Fixture::new();
-    let features = tidegate_model::record::Features { root_credentials: true, root_sessions: true };
-    fixture.put_directory(&Key::Features, &features);
+    let organization = tidegate_model::organization::Organization {
+        id: "o-0123456789".into(),
+        root_id: "r-root".into(),
+        management_account: OPERATOR,
+        services: vec![ServiceGrant { principal: IAM_SERVICE_PRINCIPAL.into(), enabled: 1 }],
+        features: tidegate_model::record::Features { root_credentials: true, root_sessions: true },
+        ..Default::default()
+    };
+    fixture.put_directory(&Key::Organization(OPERATOR), &organization);
+    for account in [OPERATOR, ACCOUNT] {
+        let parent = organization.root_id.clone();
+        let member = Member { account, management_account: OPERATOR, parent, ..Member::default() };
+        fixture.put_directory(&Key::OrganizationMember(account), &member);
+    }
+    let user =
+        User { name: "eve".into(), path: "/".into(), id: "AIDAeve".into(), ..User::default() };
+    fixture.put_group(&Key::User(OPERATOR, "eve".into()), &user);
+    let policy = InlinePolicy { name: "all".into(), document: ALLOW_ALL.into() };
+    fixture
+        .put_group(&Key::Inline(OPERATOR, EntityKind::User, "eve".into(), "all".into()), &policy);
     let resource = "arn:aws:iam::123456789012:root";
     let allows = |fixture: &Fixture, task: &str| {
         let policy = format!("arn:aws:iam::aws:policy/root-task/{task}");
         let context = Context::default().with("sts:TaskPolicyArn", policy);
         let request = AuthorizationRequest {
-            principal: "",
+            principal: "arn:aws:iam::000000000001:user/eve",
             action: "sts:AssumeRoot",
             resource,
             context,

@@ -12,10 +12,11 @@ use tidegate_proto::{
     propagation::v1 as pb,
 };
 use tidegate_replica::{Clock, NodeId, Origin};
+use tidegate_service::View;
 
 use self::tracker::Tracker;
 use crate::{
-    followers::{ACCOUNT_FOLLOWERS_MAX, FollowerStatus},
+    followers::{FOLLOWERS_MAX, FollowerStatus},
     ops::wire,
     state::Api,
 };
@@ -23,7 +24,7 @@ use crate::{
 /// How long a node has to report its followers.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a node's report: its open and its recently closed streams.
-const REPORT_STREAMS_MAX: usize = 2 * ACCOUNT_FOLLOWERS_MAX;
+const REPORT_STREAMS_MAX: usize = 2 * FOLLOWERS_MAX;
 /// Maximum length of the text fields of one reported follower, in bytes.
 const FOLLOWER_BYTES_MAX: usize = 4_096;
 /// The first and the longest pause between two rounds of a wait.
@@ -32,20 +33,42 @@ const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration
 /// Each node's report, or `None` if it did not respond.
 type Reports = BTreeMap<NodeId, Option<ReadFollowersResponse>>;
 
+/// The accounts whose followers a request is about.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::ops) struct Accounts {
+    pub(super) account: AccountId,
+    /// True to include the members of the organization that `account` manages.
+    pub(super) includes_members: bool,
+}
+
+impl Accounts {
+    pub(in crate::ops) fn only(account: AccountId) -> Self {
+        Self { account, includes_members: false }
+    }
+
+    pub(super) fn contains(self, view: &View, account: AccountId) -> bool {
+        let manager = || view.directory.membership(account).map(|m| m.management_account);
+        account == self.account || (self.includes_members && manager() == Some(self.account))
+    }
+}
+
 /// Reports this node's followers to a peer. Returns `None` if the request is malformed.
 pub fn read_followers(api: &Api, request: &ReadFollowersRequest) -> Option<ReadFollowersResponse> {
     let position = |p: &OriginPosition| Some((Origin::from_bytes(&p.origin)?, p.sequence));
     let positions: Option<Clock> = request.positions.iter().map(position).collect();
-    Some(local_report(api, AccountId::from_u64(request.account).ok()?, &positions?))
+    let account = AccountId::from_u64(request.account).ok()?;
+    let accounts = Accounts { account, includes_members: request.includes_members };
+    Some(local_report(api, accounts, &positions?))
 }
 
-fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowersResponse {
+fn local_report(api: &Api, accounts: Accounts, positions: &Clock) -> ReadFollowersResponse {
     // The view is read before the registry, and a stream is registered before it reads a view. A
     // follower that is not in this report therefore gets this view or a later one.
     let (view, now) = (api.cluster.views.load(), api.cluster.platform.monotonic());
-    let mut current = view.positions_of(&view.groups_of(account));
-    current.join(&view.positions.iter().filter(|(origin, _)| origin.group().is_none()).collect());
+    let node_local: Clock = view.positions.iter().filter(|(o, _)| o.group().is_none()).collect();
     let stream = |status: FollowerStatus, closed: bool| {
+        let mut current = view.positions_of(&view.groups_of(status.account));
+        current.join(&node_local);
         let (sent, age) =
             (&status.acknowledged, now.saturating_sub(status.acknowledged.current_at));
         let lag = if sent.positions.covers_clock(&current) { Duration::ZERO } else { age };
@@ -63,9 +86,10 @@ fn local_report(api: &Api, account: AccountId, positions: &Clock) -> ReadFollowe
             }),
         }
     };
+    let is_selected = |account| accounts.contains(&view, account);
     // Open streams are read first, so that one that closes in between is not missed.
-    let open = api.followers.of_account(account).into_iter().map(|status| stream(status, false));
-    let closed = api.followers.recently_closed(account);
+    let open = api.followers.connected(is_selected).into_iter().map(|status| stream(status, false));
+    let closed = api.followers.recently_closed(is_selected);
     let streams = open.chain(closed.into_iter().map(|status| stream(status, true))).collect();
     ReadFollowersResponse { published: view.positions.covers_clock(positions), streams }
 }
@@ -79,18 +103,19 @@ fn is_within_limits(report: &ReadFollowersResponse) -> bool {
 async fn report_of(
     api: &Api,
     node: NodeId,
-    account: AccountId,
+    accounts: Accounts,
     positions: &Clock,
 ) -> Option<ReadFollowersResponse> {
     if node == api.cluster.me {
-        return Some(local_report(api, account, positions));
+        return Some(local_report(api, accounts, positions));
     }
     let position = |(origin, sequence): (Origin, u64)| OriginPosition {
         origin: Bytes::copy_from_slice(&origin.to_bytes()),
         sequence,
     };
     let positions = positions.iter().map(position).collect();
-    let request = ReadFollowersRequest { account: account.as_u64(), positions };
+    let Accounts { account, includes_members } = accounts;
+    let request = ReadFollowersRequest { account: account.as_u64(), positions, includes_members };
     let response = api.cluster.peers().call(node, REPORT_TIMEOUT, |mut client| async move {
         client.read_followers(request).await
     });
@@ -98,11 +123,11 @@ async fn report_of(
 }
 
 /// Asks all nodes for their reports.
-async fn collect(api: &Api, account: AccountId, positions: &Clock) -> Reports {
+async fn collect(api: &Api, accounts: Accounts, positions: &Clock) -> Reports {
     let view = api.cluster.views.load();
     let nodes: Vec<NodeId> = view.directory.nodes().map(|node| NodeId(node.id)).collect();
     let reports: Vec<_> =
-        nodes.iter().map(|node| report_of(api, *node, account, positions)).collect();
+        nodes.iter().map(|node| report_of(api, *node, accounts, positions)).collect();
     nodes.into_iter().zip(join_all(reports).await).collect()
 }
 
@@ -112,7 +137,7 @@ pub(super) async fn list(
     account: AccountId,
 ) -> (Vec<(NodeId, pb::Follower)>, Vec<NodeId>) {
     let (mut followers, mut unreachable) = (Vec::new(), Vec::new());
-    for (node, report) in collect(api, account, &Clock::default()).await {
+    for (node, report) in collect(api, Accounts::only(account), &Clock::default()).await {
         let Some(report) = report else {
             unreachable.push(node);
             continue;
@@ -132,11 +157,11 @@ pub(super) enum FollowerUpdate {
     Finished(pb::Finished),
 }
 
-/// Reports on an account's followers until all have acknowledged `positions` or `timeout` expires.
-/// The followers in `required` count even if they are not connected.
+/// Reports on the followers of `accounts` until all have acknowledged `positions` or `timeout`
+/// expires. The followers in `required` count even if they are not connected.
 pub(super) fn track(
     api: Arc<Api>,
-    account: AccountId,
+    accounts: Accounts,
     required: Vec<String>,
     positions: Clock,
     timeout: Duration,
@@ -146,7 +171,7 @@ pub(super) fn track(
         let (mut tracker, mut pause) = (Tracker::new(required), POLL_INTERVALS.0);
         loop {
             // A round may outlast the deadline, so that the last item can list what is missing.
-            let reports = collect(&api, account, &positions).await;
+            let reports = collect(&api, accounts, &positions).await;
             let (changed, result) = tracker.update(&reports);
             for follower in changed {
                 yield FollowerUpdate::Progress(follower);

@@ -70,13 +70,15 @@ export const ScopeSchema: GenMessage<Scope> = /*@__PURE__*/
   messageDesc(file_tidegate_propagation_v1_propagation, 0);
 
 /**
- * The followers of one account.
+ * The followers of one account, or of an organization.
  *
  * @generated from message tidegate.propagation.v1.Followers
  */
 export type Followers = Message<"tidegate.propagation.v1.Followers"> & {
   /**
-   * The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+   * The 12-digit account ID. Defaults to the caller's account and, if the token can contain a
+   * change to an organization that it manages, all members. A management account can name a member,
+   * and operators can name any account.
    *
    * @generated from field: string account_id = 1;
    */
@@ -126,7 +128,9 @@ export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
  */
 export type WaitForPropagationRequest = Message<"tidegate.propagation.v1.WaitForPropagationRequest"> & {
   /**
-   * Consistency token of the changes to wait for.
+   * Consistency token of the changes to wait for. If it is empty, the wait is for all changes to
+   * the caller's account and organization that were committed before the request. Like a strong
+   * read, that needs a quorum and does not include quarantines.
    *
    * @generated from field: string token = 1;
    */
@@ -561,7 +565,8 @@ export const NodeStatusSchema: GenMessage<NodeStatus> = /*@__PURE__*/
  */
 export type ListFollowersRequest = Message<"tidegate.propagation.v1.ListFollowersRequest"> & {
   /**
-   * The 12-digit account ID. Defaults to the caller's account. Only operators can name another.
+   * The 12-digit account ID. Defaults to the caller's account. A management account can name a
+   * member, and operators can name any account.
    *
    * @generated from field: string account_id = 1;
    */

@@ -1,8 +1,10 @@
-//! The cluster as an organization, with the operator's account as its management account.
+//! IAM's features for centralized root access, which each organization enables for its members.
 
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_base::AccountId;
-use tidegate_model::{Command, command::ChangeFeatures};
+use tidegate_model::{
+    Command, OrganizationState, command::ChangeFeatures, organization::IAM_SERVICE_PRINCIPAL,
+};
 use tidegate_service::View;
 
 use crate::{
@@ -10,79 +12,77 @@ use crate::{
     error::ApiError,
 };
 
-/// Returns the organization's ID, which is derived from the cluster's.
-pub(crate) fn id(view: &View) -> String {
-    view.organization().map(|o| o.id().to_owned()).unwrap_or_default()
+/// Returns the organization whose root access `account` manages.
+fn managed_by(view: &View, account: AccountId) -> Result<&OrganizationState, ApiError> {
+    let Some(organization) = view.directory.organization_of(account) else {
+        let message = "The account is not a member of an organization.";
+        return Err(ApiError::new(Code::OrganizationNotFound, message));
+    };
+    if !organization.can_manage_root_access(account) {
+        let message = "The account is not the management account of the organization or the \
+                       delegated administrator for IAM.";
+        return Err(ApiError::new(Code::AccountNotManagementOrDelegatedAdministrator, message));
+    }
+    if !organization.record().has_service_access(IAM_SERVICE_PRINCIPAL) {
+        let message = format!(
+            "Trusted access for IAM is not enabled. Call EnableAWSServiceAccess for \
+             {IAM_SERVICE_PRINCIPAL} first."
+        );
+        return Err(ApiError::new(Code::ServiceAccessNotEnabled, message));
+    }
+    Ok(organization)
 }
 
-/// Returns the path of the organization's root, without a trailing slash.
-pub(crate) fn root_path(view: &View) -> String {
-    let organization = view.organization();
-    let path = organization.as_ref().and_then(|o| o.paths().first());
-    path.map(|path| path.trim_end_matches('/').to_owned()).unwrap_or_default()
-}
-
-/// Returns true for the organization's management account.
-pub(crate) fn is_management_account(view: &View, account: AccountId) -> bool {
-    view.directory.cluster().is_some_and(|c| c.operator == account.as_u64())
-}
-
-fn features(view: &View) -> Fields {
-    let features = view.directory.features();
+fn features(organization: &OrganizationState) -> Fields {
+    let features = organization.record().features;
     let named = [
         ("RootCredentialsManagement", features.root_credentials),
         ("RootSessions", features.root_sessions),
     ];
     let enabled = named.into_iter().filter(|(_, on)| *on).map(|(name, _)| Value::from(name));
     Fields::new()
-        .with("OrganizationId", id(view))
+        .with("OrganizationId", organization.id())
         .with("EnabledFeatures", Value::List(enabled.collect()))
 }
 
 pub(crate) async fn list_features(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let (view, _) = cx.read(ResourceRef::Account).await?;
-    if !is_management_account(&view, cx.caller()?.account) {
-        let message = "The account is not the management account of the organization.";
-        return Err(ApiError::new(Code::AccountNotManagementOrDelegatedAdministrator, message));
-    }
-    Ok(features(&view))
+    managed_by(&view, cx.caller()?.account).map(features)
 }
 
-/// Enables or disables features. `code` is the error for a caller outside the management account.
-async fn change_features(
-    cx: &Context,
-    code: Code,
-    command: ChangeFeatures,
-) -> Result<Fields, ApiError> {
+/// Enables or disables features. The delegated administrator can only disable them.
+async fn change_features(cx: &Context, command: ChangeFeatures) -> Result<Fields, ApiError> {
     let caller = Box::pin(cx.confirm(&cx.operation().action(), "*")).await?;
-    if !is_management_account(&*cx.current_view()?, caller.account) {
+    let manager = managed_by(&*cx.current_view()?, caller.account)?.management_account();
+    let is_enabling = [command.root_credentials, command.root_sessions].contains(&Some(true));
+    if is_enabling && caller.account != manager {
         let message = "The account is not the management account of the organization.";
-        return Err(ApiError::new(code, message));
+        return Err(ApiError::new(Code::CallerIsNotManagementAccount, message));
     }
     if !cx.options().dry_run {
         // The response is read from this node's view.
         cx.update_options(|options| options.read_your_writes = true);
         Box::pin(cx.commit_to_directory(&caller, Command::ChangeFeatures(command))).await?;
     }
-    Ok(features(&*cx.current_view()?))
+    managed_by(&*cx.current_view()?, caller.account).map(features)
 }
 
 pub(crate) async fn enable_credentials(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let command = ChangeFeatures { root_credentials: Some(true), root_sessions: None };
-    change_features(cx, Code::CallerIsNotManagementAccount, command).await
+    change_features(cx, command).await
 }
 
 pub(crate) async fn disable_credentials(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let command = ChangeFeatures { root_credentials: Some(false), root_sessions: None };
-    change_features(cx, Code::AccountNotManagementOrDelegatedAdministrator, command).await
+    change_features(cx, command).await
 }
 
 pub(crate) async fn enable_sessions(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let command = ChangeFeatures { root_credentials: None, root_sessions: Some(true) };
-    change_features(cx, Code::CallerIsNotManagementAccount, command).await
+    change_features(cx, command).await
 }
 
 pub(crate) async fn disable_sessions(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
     let command = ChangeFeatures { root_credentials: None, root_sessions: Some(false) };
-    change_features(cx, Code::AccountNotManagementOrDelegatedAdministrator, command).await
+    change_features(cx, command).await
 }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_base::UnixMillis;
 use tidegate_model::{
-    AccountState, ResourceKind,
+    AccountState, OrganizationState, ResourceKind,
     node_local::{LAST_USED_MILLIS_MAX, LastUsed, LastUses, last_access_key},
     resource::{AccessReport, ReportKind, Resource, ResourceBody, ResourceChange},
     sign_in::DAY_MILLIS,
@@ -22,7 +22,6 @@ use crate::{
     error::ApiError,
     ops::cloudtrail::CAVEATS_HEADER,
     ops::iam::{
-        account::organization,
         reports::grants::{self, Identity},
         support::{change_resource, new_resource, page, random_uuid, reply},
     },
@@ -272,13 +271,20 @@ pub(crate) async fn generate_organization(
     create_job(cx, ReportKind::Organization, path).await
 }
 
-fn require_management_account(cx: &Context, view: &ReadView) -> Result<(), ApiError> {
-    if organization::is_management_account(view, cx.caller()?.account) {
-        return Ok(());
+/// Returns the organization that the caller's account manages.
+fn require_management_account<'v>(
+    cx: &Context,
+    view: &'v ReadView,
+) -> Result<&'v OrganizationState, ApiError> {
+    let account = cx.caller()?.account;
+    if let Some(organization) = view.directory.organization_of(account)
+        && organization.management_account() == account
+    {
+        return Ok(organization);
     }
     let message = format!(
         "User: {} is not authorized to perform: iam:{} because the account is not the management \
-         account of the organization",
+         account of an organization",
         cx.caller()?.resolved.principal.arn,
         cx.operation().name
     );
@@ -286,16 +292,20 @@ fn require_management_account(cx: &Context, view: &ReadView) -> Result<(), ApiEr
 }
 
 /// Returns the accounts under an organization path, or `None` if the path does not exist.
-fn accounts_under(view: &ReadView, path: &str) -> Option<Vec<u64>> {
-    let rest = path.strip_prefix(&organization::root_path(view))?;
-    let all = view.directory.accounts().filter(|a| a.active).map(|a| a.account);
-    match rest.trim_matches('/') {
-        "" => Some(all.collect()),
-        account => {
-            let account_id: u64 = account.parse().ok().filter(|_| account.len() == 12)?;
-            Some(all.filter(|a| *a == account_id).collect::<Vec<_>>()).filter(|a| !a.is_empty())
-        }
-    }
+fn accounts_under(organization: &OrganizationState, path: &str) -> Option<Vec<u64>> {
+    let path = path.trim_end_matches('/');
+    let prefix = organization.path(path.rsplit('/').next()?)?;
+    let is_under = |account: &u64| {
+        entity_path(organization, *account)
+            .is_some_and(|own| own == path || own.starts_with(&prefix))
+    };
+    let accounts = organization.members().map(|member| member.account).filter(is_under);
+    (prefix.trim_end_matches('/') == path).then(|| accounts.collect())
+}
+
+/// Returns a member's path, which ends with its ID.
+fn entity_path(organization: &OrganizationState, account: u64) -> Option<String> {
+    Some(organization.path(&format!("{account:012}"))?.trim_end_matches('/').to_owned())
 }
 
 /// The last use of a service with its account, and the number of entities that used it.
@@ -325,13 +335,13 @@ fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, 
     service_usage
 }
 
-/// Reports on all services, because the organization has no policies that restrict them.
+/// Reports on all services, unlike AWS, which omits those that SCPs do not allow.
 pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let job = input.text_or_empty("JobId");
     let (view, account) = cx.read(ResourceRef::Account).await?;
-    require_management_account(cx, &view)?;
     let (resource, report) = find_job(&account, &job, true)?;
-    let Some(accounts) = accounts_under(&view, &report.subject) else {
+    let organization = require_management_account(cx, &view)?;
+    let Some(accounts) = accounts_under(organization, &report.subject) else {
         let error = Fields::new()
             .with("Code", "InvalidInput")
             .with("Message", format!("The entity path {} does not exist.", report.subject));
@@ -341,7 +351,6 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     let used = service_usage(view.last_uses(cx.now().0), &accounts);
     let add = |coverage: Coverage, id: &u64| coverage.for_account(&view, *id, cx.now().0);
     let unknown = check_coverage(cx, &accounts.iter().fold(cx.coverage(&view), add), 0);
-    let root = organization::root_path(&view);
     let all_services: Vec<_> = catalog::services().iter().collect();
     let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let unused = all_services.iter().filter(|s| !used.contains_key(s.prefix)).count();
@@ -360,7 +369,7 @@ pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fie
     // The caller chooses the order, so the page key is the row's index.
     let items = rows.into_iter().enumerate().map(|(index, (service, used))| {
         let last = used.and_then(|s| s.last);
-        let path = last.map(|(account, _)| format!("{root}/{account:012}"));
+        let path = last.and_then(|(account, _)| entity_path(organization, account));
         let fields = Fields::new()
             .with("ServiceName", service.name)
             .with("ServiceNamespace", service.prefix)
