@@ -7,7 +7,7 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, Command, GroupState, Quota, ResourceKind, command::InitAccount,
 };
-use tidegate_policy::{Action, Context, Request, aws_managed};
+use tidegate_policy::{Action, Context, Request, authorize, aws_managed};
 use tidegate_policy_analysis::export::OrganizationExport;
 use tidegate_replica::GroupId;
 
@@ -105,7 +105,7 @@ fn operator() -> Operator<'static> {
 fn is_allowed(account: &AccountState, action: &str) -> bool {
     let ada = account.resolve_user("ada").unwrap();
     let (action, context) = (Action::parse(action).unwrap(), Context::default());
-    ada.authorize(&Request::new(&ada.principal, &action, "*", &context)).is_allowed()
+    authorize(&ada.policies, &Request::new(&ada.principal, &action, "*", &context)).is_allowed()
 }
 
 #[test]
