@@ -141,7 +141,7 @@ def test_other_requests_are_not_retries(matrix, connections, sdk, node):
 
 
 def test_retry_creates_and_deletes_an_organization_once(matrix, connections):
-    sdk = Sdk(matrix.connection.create_account("founder")[0], connections)
+    sdk = Sdk(matrix.connection.create_account("manager")[0], connections)
     for name in ("CreateOrganization", "DeleteOrganization"):
         request = (f"organizations {name}", {}, str(uuid.uuid4()))
         first = sdk.send("n1", *request)

@@ -79,7 +79,7 @@ def test_life_cycle(connection):
     assert org.do("ListRoots")["Roots"][0]["PolicyTypes"] == [{"Type": SCP, "Status": "ENABLED"}]
 
     unit, request = org.unit(), org.new_account()
-    status = org.do("CreateAccount", **request, RoleName="Admin")["CreateAccountStatus"]
+    status = org.account_request(**request, RoleName="Admin")
     assert org.do("ListCreateAccountStatus", States=["SUCCEEDED"])["CreateAccountStatuses"] == [
         status
     ]

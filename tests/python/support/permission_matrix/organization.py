@@ -5,6 +5,7 @@ import re
 
 from support.callers import Caller, policy_document
 from support.tools import REPOSITORY
+from support.wait import wait_until
 
 REGISTRY = (REPOSITORY / "crates/server/api/testdata/operations.txt").read_text()
 ORGANIZATIONS_OPERATIONS = [
@@ -46,8 +47,16 @@ class Organization:
         created = self.do("CreateOrganizationalUnit", **self.new_unit() | changes)
         return created["OrganizationalUnit"]["Id"]
 
-    def account_request(self) -> dict:
-        return self.do("CreateAccount", **self.new_account())["CreateAccountStatus"]
+    def account_request(self, **changes) -> dict:
+        """Creates an account, and returns the final status of the request."""
+        created = self.do("CreateAccount", **self.new_account() | changes)
+        request = {"CreateAccountRequestId": created["CreateAccountStatus"]["Id"]}
+
+        def final_status() -> dict | None:
+            status = self.do("DescribeCreateAccountStatus", **request)["CreateAccountStatus"]
+            return None if status["State"] == "IN_PROGRESS" else status
+
+        return wait_until(final_status, "the account is created")
 
     def account(self) -> str:
         return self.account_request()["AccountId"]
