@@ -54,6 +54,9 @@ def test_reset_restores_the_seeded_state(cluster):
         iam = cluster.client("iam", keys=ADA)
         assert [user["UserName"] for user in iam.list_users()["Users"]] == ["ada"]
         iam.create_user(UserName="left-behind")
+        organizations = cluster.client("organizations")
+        assert_error("AWSOrganizationsNotInUseException", 400, organizations.describe_organization)
+        organizations.create_organization()
 
 
 def test_reset_ends_decision_streams(fresh):

@@ -36,6 +36,21 @@ def search(cluster, node: int, *filters) -> tuple[list[dict], str]:
     return json.loads(result.stdout)["Records"], result.stderr
 
 
+def restrict_a_member(cluster) -> tuple[str, str]:
+    """Creates a member whose SCP denies `iam:ListUsers`. Returns its ID and the policy's ARN."""
+    client, scp = cluster.client("organizations"), "SERVICE_CONTROL_POLICY"
+    client.create_organization()
+    client.enable_policy_type(RootId=client.list_roots()["Roots"][0]["Id"], PolicyType=scp)
+    created = client.create_account(AccountName="shop", Email="shop@example.com")
+    member = created["CreateAccountStatus"]["AccountId"]
+    deny = {"Effect": "Deny", "Action": "iam:ListUsers", "Resource": "*"}
+    content = json.dumps({"Version": "2012-10-17", "Statement": [deny]})
+    policy = client.create_policy(Name="deny", Description="", Type=scp, Content=content)
+    summary = policy["Policy"]["PolicySummary"]
+    client.attach_policy(PolicyId=summary["Id"], TargetId=member)
+    return member, summary["Arn"]
+
+
 def test_backup_and_restore(tidegate, tmp_path):
     backups, trail, drill = tmp_path / "backups", tmp_path / "trail", tmp_path / "drill"
     with (
@@ -46,6 +61,12 @@ def test_backup_and_restore(tidegate, tmp_path):
         old.start()
         old.wait_healthy()
         old.tidegate("user", "create", "ada")
+        member, scp_arn = restrict_a_member(old)
+        iam = old.client("iam")
+        iam.attach_user_policy(
+            UserName="ada", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess"
+        )
+        ada = iam.create_access_key(UserName="ada")["AccessKey"]
         old.tidegate("compliance", "controls", "minimum", "--key-age-days-max", "777", "--yes")
         wait_until(
             lambda: old.tidegate("audit", "verify", trail, code=None).returncode == 0, "logs"
@@ -82,6 +103,12 @@ def test_backup_and_restore(tidegate, tmp_path):
         new.start()
         new.wait_healthy()
 
+        session = new.client_for("sts", ada).assume_role(
+            RoleArn=f"arn:aws:iam::{member}:role/OrganizationAccountAccessRole",
+            RoleSessionName="ada",
+        )["Credentials"]
+        with pytest.raises(ClientError, match=scp_arn):
+            new.client_for("iam", session).list_users()
         for shown in ("minimum", "show"):
             assert "777" in new.tidegate("compliance", "controls", shown).stdout
         report = new.tidegate("doctor").stdout
