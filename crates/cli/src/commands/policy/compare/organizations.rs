@@ -52,7 +52,14 @@ pub(super) fn run(
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
     let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
     if format == OutputFormat::Table {
-        print(&(to_text(&result, &new.export)? + &gaps.to_text()))?;
+        let mut text = to_text(&result, &new.export)?;
+        for policy in new.export.policies.iter().filter(|policy| policy.targets.is_empty()) {
+            if old.export.policies.iter().all(|known| known.id != policy.id) {
+                let name = escape(&policy.name);
+                writeln!(text, "note: `{name}` has no effect until you add it to attachments.txt")?;
+            }
+        }
+        print(&(text + &gaps.to_text()))?;
     } else {
         print_structured(format, &gaps.add_to(to_json(&result)))?;
     }
