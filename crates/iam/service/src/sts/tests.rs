@@ -262,7 +262,7 @@ fn issues_sessions_as_a_service_only_in_development_mode() {
         let result =
             assume_role_as_service(&fixture.view, request, NOW, &mut |bytes| bytes.fill(9), &key());
         assert_eq!(result.map(drop).map_err(|error| error.reason), expected);
-        for resource in ["root", "role/function"] {
+        for resource in ["root", "role/team/function"] {
             let arn = format!("arn:aws:iam::{ACCOUNT:012}:{resource}");
             let result = impersonate(&fixture.view, &arn, NOW, &mut |bytes| bytes.fill(9), &key());
             assert_eq!(result.map(drop).map_err(|error| error.reason), expected);

@@ -9,6 +9,7 @@ use tidegate_model::{
         Delegation, NewControlPolicy, NewOrganization, OrganizationChange, PlaceAccount,
         PolicyTarget, RootPolicyType,
     },
+    record::Cluster,
 };
 use tidegate_policy::{Budget, Effect};
 
@@ -42,6 +43,14 @@ impl Fixture {
     fn with_organization() -> Self {
         let mut fixture = Self::new();
         fixture.create_account(OTHER);
+        let cluster = Cluster { operator: 1, ..Cluster::default() };
+        let record = Record {
+            key: Key::Cluster.encode(),
+            value: Some(prost::Message::encode_to_vec(&cluster).into()),
+            stamp: Stamp { epoch: 0, revision: 1 },
+            dot: Dot { origin: fixture.view.origin(GroupId::DIRECTORY), sequence: 1 },
+        };
+        fixture.view.directory.apply_record(&record).unwrap();
         fixture.create_account(OUTSIDER);
         let new = NewOrganization { id: ORGANIZATION.into(), root_id: ROOT.into() };
         fixture.organize(OrganizationChange::Create(new).by(OTHER));
@@ -264,6 +273,13 @@ fn only_readers_of_the_organization_see_the_text_of_its_policies() {
     let delegation = Delegation { account: ACCOUNT, service_principal };
     fixture.organize(OrganizationChange::RegisterAdministrator(delegation).by(OTHER));
     assert!(shows_text(&fixture));
+    let is_scp = json!({"StringEquals": {"organizations:PolicyType": "SERVICE_CONTROL_POLICY"}});
+    let all_but_scps = json!([
+        {"Effect": "Allow", "Action": "*", "Resource": "*"},
+        {"Effect": "Deny", "Action": "organizations:*", "Resource": "*", "Condition": is_scp},
+    ]);
+    fixture.grant(EntityKind::User, "ada", &document(&all_but_scps));
+    assert!(!shows_text(&fixture));
     fixture.grant(EntityKind::User, "ada", &allow(r#""tidegate:*""#));
     assert!(!shows_text(&fixture));
 }
