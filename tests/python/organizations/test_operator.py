@@ -129,6 +129,12 @@ def test_operator_places_and_removes_an_account(cluster, manager):
             assert (f"arn:aws:iam::{ACCOUNT}" in alarm) == (account == ACCOUNT)
 
 
+def test_closing_a_member_raises_an_alarm(cluster, manager):
+    member = create_account(manager.api)["AccountId"]
+    manager.api.close_account(AccountId=member)
+    wait_for_alarm(cluster, manager.id, MEMBERSHIP, f"{manager.admin.arn} closed account {member}")
+
+
 def test_rejected_membership_changes(cluster, manager):
     other, alone = Manager(cluster), Tenant(cluster)
     member = create_account(manager.api)["AccountId"]

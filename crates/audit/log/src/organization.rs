@@ -21,6 +21,9 @@ pub fn flag_organization_change(
             Some(OrganizationChange::RemoveAccount(member)) => {
                 ("removed", *member, "from", Some(c.account))
             }
+            Some(OrganizationChange::CloseAccount(member)) => {
+                ("closed", *member, "in", Some(c.account))
+            }
             change => {
                 if let Some(description) = change.as_ref().and_then(guardrail_change) {
                     event.set_fact(alarms::GUARDRAIL, truncate_text(&description));

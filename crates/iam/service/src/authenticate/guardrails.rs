@@ -162,11 +162,13 @@ pub(crate) fn can_read(
         return Ok(false);
     };
     for policy in guardrails.service_control.iter().chain(guardrails.resource_control).flatten() {
-        let Some(arn) = policy.source().arn() else { return Ok(false) };
-        let tags = organization.tags(arn.rsplit('/').next().unwrap_or_default());
+        let id = policy.source().arn().and_then(|arn| arn.rsplit('/').next());
+        let Some(record) = id.and_then(|id| organization.policy(id)) else { return Ok(false) };
+        let tags = organization.tags(&record.id);
         for action in ["organizations:DescribePolicy", "organizations:ListTargetsForPolicy"] {
-            let target = TargetResource::from_trusted_arn(arn).with_tags(tags);
-            let permission = RequiredPermission::new(action, target);
+            let target = TargetResource::from_trusted_arn(&record.arn).with_tags(tags);
+            let permission = RequiredPermission::new(action, target)
+                .with("organizations:PolicyType", record.policy_type().aws_name());
             if !caller.is_allowed(&view.with_resource_organization(permission), budget)? {
                 return Ok(false);
             }

@@ -159,7 +159,7 @@ impl Context {
         Ok(state.apply(INDEX, self.now().0, &envelope).outcome.into_result()?)
     }
 
-    /// Commits an operator's command to the directory, and waits until this node serves it.
+    /// Commits an authorized command to the directory, and waits until this node serves it.
     /// `caller` comes from [`Self::confirm`].
     pub async fn commit_to_directory(
         &self,
@@ -169,6 +169,8 @@ impl Context {
         let idempotency_key = self.next_idempotency_key()?;
         let envelope = Envelope {
             request_id: scoped_key(caller, &idempotency_key),
+            // Idempotency records are limited by account, so that a tenant evicts only its own.
+            account: caller.account.as_u64(),
             caller: Some(caller.reference.clone()),
             command: Some(command),
             ..Envelope::default()

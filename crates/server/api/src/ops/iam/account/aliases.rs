@@ -27,6 +27,7 @@ async fn submit_to_directory(cx: &Context, step: &str, command: Command) -> Resu
     let key = format!("{step} {}", cx.next_idempotency_key()?);
     let envelope = Envelope {
         request_id: scoped_key(caller, &key),
+        account: caller.account.as_u64(),
         caller: Some(caller.reference.clone()),
         command: Some(command),
         ..Envelope::default()
