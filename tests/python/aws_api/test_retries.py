@@ -273,3 +273,15 @@ def test_retry_returns_a_secret_after_a_leader_change_but_only_briefly(matrix, s
     cluster.tidegate("cluster", "set-clock", "--advance", "3m", "--wait")
     for request in requests:
         assert_withheld(sdk.send("n1", *request, is_retry=True))
+
+
+def test_a_resent_create_account_returns_the_root_secret(matrix):
+    operator, name = matrix.connection.operator, f"resent-{uuid.uuid4().hex[:8]}"
+    sign = operator.metadata
+    with mock.patch.object(operator, "metadata", lambda *a: [*sign(*a), (INVOCATION_ID, name)]):
+        first, retry = (
+            operator.call_ok("AccountService/CreateAccount", name=name, email=f"{name}@example.com")
+            for _ in range(2)
+        )
+    assert first["root_access_key"]["secret_access_key"]
+    assert retry["root_access_key"] == first["root_access_key"]

@@ -68,13 +68,21 @@ pub(crate) async fn create(
         return Err(ServiceError::new(Reason::Internal, message).into());
     };
     creation(cx, reserved.account).await?;
-    // A retry gets the first attempt's key, whose secret this attempt does not have.
     let key = reserved.root_key.clone();
     let key = key.ok_or_else(|| ApiError::internal("the reserved account has no root key"))?;
+    let secret_access_key = if key.id == key_id {
+        secret
+    } else {
+        let remedy = format!(
+            "The account {:012} exists. Delete it with DeleteAccount, and create another.",
+            reserved.account
+        );
+        cx.replayed_secret(&key, &remedy)?
+    };
     Ok(pb::CreateAccountResponse {
         account: Some(to_account(&AccountPlacement { active: true, ..reserved.clone() })),
         root_access_key: Some(pb::CreatedAccessKey {
-            secret_access_key: if key.id == key_id { secret } else { String::new() },
+            secret_access_key,
             access_key: Some(to_access_key(key)),
         }),
         metadata: wire::write_metadata(cx, &result)?,

@@ -24,15 +24,9 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let key = reply!(committed, AccessKey)?;
     let secret = if key.id == id {
         secret
-    } else if cx.options().idempotency_key.is_empty() {
-        // A transport-level retry: the client never saw the first attempt's secret.
-        let remedy = "The key is active. Delete it with DeleteAccessKey, and create another.";
-        cx.check_secret_retry(&format!("the access key {}", key.id), remedy)?;
-        let stored = cx.open_secret(cx.caller()?.account, &key.id, &key.sealed_secret)?;
-        String::from_utf8_lossy(&stored).into_owned()
     } else {
-        // A request ID that the client chose may be guessable, so it does not unlock the secret.
-        String::new()
+        let remedy = "The key is active. Delete it with DeleteAccessKey, and create another.";
+        cx.replayed_secret(&key, remedy)?
     };
     let key = shapes::access_key(&committed.account, &key).with("SecretAccessKey", secret);
     Ok(Fields::new().with("AccessKey", key))
