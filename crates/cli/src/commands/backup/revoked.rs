@@ -1,11 +1,15 @@
 //! Finds the access keys of a backup that were revoked later, in the log files of an audit sink.
+//! Also finds later deletions of accounts, and changes to organizations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
-use tidegate_audit::files::{format_minute, gunzip};
+use tidegate_audit::{
+    alarms,
+    files::{format_minute, gunzip},
+};
 use tidegate_base::UnixMillis;
 use tidegate_controllers::backup::{BackupAccessKey, BackupHeader};
 
@@ -69,11 +73,44 @@ fn text_at<'r>(record: &'r Value, pointer: &str) -> &'r str {
     record.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
+fn is_successful_change(record: &Value) -> bool {
+    text_at(record, "/errorCode").is_empty() && text_at(record, "/eventCategory") == "Management"
+}
+
+/// The deletion of an account, or a change to an organization that raises an alarm.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct AccountChange {
+    time: String,
+    /// The caller's account.
+    by_account: String,
+    change: String,
+}
+
+impl AccountChange {
+    /// Returns a record's change, unless it precedes the second of `since` (Unix milliseconds).
+    fn from_record(record: &Value, since: u64) -> Option<Self> {
+        let text = |pointer| text_at(record, pointer);
+        let time = UnixMillis::parse(text("/eventTime"))?;
+        if !is_successful_change(record) || time.0 / 1_000 < since / 1_000 {
+            return None;
+        }
+        let fact = |name| record.get("additionalEventData")?.get(name)?.as_str();
+        let change = match (text("/eventSource"), text("/eventName")) {
+            ("tidegate.dev", "DeleteAccount") => {
+                format!("deleted account {}", text("/requestParameters/accountId"))
+            }
+            _ => fact(alarms::MEMBERSHIP).or_else(|| fact(alarms::GUARDRAIL))?.to_owned(),
+        };
+        let by_account = text("/userIdentity/accountId").to_owned();
+        Some(Self { time: time.to_string(), by_account, change })
+    }
+}
+
 impl Changes {
     /// Notes the record if it is that of a successful change to an access key.
     fn observe(&mut self, record: &Value) -> Option<()> {
         let text = |pointer| text_at(record, pointer);
-        if !text("/errorCode").is_empty() || text("/eventCategory") != "Management" {
+        if !is_successful_change(record) {
             return None;
         }
         let key = Some(text("/requestParameters/accessKeyId")).filter(|key| !key.is_empty());
@@ -137,6 +174,8 @@ struct RevokedKey {
 #[derive(Serialize)]
 pub(super) struct RevokedKeys {
     access_keys: Vec<RevokedKey>,
+    /// Oldest first. A set, because several accounts can receive a record of one change.
+    account_changes: BTreeSet<AccountChange>,
     /// The time of the newest record, if that is after the backup.
     known_until: Option<String>,
     unreadable_files: usize,
@@ -156,6 +195,8 @@ impl RevokedKeys {
             files.paths.retain(|path| minute_from_key(path).is_none_or(|minute| minute >= since));
         }
         let (mut changes, mut newest, mut unreadable_files) = (Changes::default(), None, 0);
+        let mut account_changes = BTreeSet::new();
+        let since = if backup.unconfirmed { 0 } else { backup.created_at };
         for paths in files.paths.chunks(CONCURRENT_READS) {
             for result in join_all(paths.iter().map(|path| files.read(path))).await {
                 let records = result.unwrap_or_else(|error| {
@@ -166,12 +207,14 @@ impl RevokedKeys {
                 for record in records {
                     newest = newest.max(UnixMillis::parse(text_at(&record, "/eventTime")));
                     changes.observe(&record);
+                    account_changes.extend(AccountChange::from_record(&record, since));
                 }
             }
         }
         let newest = newest.filter(|time| time.0 >= backup.created_at);
         Some(Self {
             access_keys: keys.iter().filter_map(|key| changes.undone(key)).collect(),
+            account_changes,
             known_until: newest.map(|time| time.to_string()),
             unreadable_files,
         })
@@ -184,18 +227,26 @@ impl RevokedKeys {
             let user = if user.is_empty() { "(root)" } else { user.as_str() };
             table.add_row([account.as_str(), user, access_key_id.as_str(), *change, time.as_str()]);
         }
-        let keys = if self.access_keys.is_empty() {
+        let mut text = if self.access_keys.is_empty() {
             "Found no access key that was deleted or deactivated since the backup.\n".to_owned()
         } else {
             let table = render_table(&table);
             format!("A restore undoes these changes. Repeat them before clients connect:\n{table}")
         };
+        if !self.account_changes.is_empty() {
+            let mut table = new_table(&["time", "by account", "change"]);
+            for AccountChange { time, by_account, change } in &self.account_changes {
+                table.add_row([time, by_account, change]);
+            }
+            text += "Check these changes to accounts and organizations, and repeat lost ones:\n";
+            text += &render_table(&table);
+        }
         let end = self.known_until.as_deref().unwrap_or("or before the backup");
         let unreadable = match self.unreadable_files {
             0 => String::new(),
             count => format!(", as are those in {count} unreadable files"),
         };
-        format!("\n{keys}The audit log ends at {end}. Later changes are unknown{unreadable}.\n")
+        format!("\n{text}The audit log ends at {end}. Later changes are unknown{unreadable}.\n")
     }
 }
 

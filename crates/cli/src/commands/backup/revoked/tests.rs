@@ -54,3 +54,27 @@ fn lists_only_revocations_that_a_restore_undoes() {
     assert_eq!(check("ada", false, &[delete(20)]), "deleted");
     assert_eq!([9, 20].map(|second| check("", true, &[recovery(second)])), ["", "deleted"]);
 }
+
+#[test]
+fn lists_later_changes_to_accounts_and_organizations() {
+    let flagged = |name, fact, second| {
+        let mut event = event("organizations", name, second);
+        event.set_fact(fact, "description");
+        event
+    };
+    let close = |second| flagged("CloseAccount", alarms::MEMBERSHIP, second);
+    let request = r#"{"accountId":"000000000007"}"#.into();
+    let delete = Event { request, ..event("tidegate", "DeleteAccount", 20) };
+    for (event, expected) in [
+        (close(10), Some("description")),
+        (close(9), None),
+        (Event { error_code: "AccessDenied".into(), ..close(20) }, None),
+        (flagged("AttachPolicy", alarms::GUARDRAIL, 20), Some("description")),
+        (event("organizations", "ListRoots", 20), None),
+        (delete, Some("deleted account 000000000007")),
+    ] {
+        let record = LoggedEvent { event, node: 1, sequence: 0, is_recovered: false }.record();
+        let change = AccountChange::from_record(&record, 10_500).map(|found| found.change);
+        assert_eq!(change.as_deref(), expected, "{record}");
+    }
+}
