@@ -163,3 +163,27 @@ fn editing_mistakes_name_the_file() {
         assert!(code == 1 && err.contains(file) && err.contains(problem), "{problem}: {err}");
     }
 }
+
+#[test]
+fn compare_reports_misspelled_actions_and_unattached_policies() {
+    let typo = ("scps/p-protect1.json", "s3:DeleteBucket", "iam:CreateAccesKey");
+    let dir = edited(&[typo, ("scps/sts.json", "", DENY_STS)]);
+    let (_, result) = policy(&dir, "compare old new");
+    assert_eq!(column(&result["findings"], "code"), json!(["UNKNOWN_ACTION"]));
+    assert_eq!(result["unattached_policies"], json!(["sts"]));
+    let (_, out, _) = run(dir.path(), "policy compare old new");
+    assert!(out.contains("warning: `ProtectData` has UNKNOWN_ACTION"), "{out}");
+    assert!(out.contains("note: `sts` has no effect until"), "{out}");
+    let (_, result) = policy(&dir, "compare new new");
+    assert_eq!([&result["findings"], &result["unattached_policies"]], [&json!([]); 2]);
+}
+
+#[test]
+fn compare_summarizes_actions_and_principals() {
+    let text = |edit| run(edited(&[edit]).path(), "policy compare old new").1;
+    let out = text(("scps/p-protect1.json", "s3:DeleteBucket", "*"));
+    assert!(out.contains(" services; `-o json` lists them"), "{out}");
+    assert!(out.find("role/deploy in").unwrap() < out.find("root in").unwrap(), "{out}");
+    let out = text(("scps/p-protect1.json", "s3:DeleteBucket", "s3:Delete*"));
+    assert!(out.contains("lose access: 2 principals; 2 more depending on"), "{out}");
+}

@@ -2,6 +2,7 @@
 //! organization decide differently.
 
 use std::{
+    collections::BTreeSet,
     fmt::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -259,7 +260,17 @@ fn write_difference(
         AccessChange::Narrowed => "newly denied",
     };
     // For a wildcard, the comparison lists only the actions that apply to its example.
+    let services: BTreeSet<&str> =
+        difference.actions.iter().filter_map(|action| action.split(':').next()).collect();
+    let count = difference.actions.len();
     let actions = match difference.actions.split_at_checked(MAX_LISTED) {
+        _ if services.len() > MAX_LISTED => {
+            format!("at least {count} actions in {} services; `-o json` lists them", services.len())
+        }
+        Some((first, rest @ [_, ..])) if services.len() > 1 => {
+            let services = services.into_iter().map(escape).collect::<Vec<_>>().join(", ");
+            format!("{} and at least {} more ({services})", truncated_list(first), rest.len())
+        }
         Some((first, rest @ [_, ..])) => {
             format!("{} and at least {} more", truncated_list(first), rest.len())
         }

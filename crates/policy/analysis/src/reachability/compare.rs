@@ -395,6 +395,8 @@ impl Comparer<'_> {
                     continue;
                 }
             };
+            let witness = self.align_region(pair, change, [&before, &after], witness);
+            let resource = witness.resource.clone();
             let verdicts = (Verdict::from(before.clone()), Verdict::from(after.clone()));
             let key = (change, verdicts.0.to_string(), verdicts.1.to_string());
             let new = Difference {
@@ -414,9 +416,48 @@ impl Comparer<'_> {
             }
             if pair.is_applicable == *is_applicable {
                 extend_unique(&mut difference.actions, pair.actions(self.lists_all_actions));
-                extend_unique(&mut difference.resources, [pair.base.resource.clone()]);
+                extend_unique(&mut difference.resources, [resource]);
             }
         }
+    }
+
+    /// Moves an example to a region that has the change, because the search chooses the ARN and
+    /// `aws:RequestedRegion` independently. Keeps it if the policies tell the two ARNs apart.
+    fn align_region(
+        &self,
+        pair: &RequestClass<'_>,
+        change: AccessChange,
+        formulas: [&Formula; 2],
+        witness: Witness,
+    ) -> Witness {
+        const KEY: &str = "aws:RequestedRegion";
+        const FALLBACKS: [&str; 4] = ["us-east-1", "ap-south-1", "sa-east-1", "af-south-1"];
+        let parts: Vec<&str> = pair.base.resource.splitn(5, ':').collect();
+        let &["arn", partition, service, own, rest] = parts.as_slice() else { return witness };
+        if own.is_empty() || self.scope.resource.is_some() {
+            return witness;
+        }
+        let in_region = |region: &str| Witness {
+            resource: format!("arn:{partition}:{service}:{region}:{rest}"),
+            context: witness.context.clone().with(KEY, region),
+            ..witness.clone()
+        };
+        let requested = witness.context.iter().find_map(|(key, value)| match value {
+            tidegate_policy::Value::One(region) if key.eq_ignore_ascii_case(KEY) => Some(&**region),
+            _ => None,
+        });
+        if requested.is_none() && self.confirms(change, &in_region(own)) {
+            return witness;
+        }
+        let is_equivalent = |moved: &Witness| {
+            let base = BaseRequest { resource: moved.resource.clone(), ..pair.base.clone() };
+            let pair = RequestClass { base, ..*pair };
+            let formula = |set| self.evaluate(set, &pair).formula();
+            self.confirms(change, moved) && [&formula(self.old), &formula(self.new)] == formulas
+        };
+        let regions = [own].into_iter().chain(FALLBACKS).chain(requested);
+        let moved = regions.map(in_region).find(is_equivalent);
+        moved.unwrap_or(witness)
     }
 
     fn evaluate(&self, set: &PolicySet, pair: &RequestClass<'_>) -> SymbolicDecision {

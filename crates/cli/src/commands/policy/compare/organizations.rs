@@ -8,9 +8,14 @@ use std::{
 
 use serde_json::{Value, json};
 use tidegate_base::{AccountId, text::escape};
-use tidegate_policy::catalog::ServiceDefinitions;
+use tidegate_policy::{
+    LintCode, LintLevel,
+    catalog::{Catalog, ServiceDefinitions},
+};
 use tidegate_policy_analysis::{
-    export::OrganizationExport,
+    Finding,
+    export::{ExportedPolicy, OrganizationExport},
+    lint_text_with,
     reachability::{
         AccessChange, AccessKind, DifferenceGroup, OrganizationComparison, Outcome,
         compare_organizations,
@@ -51,22 +56,62 @@ pub(super) fn run(
     }
     let result = compare_organizations([&old.compiled, &new.compiled], only, services);
     let gaps = Gaps(Some(old.compiled.unread.into_iter().chain(new.compiled.unread).collect()));
+    let findings = lint_changed(&old.export, &new.export, &Catalog::new(services));
+    let unattached = new.export.policies.iter().filter(|policy| {
+        policy.targets.is_empty() && old.export.policies.iter().all(|known| known.id != policy.id)
+    });
     if format == OutputFormat::Table {
         let mut text = to_text(&result, &new.export)?;
-        for policy in new.export.policies.iter().filter(|policy| policy.targets.is_empty()) {
-            if old.export.policies.iter().all(|known| known.id != policy.id) {
-                let name = escape(&policy.name);
-                writeln!(text, "note: `{name}` has no effect until you add it to attachments.txt")?;
-            }
+        for (policy, finding) in &findings {
+            let (name, message) = (escape(&policy.name), escape(&finding.message));
+            writeln!(text, "warning: `{name}` has {}: {message}", finding.code)?;
+        }
+        for policy in unattached {
+            let name = escape(&policy.name);
+            writeln!(text, "note: `{name}` has no effect until you add it to attachments.txt")?;
         }
         print(&(text + &gaps.to_text()))?;
     } else {
-        print_structured(format, &gaps.add_to(to_json(&result)))?;
+        print_structured(format, &gaps.add_to(to_json(&result, &findings, unattached)))?;
     }
     Ok(CHANGES.map(|change| result.outcome(change)))
 }
 
-fn to_json(result: &OrganizationComparison) -> Value {
+/// Returns the errors and unknown names in new, edited and newly attached SCPs and RCPs.
+fn lint_changed<'a>(
+    old: &OrganizationExport,
+    new: &'a OrganizationExport,
+    catalog: &Catalog<'_>,
+) -> Vec<(&'a ExportedPolicy, Finding)> {
+    let mut findings = Vec::new();
+    for policy in &new.policies {
+        let text = policy.compiled.text();
+        let is_unchanged = old.policies.iter().any(|known| {
+            known.id == policy.id
+                && known.compiled.text() == text
+                && policy.targets.iter().all(|target| known.targets.contains(target))
+        });
+        if !is_unchanged && !policy.is_aws_managed {
+            let found = lint_text_with(text, policy.kind, catalog);
+            findings.extend(found.into_iter().map(|finding| (policy, finding)));
+        }
+    }
+    findings.retain(|(_, Finding { code, .. })| {
+        code.level() == LintLevel::Error
+            || matches!(code, LintCode::UnknownAction | LintCode::UnknownService)
+    });
+    findings
+}
+
+fn to_json<'a>(
+    result: &OrganizationComparison,
+    findings: &[(&ExportedPolicy, Finding)],
+    unattached: impl Iterator<Item = &'a ExportedPolicy>,
+) -> Value {
+    let findings = findings.iter().map(|(policy, Finding { code, subject, message, .. })| {
+        let code = code.as_str();
+        json!({"policy": policy.name, "code": code, "subject": subject, "message": message})
+    });
     let ids = |ids: &BTreeSet<AccountId>| ids.iter().map(AccountId::as_str).collect::<Value>();
     let differences = result.groups.iter().map(|group| {
         let access = match group.kind {
@@ -93,6 +138,8 @@ fn to_json(result: &OrganizationComparison) -> Value {
         "not_narrowed": {"result": result.outcome(AccessChange::Narrowed).name()},
         "differences": differences.collect::<Value>(),
         "unknown": unknown.collect::<Value>(),
+        "findings": findings.collect::<Value>(),
+        "unattached_policies": unattached.map(|policy| policy.name.as_str()).collect::<Value>(),
         "moved_accounts": ids(&result.moved),
         "limits": result.limits.iter().map(|limit| limit.description()).collect::<Value>(),
     })
@@ -161,7 +208,10 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
     }
     let count = |number| (number > 0).then(|| pluralize(number, "principal", "principals"));
     let mut parts = Vec::from_iter(count(certain.len()));
-    let possible = count(possible.difference(&certain).count());
+    let possible = match possible.difference(&certain).count() {
+        more @ 1.. if !certain.is_empty() => Some(format!("{more} more")),
+        number => count(number),
+    };
     parts.extend(possible.map(|count| format!("{count} depending on policies outside the export")));
     parts.extend(has_any_caller.then(|| "callers that resource policies allow".to_owned()));
     if result.unknown.keys().any(|(_, unknown)| *unknown == change) {
@@ -182,10 +232,12 @@ fn principal_lines(principals: &[Arc<str>], export: &OrganizationExport) -> Vec<
         }
     }
     let mut lines = Vec::from_iter((!outside.is_empty()).then(|| truncated_list(&outside)));
+    let mut by_name = Vec::from_iter(by_name);
+    by_name.sort_by_key(|(name, _)| *name == "root");
     for (name, accounts) in by_name.iter().take(PRINCIPAL_LINES_MAX) {
         lines.push(format!("{} in {}", escape(name), account_list(accounts, export)));
     }
-    let omitted: usize = by_name.values().skip(PRINCIPAL_LINES_MAX).map(BTreeSet::len).sum();
+    let omitted: usize = by_name.iter().skip(PRINCIPAL_LINES_MAX).map(|(_, ids)| ids.len()).sum();
     lines.extend((omitted > 0).then(|| format!("and {omitted} more; `-o json` lists all")));
     lines
 }

@@ -215,3 +215,22 @@ fn session_arn_covers_every_role_path() {
         assert_eq!(CHANGES.map(|c| found.outcome(c)), [Outcome::Refuted, Outcome::Proved]);
     }
 }
+
+#[test]
+fn an_example_is_in_a_region_that_has_the_change() {
+    let anywhere = r#"{"Effect": "Allow", "Action": "sqs:SendMessage", "Resource": "*"}"#;
+    let only = |regions: &str| {
+        format!(
+            r#"{anywhere}, {{"Effect": "Deny", "Action": "*", "Resource": "*",
+            "Condition": {{"StringNotEquals": {{"aws:RequestedRegion": [{regions}]}}}}}}"#
+        )
+    };
+    let (both, new) = (only(r#""eu-west-1", "us-west-2""#), only(r#""eu-west-1""#));
+    for (old, region) in [(both.as_str(), "us-west-2"), (anywhere, "us-east-1")] {
+        let set = |text| set(&statement(text), PolicyKind::Identity);
+        let found = compare(&set(old), &set(&new), &ada()).differences.remove(0);
+        assert_eq!(found.resources, [format!("arn:aws:sqs:{region}:123456789012:x")]);
+        assert_eq!(found.witness.resource, found.resources[0]);
+        assert!(found.witness.to_string().ends_with(&format!("Region = `{region}`")));
+    }
+}

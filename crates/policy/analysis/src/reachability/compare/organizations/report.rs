@@ -40,7 +40,7 @@ pub struct DifferenceGroup {
 /// The result of [`super::compare_organizations`].
 #[derive(Clone, Debug, Default)]
 pub struct OrganizationComparison {
-    /// Sorted by kind, with gains before losses.
+    /// Sorted by kind, with gains before losses, and then with groups of root users last.
     pub groups: Vec<DifferenceGroup>,
     /// By reason and change, the principals and accounts for which it was not decided.
     pub unknown: BTreeMap<(&'static str, AccessChange), BTreeSet<Arc<str>>>,
@@ -186,6 +186,10 @@ impl Collector {
             group.difference.callers.dedup();
             self.report.groups.push(group);
         }
+        self.report.groups.sort_by_cached_key(|group| {
+            let only_roots = group.difference.callers.iter().all(|arn| arn.ends_with(":root"));
+            (group.kind.clone(), group.difference.change, only_roots)
+        });
         self.report
     }
 }
