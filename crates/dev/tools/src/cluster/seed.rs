@@ -258,6 +258,7 @@ impl AccountSpec {
             name: placement.name,
             email: placement.email,
             root_key: None,
+            access_role: None,
             partition: placement.partition,
             control_minimum: None,
         });
