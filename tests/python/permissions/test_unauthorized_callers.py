@@ -11,6 +11,7 @@ import pytest
 from support.callers import BEARER_OPERATIONS, Caller
 from support.cluster import ACCOUNT
 from support.permission_matrix.entities import Entities, quarantine_request
+from support.permission_matrix.organization import wait_for_account
 from support.pki import Pki
 from support.wait import wait_until
 
@@ -62,14 +63,24 @@ def snapshot(operator: Caller, requests: dict) -> dict:
 
 @contextlib.contextmanager
 def assert_unchanged(operator: Caller, requests: dict):
+    """Asserts that the block changes nothing that the operator can read.
+
+    Yields a dictionary in which the block records each account that it may create: the ID of the
+    management account, by the new account's ID.
+    """
+
     def background_work_is_done() -> bool:
         quarantines = operator.call_ok("QuarantineService/ListQuarantines")["quarantines"]
         return all(quarantine.get("imported") for quarantine in quarantines)
 
     wait_until(background_work_is_done, "the home region has imported all quarantines")
     before = snapshot(operator, requests)
-    yield
+    created = {}
+    yield created
     after = snapshot(operator, requests)
+    accounts = after["AccountService/ListAccounts"]["accounts"]
+    assert {a["id"]: a["management_account_id"] for a in accounts if a["id"] in created} == created
+    accounts[:] = [account for account in accounts if account["id"] not in created]
     changed = [operation for operation in before if before[operation] != after[operation]]
     assert {op: after[op] for op in changed} == {op: before[op] for op in changed}
 
@@ -125,10 +136,13 @@ def test_administrator_of_another_account_learns_nothing(matrix, requests):
     # The same names exist in both accounts.
     Entities(root, account, Pki(), matrix.entities.provider, matrix.entities.issuer)
     eve = matrix.user("Eve", EVERYTHING, root=root)
-    with assert_unchanged(matrix.operator, requests):
+    with assert_unchanged(matrix.operator, requests) as created:
         responses = {
             operation: eve.call(operation, request) for operation, request in requests.items()
         }
+        # Eve adds an account to her own organization, and the operator lists all accounts.
+        status = wait_for_account(root, responses["organizations CreateAccount"].body)
+        created[status["AccountId"]] = account
     revealing = {
         operation
         for operation, response in responses.items()

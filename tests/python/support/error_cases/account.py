@@ -1,6 +1,7 @@
 """The account in which the documented errors are provoked, and the values that cases refer to."""
 
 import dataclasses
+import functools
 import json
 import operator
 
@@ -81,6 +82,12 @@ class Account:
             ServerCertificateName="c", CertificateBody=pki.ec_pem, PrivateKey=pki.ec_key
         )
         iam.create_service_linked_role(AWSServiceName="autoscaling.amazonaws.com")
+
+    @functools.cached_property
+    def outsider(self):
+        """The IAM client of the root user of another account, which is in no organization."""
+        _, keys = self.cluster.create_account("outsider")
+        return self.cluster.client("iam", keys=keys, path="/read-your-writes")
 
     def user_client(self, service: str, user: str, action: str):
         """Allows `action` to an existing user and returns a client with that user's key."""

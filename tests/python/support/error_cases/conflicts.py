@@ -123,7 +123,7 @@ def invalid_credentials():
 def set_up_duplicates(account: Account):
     pair = {"CertificateBody": account.pki.own_pem, "PrivateKey": account.pki.own_key}
     account.iam.upload_server_certificate(ServerCertificateName="d", **pair)
-    account.member.create_account_alias(AccountAlias="errors-member")
+    account.outsider.create_account_alias(AccountAlias="errors-outsider")
 
 
 def duplicate_names():
@@ -192,7 +192,7 @@ def duplicate_names():
         "CreateAccountAlias",
         "EntityAlreadyExists",
         "already exists",
-        {"AccountAlias": "errors-member"},
+        {"AccountAlias": "errors-outsider"},
     )
 
 

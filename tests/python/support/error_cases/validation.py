@@ -251,7 +251,7 @@ def missing_entities():
         "",
         {"PolicySourceArn": unknown, "ActionNames": ["s3:GetObject"]},
     )
-    yield "GetCredentialReport", "ReportNotPresent", "", {}, "member"
+    yield "GetCredentialReport", "ReportNotPresent", "", {}, "outsider"
 
 
 def invalid_input():
@@ -463,7 +463,7 @@ def invalid_input():
 def set_up_organizations(account):
     cluster, service = account.cluster, {"ServicePrincipal": "iam.amazonaws.com"}
     ids, keys = {}, {}
-    for name in ("outsider", "untrusting", "member", "delegate"):
+    for name in ("untrusting", "member", "delegate"):
         ids[name], keys[name] = cluster.create_account(name)
         setattr(account, name, cluster.client("iam", keys=keys[name]))
     cluster.client("organizations", keys=keys["untrusting"]).create_organization()

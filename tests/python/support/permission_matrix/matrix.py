@@ -6,6 +6,7 @@ that come close but must not suffice are tried as well.
 """
 
 import contextlib
+import fnmatch
 import os
 import re
 from collections.abc import Iterator
@@ -39,7 +40,7 @@ NOT_FOUND = {
 }
 READ = re.compile(
     "Get|List|Describe|Lookup|Follow|Watch|Wait|Simulate|Decode|Explain|Validate|Check|Verify"
-    "|.*Authorize|Plan"
+    "|.*Authorize|Plan|Find"
 )
 # Parameters that name an entity case-insensitively.
 NAMES = {"user_name", "group_name", "role_name", "instance_profile_name", "server_certificate_name"}
@@ -184,7 +185,8 @@ def similar_resources(resource: str) -> list[str]:
     head, _, name = resource.rpartition("/")
     kind = head.split("/")[0] or f"arn:aws:iam::{ACCOUNT}:user"
     similar = {f"{kind}/{name}", f"{kind}/elsewhere/{name}", f"{head or kind}/{name.swapcase()}"}
-    return sorted(similar - {resource})
+    # If the name is a wildcard, the ARN without a path is a pattern that covers the resource.
+    return sorted(other for other in similar if not fnmatch.fnmatchcase(resource, other))
 
 
 def spelling_variants(parameters: dict) -> dict[str, dict]:

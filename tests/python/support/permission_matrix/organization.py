@@ -18,6 +18,18 @@ CONTENT = policy_document({"Effect": "Deny", "Action": "ec2:RunInstances"})
 NUMBERS = itertools.count(1)
 
 
+def wait_for_account(manager: Caller, created: dict) -> dict:
+    """Returns the final status of a CreateAccount request, given its response."""
+    request = {"CreateAccountRequestId": created["CreateAccountStatus"]["Id"]}
+
+    def final_status() -> dict | None:
+        response = manager.call_ok("organizations DescribeCreateAccountStatus", **request)
+        status = response["CreateAccountStatus"]
+        return None if status["State"] == "IN_PROGRESS" else status
+
+    return wait_until(final_status, "the account is created")
+
+
 class Organization:
     """An organization with SCPs enabled, created by the root user of its management account."""
 
@@ -50,13 +62,7 @@ class Organization:
     def account_request(self, **changes) -> dict:
         """Creates an account, and returns the final status of the request."""
         created = self.do("CreateAccount", **self.new_account() | changes)
-        request = {"CreateAccountRequestId": created["CreateAccountStatus"]["Id"]}
-
-        def final_status() -> dict | None:
-            status = self.do("DescribeCreateAccountStatus", **request)["CreateAccountStatus"]
-            return None if status["State"] == "IN_PROGRESS" else status
-
-        return wait_until(final_status, "the account is created")
+        return wait_for_account(self.manager, created)
 
     def account(self) -> str:
         return self.account_request()["AccountId"]
