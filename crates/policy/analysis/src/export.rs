@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_base::AccountId;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyKind};
 
-use crate::reachability::{Account, AccountDetails, OrganizationAccounts, PolicyLevels};
+use crate::{
+    escalation::{AccountInput, Input},
+    reachability::{Account, AccountDetails, OrganizationAccounts, PolicyLevels},
+};
 
 mod parse;
 
@@ -133,15 +136,44 @@ impl OrganizationExport {
                 Account::empty(id, &self.partition)
             });
             let ancestors = self.ancestors(&exported.parent);
-            let path = format!("{}/{}/", self.id, ancestors.join("/"));
             let account = account.in_organization(
-                Some(Arc::new(Organization::new(&self.id, &path))),
+                Some(self.position(&ancestors)),
                 self.levels(id, &ancestors, PolicyKind::ServiceControl),
                 self.levels(id, &ancestors, PolicyKind::ResourceControl),
             );
             all.accounts.insert(id, account);
         }
         Ok(all)
+    }
+
+    /// Returns the active accounts for a search for escalation paths.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an account's file does not contain complete authorization details.
+    pub fn escalation_input(&self) -> Result<Input, ExportError> {
+        let mut input = Input::default();
+        for (&id, exported) in self.accounts.iter().filter(|(_, account)| account.is_active) {
+            let ancestors = self.ancestors(&exported.parent);
+            match &exported.details {
+                Ok(text) => input.accounts.push(AccountInput {
+                    id,
+                    partition: self.partition.clone(),
+                    details: AccountDetails::parse(text)
+                        .map_err(|error| ExportError::new(&format!("accounts/{id}.json"), error))?,
+                    organization: Some(self.position(&ancestors)),
+                    service_control: self.levels(id, &ancestors, PolicyKind::ServiceControl),
+                    resource_control: self.levels(id, &ancestors, PolicyKind::ResourceControl),
+                    facts: None,
+                }),
+                Err(reason) => _ = input.unread.insert(id, reason.clone()),
+            }
+        }
+        Ok(input)
+    }
+
+    fn position(&self, ancestors: &[&str]) -> Arc<Organization> {
+        Arc::new(Organization::new(&self.id, &format!("{}/{}/", self.id, ancestors.join("/"))))
     }
 
     /// Returns the IDs from the root down to `parent`.

@@ -9,6 +9,7 @@
 //! | list what a principal can do | [`reachability::what_can`] |
 //! | find access granted outside an account | [`reachability::external_access`] |
 //! | compare two versions of a policy | [`reachability::compare`] |
+//! | find privilege escalation paths | [`escalation::search()`] |
 //! | read a copy of an AWS organization | [`export::OrganizationExport`] |
 //! | run IAM Access Analyzer's custom policy checks | [`checks`] |
 //! | run a policy test file | [`cases::run`] |
@@ -25,6 +26,7 @@
 
 pub mod cases;
 pub mod checks;
+pub mod escalation;
 pub mod export;
 mod lint;
 pub mod reachability;

@@ -32,29 +32,29 @@
 //! ```
 
 mod account;
-mod caller;
-mod cells;
+pub(crate) mod caller;
+pub(crate) mod cells;
 pub(crate) mod compare;
 mod dimension;
 pub(crate) mod documents;
 pub(crate) mod external;
 mod formula;
 pub(crate) mod glob;
-mod known;
+pub(crate) mod known;
 pub(crate) mod prove;
 mod registered;
 mod satisfy;
-mod simplify;
+pub(crate) mod simplify;
 mod symbolic;
-mod values;
+pub(crate) mod values;
 mod what_can;
 mod who_can;
 mod witness;
 
 pub use account::{
     Account, AccountDetails, AccountError, AttachedPolicy, BoundaryDetail, Document, GroupDetail,
-    InlinePolicy, ManagedPolicyDetail, Member, OrganizationAccounts, PolicyLevels, RoleDetail, Tag,
-    UserDetail, VersionDetail, check_last_page,
+    InlinePolicy, InstanceProfileDetail, ManagedPolicyDetail, Member, OrganizationAccounts,
+    PolicyLevels, RoleDetail, Tag, UserDetail, VersionDetail, check_last_page,
 };
 pub use caller::{Caller, CallerKind};
 pub use compare::{

@@ -15,7 +15,8 @@ mod details;
 
 pub use details::{
     AccountDetails, AttachedPolicy, BoundaryDetail, Document, GroupDetail, InlinePolicy,
-    ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail, check_last_page,
+    InstanceProfileDetail, ManagedPolicyDetail, RoleDetail, Tag, UserDetail, VersionDetail,
+    check_last_page,
 };
 
 /// Organization policies by level, as in [`PolicySet`].
@@ -114,8 +115,7 @@ impl Account {
         let mut arns = arns.chain(details.role_detail_list.iter().map(|role| &role.arn));
         let first = arns.next();
         let id = id.or_else(|| Arn::parse(first?).ok()?.account_id());
-        let partition = first.and_then(|arn| arn.split(':').nth(1)).unwrap_or("aws");
-        Self::in_partition(details, id.ok_or(AccountError::UnknownAccount)?, partition)
+        Self::in_partition(details, id.ok_or(AccountError::UnknownAccount)?, details.partition())
     }
 
     /// Like [`Self::new`], for an account whose ID and partition are known.

@@ -187,7 +187,7 @@ impl Caller {
     }
 
     /// Creates a caller from an account ID or the ARN of an account, user, role or session.
-    pub(crate) fn from_arn(text: &str) -> Option<Self> {
+    pub fn from_arn(text: &str) -> Option<Self> {
         let arn = Arn::parse(text).ok();
         let root = arn.as_ref().filter(|arn| arn.resource() == "root");
         let account = text.parse().ok().or_else(|| root?.account_id());

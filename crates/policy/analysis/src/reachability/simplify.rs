@@ -22,7 +22,7 @@ const ALLOW_NONE: &str = r#"{"Statement": {"Effect": "Allow", "NotAction": "*", 
 
 /// A cache of rewritten policies.
 #[derive(Default)]
-pub(super) struct Simplifier {
+pub(crate) struct Simplifier {
     /// The original, which keeps its address valid, and the result.
     resolved: BTreeMap<Resolution, (Policy, Option<Policy>)>,
     by_text: BTreeMap<(PolicyKind, String), Option<Policy>>,
@@ -31,7 +31,7 @@ pub(super) struct Simplifier {
 impl Simplifier {
     /// Evaluates the conditions whose keys all satisfy `is_fixed`. The result is equivalent to
     /// `set` for the requests in which those keys have the same values as in `request`.
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         set: &PolicySet,
         request: &Request<'_>,
@@ -141,22 +141,28 @@ fn merge_levels(levels: impl Iterator<Item = Vec<Policy>>, all: Option<Policy>) 
     [sorted(first.collect())].into_iter().chain(limited).collect()
 }
 
-fn allows_everything(statement: &CompiledStatement) -> bool {
-    let CompiledStatement { effect, actions, resources, conditions, .. } = statement;
-    let is_star = |pattern: &Template| matches!(pattern, Template::Plain(text) if &**text == "*");
+pub(crate) fn allows_everything(statement: &CompiledStatement) -> bool {
+    let CompiledStatement { effect, actions, .. } = statement;
     *effect == StatementEffect::Allow
-        && conditions.is_empty()
         && !actions.negated
         && actions.patterns.iter().any(|pattern| &**pattern == "*")
+        && applies_everywhere(statement)
+}
+
+/// Returns `true` if the statement applies to its actions for every resource and context.
+pub(crate) fn applies_everywhere(statement: &CompiledStatement) -> bool {
+    let CompiledStatement { resources, conditions, .. } = statement;
+    let is_star = |pattern: &Template| matches!(pattern, Template::Plain(text) if &**text == "*");
+    conditions.is_empty()
         && resources.as_ref().is_some_and(|r| !r.negated && r.patterns.iter().any(is_star))
 }
 
-pub(super) fn has_deny(policy: &CompiledPolicy) -> bool {
+pub(crate) fn has_deny(policy: &CompiledPolicy) -> bool {
     policy.statements().iter().any(|statement| statement.effect == StatementEffect::Deny)
 }
 
 /// Iterates over the keys that a policy uses in conditions and as variables.
-pub(super) fn keys(policy: &Policy) -> impl Iterator<Item = &Key> {
+pub(crate) fn keys(policy: &Policy) -> impl Iterator<Item = &Key> {
     policy.statements().iter().flat_map(|statement| {
         let resources = statement.resources.iter().flat_map(|element| variables(&element.patterns));
         statement.conditions.iter().flat_map(condition_keys).chain(resources)
@@ -167,7 +173,7 @@ fn condition_keys(condition: &Condition) -> impl Iterator<Item = &Key> {
     variables(condition.templates()).chain([&condition.key])
 }
 
-fn variables(templates: &[Template]) -> impl Iterator<Item = &Key> {
+pub(crate) fn variables(templates: &[Template]) -> impl Iterator<Item = &Key> {
     let parts = templates.iter().filter_map(|template| match template {
         Template::Plain(_) => None,
         Template::Parts(parts) => Some(parts.iter()),

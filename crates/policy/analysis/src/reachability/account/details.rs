@@ -6,7 +6,7 @@ use serde_yaml_ng::Value as Yaml;
 
 /// The parts of a `GetAccountAuthorizationDetails` response that affect decisions. Other members
 /// are ignored, and missing lists are empty.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AccountDetails {
     pub user_detail_list: Vec<UserDetail>,
@@ -17,6 +17,13 @@ pub struct AccountDetails {
 }
 
 impl AccountDetails {
+    /// Returns the partition of the first user or role, or else `aws`.
+    pub(crate) fn partition(&self) -> &str {
+        let users = self.user_detail_list.iter().map(|user| &user.arn);
+        let first = users.chain(self.role_detail_list.iter().map(|role| &role.arn)).next();
+        first.and_then(|arn| arn.split(':').nth(1)).unwrap_or("aws")
+    }
+
     /// Parses a complete response.
     ///
     /// # Errors
@@ -48,7 +55,7 @@ pub fn check_last_page(response: &Value) -> Result<(), String> {
 }
 
 /// An IAM user.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct UserDetail {
     pub arn: String,
@@ -69,10 +76,12 @@ pub struct UserDetail {
 }
 
 /// An IAM group.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct GroupDetail {
     pub group_name: String,
+    #[serde(default)]
+    pub arn: String,
     #[serde(default)]
     pub group_policy_list: Vec<InlinePolicy>,
     #[serde(default)]
@@ -80,7 +89,7 @@ pub struct GroupDetail {
 }
 
 /// An IAM role.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct RoleDetail {
     pub arn: String,
@@ -93,6 +102,8 @@ pub struct RoleDetail {
     #[serde(default)]
     pub role_policy_list: Vec<InlinePolicy>,
     #[serde(default)]
+    pub instance_profile_list: Vec<InstanceProfileDetail>,
+    #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
     #[serde(default)]
     pub permissions_boundary: Option<BoundaryDetail>,
@@ -100,8 +111,15 @@ pub struct RoleDetail {
     pub tags: Vec<Tag>,
 }
 
+/// An instance profile that contains a role.
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct InstanceProfileDetail {
+    pub arn: String,
+}
+
 /// An inline policy of a user, group or role.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct InlinePolicy {
     pub policy_name: String,
@@ -109,21 +127,21 @@ pub struct InlinePolicy {
 }
 
 /// A reference to an attached managed policy.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct AttachedPolicy {
     pub policy_arn: String,
 }
 
 /// A reference to the managed policy used as a permissions boundary.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct BoundaryDetail {
     pub permissions_boundary_arn: String,
 }
 
 /// A tag on a user or role.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct Tag {
     pub key: String,
@@ -132,19 +150,20 @@ pub struct Tag {
 }
 
 /// A managed policy with its versions.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct ManagedPolicyDetail {
     pub arn: String,
-    /// Only the default version is used.
     #[serde(default)]
     pub policy_version_list: Vec<VersionDetail>,
 }
 
 /// A version of a managed policy.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Hash)]
 #[serde(rename_all = "PascalCase")]
 pub struct VersionDetail {
+    #[serde(default)]
+    pub version_id: String,
     pub document: Document,
     #[serde(default)]
     pub is_default_version: bool,
@@ -152,7 +171,7 @@ pub struct VersionDetail {
 
 /// A policy's JSON text. Deserializes from an object (as the AWS CLI prints it), a percent-encoded
 /// string (as the API returns it) or a plain string.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Document(pub String);
 
 impl<'de> Deserialize<'de> for Document {

@@ -1,0 +1,41 @@
+//! Finds privilege escalation paths: sequences of API calls by which a principal becomes an
+//! administrator, or gains some other access (ADR 41).
+//!
+//! | module | purpose |
+//! |--|--|
+//! | `world` | entities, credentials, and the effect of a change on them |
+//! | `permit` | whether a caller can make one call, and with which values |
+//! | `steps` | the hops and changes that are possible with given credentials |
+//! | `search` | an upper bound that proves "no path", and the search for a shortest path |
+//!
+//! # Invariants
+//!
+//! - The evaluator has allowed every step as a concrete request, after the steps before it.
+//! - [`Outcome::NoPath`] holds for any number of changes, and is never reported if a limit or an
+//!   unreadable policy left something unexamined.
+
+mod call;
+mod engine;
+mod input;
+mod permit;
+mod report;
+mod search;
+mod services;
+mod steps;
+mod world;
+
+pub use call::{ALLOW_ALL, Call, Tags};
+pub use input::{AccountInput, Facts, Goal, Input, Options, UserFacts};
+pub use report::{
+    Condition, ConditionKind, Finding, Limit, NotExamined, Outcome, Path, Report, StartKind,
+    StatementId, Step,
+};
+pub use search::search;
+pub use services::{ServiceStep, service_steps};
+pub use world::STEP_ACTIONS;
+
+/// The name of what a path creates, unless a policy requires another.
+const NEW_NAME: &str = "escalation";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,192 @@
+//! What all searches of one report share: the accounts, the caches and the work meter.
+
+use core::cell::{Cell, RefCell};
+use std::{collections::BTreeMap, rc::Rc, sync::Arc};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{Context, PolicyKind, Principal};
+
+use super::{
+    ALLOW_ALL, Input, Limit, Options,
+    steps::{Hop, PolicyClasses},
+    world::{Account, Accounts, Entity, Grant, Identity, IdentityKey, Kind, Policy, Session},
+};
+
+/// The number of items at which a cache is emptied.
+const CACHE_ITEMS_MAX: usize = 100_000;
+/// The work between two calls of `should_continue`.
+const POLL_INTERVAL: usize = 256;
+
+/// The context of every evaluation. The other modules add its methods.
+pub(super) struct Engine<'a> {
+    pub(super) input: &'a Input,
+    pub(super) options: &'a Options,
+    pub(super) accounts: Accounts,
+    pub(super) meter: Meter<'a>,
+    /// [`Options::request_context`].
+    pub(super) context: Arc<Context>,
+    /// [`ALLOW_ALL`].
+    pub(super) allow_all: Rc<Policy>,
+    identities: Cache<IdentityKey, Rc<Identity>>,
+    pub(super) hops: Cache<IdentityKey, Rc<[Hop]>>,
+    pub(super) samples: Cache<(String, Vec<String>), Rc<[String]>>,
+    pub(super) policy_classes: Cache<(AccountId, Vec<String>), PolicyClasses>,
+    /// AWS managed policies by ARN.
+    pub(super) built_in: Cache<String, Option<Rc<Policy>>>,
+    /// New trust policies by the principal that they name.
+    pub(super) trust_policies: Cache<Rc<str>, Rc<Policy>>,
+}
+
+impl<'a> Engine<'a> {
+    pub(super) fn new(
+        input: &'a Input,
+        options: &'a Options,
+        should_continue: &'a dyn Fn() -> bool,
+    ) -> Self {
+        let allow_all = Policy { is_new: true, ..Policy::parse(ALLOW_ALL, PolicyKind::Identity) };
+        let meter = Meter {
+            should_continue,
+            is_stopped: Cell::default(),
+            remaining: Cell::default(),
+            limit: RefCell::default(),
+        };
+        Self {
+            input,
+            options,
+            accounts: Accounts::new(input, &|| meter.poll()),
+            meter,
+            context: Arc::new(options.request_context()),
+            allow_all: Rc::new(allow_all),
+            identities: Cache::new(|_| 1),
+            hops: Cache::new(|hops| hops.len()),
+            samples: Cache::new(|samples| samples.len()),
+            policy_classes: Cache::new(|classes| classes.iter().map(Vec::len).sum()),
+            built_in: Cache::new(|_| 1),
+            trust_policies: Cache::new(|_| 10),
+        }
+    }
+
+    pub(super) fn account(&self, id: AccountId) -> Option<&Rc<Account>> {
+        self.accounts.by_id.get(&id)
+    }
+
+    /// Returns credentials of a user or role.
+    pub(super) fn identity(&self, entity: &Rc<Entity>, session: Session) -> Option<Rc<Identity>> {
+        let (home, session) = (self.account(entity.account)?, Rc::new(session));
+        let key = (Rc::clone(&entity.arn), Rc::clone(&session));
+        let create = || Rc::new(Identity::new(home, Rc::clone(entity), session, self.options.now));
+        Some(if entity.is_original {
+            self.identities.get(key, &self.meter, create)
+        } else {
+            create()
+        })
+    }
+
+    /// Returns a principal of an unknown account, which is assumed to allow everything.
+    pub(super) fn outsider(&self, name: &str, principal: Principal) -> Option<Rc<Identity>> {
+        let mut entity = Entity::new(Kind::Other, principal.account?, name);
+        entity.grants.push(Grant::new(&entity, "", Rc::clone(&self.allow_all)));
+        Some(Identity::external(entity, principal))
+    }
+
+    /// Returns a user of an account that no trust policy names.
+    pub(super) fn stranger(&self) -> Option<Rc<Identity>> {
+        let mut ids = (987_654_321_987..).map_while(|id| AccountId::from_u64(id).ok());
+        let is_unknown = |id: &AccountId| {
+            self.account(*id).is_none() && self.accounts.trusting(id.as_str()).is_empty()
+        };
+        self.outsider("*", Principal::user(ids.find(is_unknown)?, "/", "anyone", "AIDAANYONE"))
+    }
+}
+
+/// Counts work, and records why a result may be incomplete. Once the work is used up, no request
+/// is allowed, so a search unwinds by itself.
+pub(super) struct Meter<'a> {
+    should_continue: &'a dyn Fn() -> bool,
+    is_stopped: Cell<bool>,
+    remaining: Cell<usize>,
+    limit: RefCell<Option<Limit>>,
+}
+
+impl Meter<'_> {
+    /// Returns `false` if `should_continue` does, or ever did.
+    pub(super) fn poll(&self) -> bool {
+        self.is_stopped.set(self.is_stopped.get() || !(self.should_continue)());
+        !self.is_stopped.get()
+    }
+
+    /// Runs one phase of a search with `work` to spend. Returns the first limit that it met.
+    pub(super) fn phase<T>(&self, work: usize, run: impl FnOnce() -> T) -> (T, Option<Limit>) {
+        self.remaining.set(work);
+        let (result, limit) = self.observe(run);
+        (result, if self.is_stopped.get() { Some(Limit::Stopped) } else { limit })
+    }
+
+    /// Returns the result of `run` with the first limit that it met, instead of recording that.
+    pub(super) fn observe<T>(&self, run: impl FnOnce() -> T) -> (T, Option<Limit>) {
+        let earlier = self.limit.take();
+        let result = run();
+        (result, self.limit.replace(earlier))
+    }
+
+    /// Charges the equivalent of `work` evaluations. Returns `false` if the phase must end.
+    pub(super) fn spend(&self, work: usize) -> bool {
+        let before = self.remaining.get();
+        let after = before.saturating_sub(work);
+        let is_stopped = before / POLL_INTERVAL != after / POLL_INTERVAL && !self.poll();
+        self.remaining.set(if is_stopped { 0 } else { after });
+        !self.is_spent()
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        let is_spent = self.remaining.get() == 0;
+        if is_spent {
+            self.record(Limit::Work);
+        }
+        is_spent
+    }
+
+    /// Lowers the remaining work to at most `work`.
+    pub(super) fn cap(&self, work: usize) {
+        self.remaining.set(self.remaining.get().min(work));
+    }
+
+    /// Records that something was not examined.
+    pub(super) fn record(&self, limit: Limit) {
+        self.limit.borrow_mut().get_or_insert(limit);
+    }
+}
+
+/// A memo table of bounded size.
+pub(super) struct Cache<K, V> {
+    entries: RefCell<BTreeMap<K, (V, Option<Limit>)>>,
+    items: Cell<usize>,
+    count_items: fn(&V) -> usize,
+}
+
+impl<K: Ord, V: Clone> Cache<K, V> {
+    fn new(count_items: fn(&V) -> usize) -> Self {
+        Self { entries: RefCell::default(), items: Cell::default(), count_items }
+    }
+
+    /// Returns the value for `key`. A limit that computing it met is recorded on every use.
+    pub(super) fn get(&self, key: K, meter: &Meter<'_>, compute: impl FnOnce() -> V) -> V {
+        let cached = self.entries.borrow().get(&key).cloned();
+        let (value, limit) = cached.unwrap_or_else(|| {
+            let entry = meter.observe(compute);
+            if self.items.get() > CACHE_ITEMS_MAX {
+                self.entries.take();
+                self.items.take();
+            }
+            if entry.1.is_none() || !meter.is_spent() {
+                self.items.set(self.items.get() + 1 + (self.count_items)(&entry.0));
+                self.entries.borrow_mut().insert(key, entry.clone());
+            }
+            entry
+        });
+        if let Some(limit) = limit {
+            meter.record(limit);
+        }
+        value
+    }
+}

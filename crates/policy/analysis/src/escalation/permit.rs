@@ -1,0 +1,270 @@
+//! Decides whether a caller can make one call, and with which values.
+//!
+//! The evaluator first decides the plain request. If it denies that, the keys that the caller can
+//! influence are assigned one at a time, from values that cover every outcome of the conditions on
+//! them. A branch ends as soon as the evaluator denies it for any values of the remaining keys.
+
+use core::time::Duration;
+use std::{borrow::Cow, rc::Rc, sync::Arc};
+
+use tidegate_policy::{
+    Assumption, Context, Guardrails, PolicySet, Principal, Request, SessionContext, StatementRef,
+    UnknownKeys, authorize,
+    internals::{Key, simulated_context},
+};
+
+use super::{
+    Condition, ConditionKind, Limit, StatementId, Step,
+    engine::Engine,
+    world::{Account, Identity, Origin, Policy, PolicyStatement},
+};
+
+mod ask;
+mod keys;
+mod samples;
+
+pub(super) use ask::{Ask, REQUEST_TAG, Target, Values, tag_key};
+pub(super) use keys::is_environment;
+use keys::{Freedom, OpenKey, Test};
+pub(super) use samples::{example, is_name, is_valid, resolve};
+
+/// The most keys that one request is solved for. It bounds the depth of the recursion.
+const OPEN_KEYS_MAX: usize = 64;
+
+/// An allowed request.
+pub(super) struct Permit {
+    /// The step, without its call.
+    pub(super) step: Step,
+    /// The given and the chosen values.
+    pub(super) values: Values,
+    /// The session keys that the caller needs, if they are not its own.
+    pub(super) session: Option<Arc<SessionContext>>,
+}
+
+impl Engine<'_> {
+    /// Finds a way for `actor` to make the request, without conditions if there is one.
+    pub(super) fn permit(&self, actor: &Identity, ask: &Ask<'_>) -> Option<Permit> {
+        let entity = ask.entity();
+        let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| ask.is_assume());
+        let is_foreign = entity.is_some_and(|entity| entity.account != actor.entity.account);
+        if trust.is_none() && (is_foreign || actor.actions.contains(&ask.action) == Some(false))
+            || actor.problem().is_some()
+        {
+            return None;
+        }
+        let mut policies = Cow::Borrowed(&actor.policies);
+        if let Some(trust) = trust {
+            policies.to_mut().resource.clone_from(&trust.compiled);
+        }
+        let owner = self.account(entity.unwrap_or(&actor.entity).account)?;
+        let bytes: usize = actor.binding_policies().chain(trust).map(|p| p.text().len()).sum();
+        let cost = 1 + bytes / 32_768;
+        Solver { engine: self, actor, ask, owner, trust, policies, cost }.solve()
+    }
+}
+
+struct Solver<'a> {
+    engine: &'a Engine<'a>,
+    actor: &'a Identity,
+    ask: &'a Ask<'a>,
+    /// The account of the resource.
+    owner: &'a Account,
+    trust: Option<&'a Rc<Policy>>,
+    policies: Cow<'a, PolicySet>,
+    /// The work of one evaluation.
+    cost: usize,
+}
+
+impl Solver<'_> {
+    fn solve(&self) -> Option<Permit> {
+        let (principal, mut values) = (&self.actor.principal, self.ask.values.clone());
+        if let Some(statements) = self.evaluate(principal, &values, &[]) {
+            return Some(Permit { step: self.step(&statements), values, session: None });
+        }
+        let tests = self.tests();
+        let all = self.open_keys(&tests);
+        if all.len() > OPEN_KEYS_MAX {
+            self.engine.meter.record(Limit::Work);
+            return None;
+        }
+        let needed = all.iter().take_while(|key| !key.freedom.is_chosen()).count();
+        let others = self.other_credentials(&tests);
+        for keys in [all.get(needed..), Some(&*all).filter(|_| needed > 0)].into_iter().flatten() {
+            let own = Some((principal, None)).filter(|_| !keys.is_empty());
+            let others = others.iter().map(|(principal, needs)| (principal, Some(needs)));
+            for (principal, needs) in own.into_iter().chain(others) {
+                let Some(statements) = self.assign(principal, &mut values, keys) else { continue };
+                let mut step = self.step(&statements);
+                step.conditions.extend(needs.cloned());
+                keys.iter().for_each(|key| self.describe(key, &values, &mut step));
+                return Some(Permit { step, values, session: principal.session.clone() });
+            }
+        }
+        None
+    }
+
+    /// Extends `values` with values for `keys` that make the evaluator allow the request.
+    fn assign(
+        &self,
+        principal: &Principal,
+        values: &mut Values,
+        keys: &[OpenKey<'_>],
+    ) -> Option<Vec<StatementRef>> {
+        let Some((key, rest)) = keys.split_first() else {
+            return self.evaluate(principal, values, &[]);
+        };
+        if keys.iter().all(|key| key.freedom != Freedom::Attribute) {
+            self.evaluate(principal, values, keys)?;
+        }
+        if let found @ Some(_) = self.assign(principal, values, rest) {
+            return found;
+        }
+        for value in self.candidates(key).iter().take_while(|_| !self.engine.meter.is_spent()) {
+            values.0.push((key.name.to_string(), value.clone()));
+            if let found @ Some(_) = self.assign(principal, values, rest) {
+                return found;
+            }
+            values.0.pop();
+        }
+        None
+    }
+
+    /// Returns the statements that allow the call, assuming the best for the `unassigned` keys.
+    fn evaluate(
+        &self,
+        principal: &Principal,
+        values: &Values,
+        unassigned: &[OpenKey<'_>],
+    ) -> Option<Vec<StatementRef>> {
+        self.engine.meter.spend(self.cost).then_some(())?;
+        let mut context = self.ask.context(&self.engine.context, values);
+        if !unassigned.is_empty() {
+            let mut undetermined: Vec<_> = unassigned.iter().map(|k| k.name.to_string()).collect();
+            if undetermined.iter().any(|name| tag_key(name, REQUEST_TAG).is_some()) {
+                undetermined.extend(["aws:TagKeys", "sts:TransitiveTagKeys"].map(String::from));
+            }
+            let keys = UnknownKeys { undetermined, inherited: Vec::new() };
+            context.set_unknown_keys(Arc::new(keys), Assumption::Best);
+        }
+        if values.0.iter().any(|(name, _)| !matches!(Key::new(name), Key::Context(_))) {
+            context = simulated_context(context);
+        }
+        let guardrails = Guardrails {
+            principal_organization: None,
+            owner_organization: self.owner.organization.as_deref(),
+            service_control: self.actor.home.as_ref().map_or(&[], |home| &home.service_control),
+            resource_control: &self.owner.resource_control,
+        };
+        let request = self.request(principal, &context);
+        let has_tags = !values.tags().is_empty()
+            || self.trust.is_some() && !self.actor.session.transitive_tags.is_empty();
+        let implied = self.ask.implied(has_tags, values.get("sts:SourceIdentity").is_some());
+        let mut statements = Vec::new();
+        for action in [&self.ask.action].into_iter().chain(&implied) {
+            let request = Request { action: &action.action, ..request };
+            let decision = guardrails.authorize(&self.policies, &request);
+            statements.extend(decision.is_allowed().then_some(decision.statements)?);
+        }
+        let mut probes = self.ask.probes().iter();
+        let is_allowed = probes.all(|(action, resource)| {
+            let request = Request { action: &action.action, resource, ..request };
+            self.engine.meter.spend(self.cost) && authorize(&self.policies, &request).is_allowed()
+        });
+        is_allowed.then_some(statements)
+    }
+
+    fn request<'r>(&'r self, principal: &'r Principal, context: &'r Context) -> Request<'r> {
+        Request {
+            resource_account: Some(self.owner.id),
+            ..Request::new(principal, &self.ask.action.action, self.ask.resource(), context)
+        }
+    }
+
+    /// Returns the conditions of the statements that can apply to the call.
+    fn tests(&self) -> Vec<Test<'_>> {
+        let request = self.request(&self.actor.principal, &self.engine.context);
+        let implied = self.ask.implied(true, true);
+        let applies = |statement: &PolicyStatement<'_>| {
+            let (compiled, has_boundary) = (statement.compiled, self.policies.boundary.is_some());
+            let mut actions = [&self.ask.action].into_iter().chain(&implied);
+            !statement.is_guardrail && !self.ask.probes().is_empty()
+                || actions.any(|action| statement.covers(action))
+                    && compiled.match_principal(request.principal, has_boundary).is_some()
+                    && compiled.covers_resource(&request)
+        };
+        let policies = self.actor.binding_policies().chain(self.trust).chain(&self.owner.rcps);
+        let statements = policies.flat_map(|policy| policy.statements());
+        let mut tests = Vec::new();
+        for statement in statements.filter(|s| !s.compiled.conditions.is_empty() && applies(s)) {
+            let (conditions, is_guardrail) = (statement.conditions(), statement.is_guardrail);
+            tests.extend(conditions.map(|(compiled, entry)| Test {
+                compiled,
+                entry,
+                is_guardrail,
+            }));
+        }
+        self.engine.meter.spend(tests.len() / 8);
+        tests
+    }
+
+    /// Returns the other kinds of session that the caller may have, with what each needs.
+    fn other_credentials(&self, tests: &[Test<'_>]) -> Vec<(Principal, Condition)> {
+        let Identity { principal, session, entity, .. } = self.actor;
+        let mut tests = tests.iter().filter(|t| matches!(t.compiled.key, Key::Session(_)));
+        if tests.clone().next().is_none()
+            || principal.kind.is_accountless()
+            || matches!(session.origin, Origin::Mfa | Origin::Service)
+        {
+            return Vec::new();
+        }
+        let is_hidden = self.engine.options.hide_guardrails && tests.all(|test| test.is_guardrail);
+        let option = |keys, kind: ConditionKind, what: &str| {
+            let needs = kind.needs(format!("{what} as {}", entity.arn));
+            (
+                principal.clone().with_session(keys),
+                if is_hidden { Condition::hidden() } else { needs },
+            )
+        };
+        let new = || SessionContext::new(self.engine.options.now);
+        let console = (session.origin == Origin::AccessKey)
+            .then(|| option(new(), ConditionKind::Data, "a console session"));
+        let keys = principal.session.as_deref().map_or_else(new, Clone::clone);
+        let mfa = option(keys.with_mfa(Duration::ZERO), ConditionKind::Mfa, "MFA");
+        console.into_iter().chain([mfa]).collect()
+    }
+
+    fn step(&self, allowing: &[StatementRef]) -> Step {
+        let mut statements = Vec::new();
+        for statement in allowing.iter().filter_map(|statement| self.locate(statement)) {
+            if !statements.contains(&statement) {
+                statements.push(statement);
+            }
+        }
+        Step {
+            actor: self.actor.entity.arn.to_string(),
+            action: self.ask.action.action.as_str().to_owned(),
+            resource: self.ask.resource().to_owned(),
+            statements,
+            ..Step::default()
+        }
+    }
+
+    /// Returns the location of a statement in an identity or trust policy.
+    fn locate(&self, statement: &StatementRef) -> Option<StatementId> {
+        let has = |p: &Policy| p.compiled.iter().any(|own| Arc::ptr_eq(own, &statement.policy));
+        let id = |owner: &str, name: Option<&str>, policy: &Policy| StatementId {
+            owner: owner.to_owned(),
+            policy: name.map(str::to_owned),
+            index: statement.index,
+            sid: statement.sid().map(str::to_owned),
+            is_new: policy.is_new,
+        };
+        if let Some(trust) = self.trust.filter(|trust| has(trust)) {
+            return Some(id(self.ask.resource(), None, trust));
+        }
+        let mut grants = self.actor.entity.grants.iter().filter(|_| self.actor.home.is_some());
+        let grant = grants.find(|grant| has(&grant.policy))?;
+        let owner = if grant.is_inline() { &grant.holder } else { &grant.name };
+        Some(id(owner, grant.is_inline().then_some(&grant.name), &grant.policy))
+    }
+}

@@ -1,0 +1,166 @@
+//! A request that a step needs, and the condition keys that IAM and STS give it.
+
+use std::{borrow::Cow, sync::Arc};
+
+use tidegate_policy::{Context, TagKeyCase};
+
+use crate::escalation::{
+    NEW_NAME, Tags,
+    world::{Entity, Kind, StepAction},
+};
+
+pub(crate) const REQUEST_TAG: &str = "aws:RequestTag/";
+
+/// Returns the tag key in a condition key that starts with `prefix`, in any case.
+pub(crate) fn tag_key<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
+    let (head, tag) = key.split_at_checked(prefix.len())?;
+    head.eq_ignore_ascii_case(prefix).then_some(tag)
+}
+
+/// Values by condition key. `None` makes a key absent.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Values(pub(crate) Vec<(String, Option<String>)>);
+
+impl Values {
+    pub(crate) fn entry(&self, key: &str) -> Option<&(String, Option<String>)> {
+        self.0.iter().find(|(own, _)| own.eq_ignore_ascii_case(key))
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&String> {
+        self.entry(key)?.1.as_ref()
+    }
+
+    /// Returns the tags that the request sets.
+    pub(crate) fn tags(&self) -> Tags {
+        let tag = |(key, value): &(String, Option<String>)| {
+            Some((tag_key(key, REQUEST_TAG)?.to_owned(), value.clone()?))
+        };
+        self.0.iter().filter_map(tag).collect()
+    }
+}
+
+/// The resource of a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Target<'a> {
+    /// An entity, whose condition keys are all known.
+    Entity(&'a Entity),
+    /// A resource that the input does not describe.
+    Resource(&'a str),
+    /// `*`. The caller's own policies must also allow these actions and resources.
+    Everything(&'a [(Cow<'static, StepAction>, String)]),
+}
+
+/// A request without its caller.
+#[derive(Clone)]
+pub(crate) struct Ask<'a> {
+    pub(crate) action: Cow<'static, StepAction>,
+    pub(crate) target: Target<'a>,
+    /// The values that are given.
+    pub(crate) values: Values,
+}
+
+impl<'a> Ask<'a> {
+    pub(crate) fn new(action: &str, target: Target<'a>) -> Self {
+        Self { action: StepAction::new(action), target, values: Values::default() }
+    }
+
+    pub(crate) fn on(action: &str, entity: &'a Entity) -> Self {
+        Self::new(action, Target::Entity(entity))
+    }
+
+    /// Creates a request whose context has the entity's permissions boundary.
+    pub(crate) fn with_boundary(action: &str, entity: &'a Entity) -> Self {
+        Self::on(action, entity).with("iam:PermissionsBoundary", entity.boundary_arn())
+    }
+
+    /// Gives `key` a value, unless it has one.
+    pub(crate) fn with(mut self, key: &str, value: Option<&str>) -> Self {
+        if self.values.entry(key).is_none() {
+            self.values.0.push((key.to_owned(), value.map(str::to_owned)));
+        }
+        self
+    }
+
+    pub(crate) fn with_all(&self, values: &Values) -> Self {
+        values.0.iter().fold(self.clone(), |ask, (key, value)| ask.with(key, value.as_deref()))
+    }
+
+    pub(crate) fn entity(&self) -> Option<&'a Entity> {
+        if let Target::Entity(entity) = self.target { Some(entity) } else { None }
+    }
+
+    pub(super) fn probes(&self) -> &'a [(Cow<'static, StepAction>, String)] {
+        if let Target::Everything(probes) = self.target { probes } else { &[] }
+    }
+
+    pub(super) fn resource(&self) -> &'a str {
+        match self.target {
+            Target::Entity(entity) => &entity.arn,
+            Target::Resource(arn) => arn,
+            Target::Everything(_) => "*",
+        }
+    }
+
+    pub(crate) fn is_assume(&self) -> bool {
+        self.action.action.lower().starts_with("sts:assumerole")
+    }
+
+    /// Returns the action that passing tags needs, or `None` if the call takes no tags.
+    pub(super) fn tagging_action(&self) -> Option<&'static str> {
+        match self.entity().map(|_| self.action.action.lower())? {
+            "iam:createuser" | "iam:taguser" => Some("iam:TagUser"),
+            "iam:createrole" | "iam:tagrole" => Some("iam:TagRole"),
+            "iam:createpolicy" | "iam:tagpolicy" => Some("iam:TagPolicy"),
+            _ => self.is_assume().then_some("sts:TagSession"),
+        }
+    }
+
+    /// Returns the further actions that the call needs with tags or a source identity.
+    pub(crate) fn implied(
+        &self,
+        has_tags: bool,
+        has_source: bool,
+    ) -> Vec<Cow<'static, StepAction>> {
+        let source = (has_source && self.is_assume()).then_some("sts:SetSourceIdentity");
+        let tagging = self.tagging_action().filter(|_| has_tags);
+        tagging.into_iter().chain(source).map(StepAction::new).collect()
+    }
+
+    /// Returns the request's context. Any value of `sts:TransitiveTagKeys` stands for all tags.
+    pub(crate) fn context(&self, common: &Arc<Context>, values: &Values) -> Context {
+        let mut context = Context::default().with_fallback(Arc::clone(common));
+        if values.0.iter().any(|(key, value)| value.is_none() && common.get(key).is_some()) {
+            context = Context::clone(common);
+            context.retain(|key| values.entry(key).is_none());
+        }
+        if let Some(entity) = self.entity() {
+            let is_principal = matches!(entity.kind, Kind::User | Kind::Role);
+            let case = if is_principal { TagKeyCase::Ignored } else { TagKeyCase::Distinct };
+            context.mark_iam_tag_keys(case);
+            for (key, value) in &entity.tags {
+                context.add(&["aws:ResourceTag/", key].concat(), value.as_str());
+                if is_principal {
+                    context.insert(&["iam:ResourceTag/", key].concat(), value.as_str());
+                }
+            }
+        }
+        if self.is_assume() {
+            context.insert("sts:RoleSessionName", NEW_NAME);
+        }
+        let tag_keys: Vec<String> = values.tags().into_keys().collect();
+        for (key, value) in &values.0 {
+            let Some(value) = value else { continue };
+            if key.eq_ignore_ascii_case("sts:TransitiveTagKeys") {
+                context.insert(key, tag_keys.clone());
+            } else if key.eq_ignore_ascii_case("aws:TagKeys") {
+                context.insert(key, vec![value.clone()]);
+            } else {
+                context.insert(key, value.as_str());
+            }
+        }
+        if !tag_keys.is_empty() {
+            context.insert("aws:TagKeys", tag_keys);
+        }
+        context
+    }
+}

@@ -1,0 +1,160 @@
+//! Representative names, values and resources: one for each way to match the policies' patterns.
+
+use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
+
+use tidegate_policy::{Request, internals::Template, wildcard_matches};
+
+use super::{Ask, REQUEST_TAG, Target, tag_key};
+use crate::{
+    escalation::{
+        Limit, NEW_NAME, Step,
+        engine::Engine,
+        steps::most_certain,
+        world::{Identity, PolicyStatement, StepAction},
+    },
+    reachability::{
+        Unknowns,
+        cells::{CellFilter, Matcher, cells},
+        glob::Glob,
+        known::{PartialRequest, PatternMatch},
+    },
+};
+
+/// Returns a readable string that `pattern` matches.
+pub(crate) fn example(pattern: &str) -> String {
+    let filled = pattern.rsplit_once('*').map(|(head, tail)| format!("{head}{NEW_NAME}{tail}"));
+    filled.as_deref().unwrap_or(pattern).replace(['*', '?'], "x")
+}
+
+/// Substitutes the caller's variables in a pattern. Those of the request become wildcards, unless
+/// one is the whole pattern. Returns `None` if it matches nothing.
+pub(crate) fn resolve<'t>(template: &'t Template, request: &Request<'_>) -> Option<Cow<'t, str>> {
+    use tidegate_policy::internals::TemplatePart::Variable;
+    match template {
+        Template::Plain(text) => return Some(Cow::Borrowed(text)),
+        Template::Parts(parts) => {
+            if let [Variable { key: Some(key), .. }] = &***parts
+                && let Some(value) = key.single(request)
+            {
+                return Some(value.to_owned().into());
+            }
+        }
+    }
+    match (PartialRequest { request, open: Unknowns::Nothing }).resolve_pattern(template) {
+        PatternMatch::Exact(glob) | PatternMatch::UpperBound(glob) => Some(glob.to_string().into()),
+        PatternMatch::Nothing => None,
+    }
+}
+
+/// Returns `true` if IAM accepts the name of a user, role or session.
+pub(crate) fn is_name(text: &str) -> bool {
+    (1..=64).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c))
+}
+
+/// Returns `false` if IAM or STS rejects `value` for the argument that has the condition key `key`.
+pub(crate) fn is_valid(key: &str, value: &str) -> bool {
+    let is_tag = |text: &str| text.chars().all(|c| c.is_alphanumeric() || " _.:/=+-@".contains(c));
+    match (&*key.to_ascii_lowercase(), tag_key(key, REQUEST_TAG)) {
+        ("sts:rolesessionname" | "sts:sourceidentity", _) => value.len() > 1 && is_name(value),
+        (_, Some(tag)) => tag_key(tag, "aws:").is_none() && is_tag(tag) && is_tag(value),
+        _ => !value.is_empty(),
+    }
+}
+
+impl Engine<'_> {
+    /// Returns strings that match `within`, one for each combination of `patterns` that can match.
+    pub(crate) fn samples<P: AsRef<str>>(
+        &self,
+        patterns: impl IntoIterator<Item = P>,
+        within: &str,
+    ) -> Rc<[String]> {
+        if !within.contains(['*', '?']) {
+            return [within.to_owned()].into();
+        }
+        let mut patterns: BTreeSet<String> =
+            patterns.into_iter().map(|pattern| pattern.as_ref().to_owned()).collect();
+        patterns.remove("*");
+        self.meter.spend(patterns.len());
+        let key = (within.to_owned(), patterns.iter().cloned().collect());
+        self.samples.get(key, &self.meter, || {
+            let (bound, mut texts) = (Glob::new(within), vec![example(within)]);
+            let examples = patterns.iter().map(|pattern| example(pattern));
+            texts.extend(examples.filter(|text| wildcard_matches(within, text)));
+            let globs = patterns.iter().filter(|p| p.contains(['*', '?'])).map(|p| Glob::new(p));
+            let matchers: Vec<_> =
+                globs.filter(|g| g.intersects(&bound)).map(|glob| Matcher::glob(&glob)).collect();
+            if matchers.len() > usize::from(within == "*") && !self.meter.is_spent() {
+                let must_match = Some(&Matcher::glob(&bound));
+                let filter = CellFilter { must_match, allows_char: |c| !c.is_control() };
+                let found = cells(&matchers, texts.clone(), filter);
+                self.meter.spend(found.steps / 16);
+                if !found.complete {
+                    self.meter.record(Limit::Work);
+                }
+                texts.extend(found.texts);
+            }
+            let mut seen = BTreeSet::new();
+            texts.into_iter().filter(|text| seen.insert(text.clone())).collect()
+        })
+    }
+
+    /// Substitutes the variables of `actor` in `templates`.
+    pub(crate) fn patterns<'t>(
+        &self,
+        actor: &Identity,
+        templates: impl IntoIterator<Item = &'t Template>,
+    ) -> Vec<Cow<'t, str>> {
+        let action = StepAction::new("sts:AssumeRole");
+        let request = Request::new(&actor.principal, &action.action, "*", &self.context);
+        templates.into_iter().filter_map(|template| resolve(template, &request)).collect()
+    }
+
+    /// Returns patterns for all resources on which the identity policies may allow `action`.
+    pub(crate) fn allowed_patterns<'i>(
+        &self,
+        actor: &'i Identity,
+        action: &str,
+    ) -> Vec<Cow<'i, str>> {
+        let action = StepAction::new(action);
+        if actor.actions.contains(&action) == Some(false) {
+            return Vec::new();
+        }
+        let statements = actor.entity.grants.iter().flat_map(|grant| grant.policy.statements());
+        let allows: Vec<_> = statements.filter(|s| s.is_allow() && s.covers(&action)).collect();
+        let mut patterns = self.patterns(actor, allows.iter().flat_map(|s| s.resources()));
+        patterns.extend(allows.iter().any(|s| s.has_not_resource()).then_some("*".into()));
+        patterns
+    }
+
+    /// Returns the patterns that the policies for a call compare the condition key `key` with.
+    pub(crate) fn listed_values(&self, actor: &Identity, ask: &Ask<'_>, key: &str) -> Vec<String> {
+        let trust = ask.entity().and_then(|role| role.trust.as_ref());
+        let implied = ask.implied(true, true);
+        let statements = actor.binding_policies().chain(trust).flat_map(|p| p.statements());
+        let conditions = statements
+            .filter(|s| s.covers(&ask.action) || implied.iter().any(|action| s.covers(action)))
+            .flat_map(PolicyStatement::conditions)
+            .filter(|(_, entry)| entry.key.eq_ignore_ascii_case(key));
+        let templates = conditions.flat_map(|(condition, _)| condition.templates());
+        self.patterns(actor, templates).into_iter().map(Cow::into_owned).collect()
+    }
+
+    /// Finds an allowed request for `action` on a resource that matches `within`.
+    pub(crate) fn permit_any(&self, actor: &Identity, action: &str, within: &str) -> Option<Step> {
+        let attempt = |resource: &String| {
+            Some(self.permit(actor, &Ask::new(action, Target::Resource(resource)))?.step)
+        };
+        let plain = if within == "*" { within.to_owned() } else { example(within) };
+        let first = attempt(&plain);
+        let others = core::iter::once_with(|| {
+            let action = StepAction::new(action);
+            let statements = actor.binding_policies().flat_map(|policy| policy.statements());
+            let templates =
+                statements.filter(|s| s.covers(&action)).flat_map(PolicyStatement::resources);
+            self.samples(self.patterns(actor, templates), within).to_vec()
+        });
+        let others = others.flatten().filter(|arn| *arn != plain).filter_map(|arn| attempt(&arn));
+        most_certain(first.into_iter().chain(others), Step::is_certain)
+    }
+}

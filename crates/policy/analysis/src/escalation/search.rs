@@ -1,0 +1,226 @@
+//! Runs the search from each starting principal.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+use tidegate_base::AccountId;
+use tidegate_policy::Principal;
+
+use super::{
+    Finding, Goal, Input, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
+    engine::Engine,
+    world::{Entity, Identity, Kind, Origin},
+};
+use crate::reachability::{Caller, CallerKind};
+
+mod bound;
+mod conceal;
+mod goal;
+mod shortest;
+
+use bound::Bound;
+use conceal::Secrets;
+use shortest::{Pass, Shortest};
+
+/// Finds a shortest path to the goal from each principal. A certain path is preferred to a shorter
+/// conditional one.
+///
+/// The result is deterministic until `should_continue` returns `false`. The remaining principals
+/// are then reported as unknown, with [`Limit::Stopped`].
+pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bool) -> Report {
+    let engine = &Engine::new(input, options, should_continue);
+    let mut search = Search {
+        engine,
+        secrets: Secrets::new(engine),
+        confined_accounts: BTreeMap::new(),
+        not_examined: BTreeSet::new(),
+    };
+    let mut findings = Vec::new();
+    for entity in engine.accounts.entities().filter(|entity| options.includes(&entity.arn)) {
+        let kind = if entity.kind == Kind::Role { StartKind::Role } else { StartKind::User };
+        findings.extend(start(engine, entity).map(|start| search.finding(kind, &start)));
+    }
+    for (kind, start) in search.external_starts() {
+        findings.push(search.finding(kind, &start));
+    }
+    findings.sort_by(|one, other| one.principal.cmp(&other.principal));
+    Report {
+        goal: options.goal.clone(),
+        findings,
+        not_examined: search.not_examined.into_iter().collect(),
+        unread: input.unread.iter().map(|(id, why)| (id.to_string(), why.clone())).collect(),
+    }
+}
+
+/// Returns the credentials that a user or role starts with.
+fn start(engine: &Engine<'_>, entity: &Rc<Entity>) -> Option<Rc<Identity>> {
+    match entity.kind {
+        Kind::User => engine.identity(entity, Origin::AccessKey.into()),
+        Kind::Role => engine.identity(entity, Origin::Unknown.into()),
+        _ => None,
+    }
+}
+
+/// Which credentials count if they meet the goal.
+#[derive(Clone, Copy, Default)]
+struct Destination<'a> {
+    account: Option<AccountId>,
+    except_account: Option<AccountId>,
+    except_principal: Option<&'a str>,
+}
+
+impl Destination<'_> {
+    fn includes(self, account: AccountId) -> bool {
+        self.account.is_none_or(|only| only == account) && self.except_account != Some(account)
+    }
+
+    fn end<'i>(self, engine: &Engine<'_>, holder: &'i Identity) -> Option<&'i Step> {
+        let Entity { account, arn, .. } = &*holder.entity;
+        (self.includes(*account) && self.except_principal != Some(arn))
+            .then(|| engine.end(holder))?
+    }
+}
+
+struct Search<'a> {
+    engine: &'a Engine<'a>,
+    secrets: Secrets,
+    /// Whether all principals of an account together cannot reach the goal in another account.
+    confined_accounts: BTreeMap<AccountId, bool>,
+    not_examined: BTreeSet<NotExamined>,
+}
+
+impl Search<'_> {
+    /// Returns the providers and outside principals that roles trust, and records the latter.
+    fn external_starts(&mut self) -> Vec<(StartKind, Rc<Identity>)> {
+        let (engine, mut starts) = (self.engine, BTreeMap::new());
+        for name in &engine.accounts.providers {
+            let Some(role) = engine.accounts.trusting(name).first() else { continue };
+            let home = AccountId::in_arn(name).and_then(|id| engine.account(id));
+            if home.is_none_or(|home| !home.is_live || home.entities.contains_key(&**name)) {
+                let entity = Entity::new(Kind::Other, role.account, name);
+                let provider = Identity::external(entity, Principal::federated(name));
+                starts.insert(name.clone(), (StartKind::Federated, provider));
+            }
+        }
+        for role in engine.accounts.entities() {
+            let trust = role.trust.iter().filter(|trust| trust.problem.is_none());
+            let allows = trust.flat_map(|trust| trust.statements()).filter(|s| s.is_allow());
+            for name in allows.flat_map(|statement| statement.aws_principals()) {
+                let Some(outsider) = self.outsider(name, role) else { continue };
+                let from = outsider.entity.arn.to_string();
+                if !engine.options.includes(&from) {
+                    continue;
+                }
+                self.not_examined
+                    .insert(NotExamined { from: from.clone(), to: role.arn.to_string() });
+                starts.insert(from, (StartKind::Outside, outsider));
+            }
+        }
+        starts.retain(|name, _| engine.options.includes(name));
+        starts.into_values().collect()
+    }
+
+    /// Returns the caller for a principal that `role` trusts, if its account is not in the input.
+    fn outsider(&self, name: &str, role: &Entity) -> Option<Rc<Identity>> {
+        if name == "*" {
+            return self.engine.stranger();
+        }
+        let Caller { kind, principal, .. } = Caller::from_arn(name)?;
+        let account = principal.account.filter(|id| self.engine.account(*id).is_none())?;
+        let partition = &self.engine.account(role.account)?.partition;
+        let root = format!("arn:{partition}:iam::{account}:root");
+        let name = if kind == CallerKind::Account { &root } else { name };
+        self.engine.outsider(name, principal.in_partition(partition))
+    }
+
+    fn finding(&mut self, kind: StartKind, start: &Rc<Identity>) -> Finding {
+        let (engine, Entity { arn, account, .. }) = (self.engine, &*start.entity);
+        let options = engine.options;
+        let destination = Destination {
+            account: options.account,
+            except_account: None,
+            except_principal: matches!(options.goal, Goal::Principals(_)).then_some(arn),
+        };
+        let (outcome, mut held) = self.outcome(start, destination);
+        let can_go_on = options.goal == Goal::Administrator
+            && options.account.is_none()
+            && start.home.is_some()
+            && outcome.path().is_some_and(|path| path.account == account.as_str());
+        let elsewhere = Destination { except_account: Some(*account), ..destination };
+        let onward = can_go_on.then(|| self.outcome(start, elsewhere).0);
+        let mut unexamined_accounts = BTreeSet::new();
+        held.push(Rc::clone(start));
+        for holder in held {
+            for to in engine.unexamined_roles(&holder) {
+                unexamined_accounts.insert(AccountId::digits_in_arn(&to).unwrap_or("*").to_owned());
+                if holder.entity.is_original {
+                    self.not_examined
+                        .insert(NotExamined { from: holder.entity.arn.to_string(), to });
+                }
+            }
+        }
+        let onward = onward.filter(|onward| *onward != Outcome::NoPath);
+        Finding { principal: arn.to_string(), kind, outcome, onward, unexamined_accounts }
+    }
+
+    /// Returns the result for `start`. If it has no path, also returns what it can obtain.
+    fn outcome(
+        &mut self,
+        start: &Rc<Identity>,
+        destination: Destination<'_>,
+    ) -> (Outcome, Vec<Rc<Identity>>) {
+        let engine = self.engine;
+        let (meter, work) = (&engine.meter, engine.options.work_limit);
+        if !meter.poll() {
+            return (Outcome::Unknown { reason: Limit::Stopped }, Vec::new());
+        }
+        if self.is_confined(start, destination) {
+            return (Outcome::NoPath, Vec::new());
+        }
+        let mut reason = None;
+        for pass in [Pass::Direct, Pass::Certain, Pass::Conditional, Pass::Exhaustive] {
+            if pass == Pass::Certain {
+                let starts = core::slice::from_ref(start);
+                match meter.phase(work, || Bound::confine(engine, destination, starts)) {
+                    (Some(held), None) => return (Outcome::NoPath, held),
+                    (Some(held), Some(reason)) => return (Outcome::Unknown { reason }, held),
+                    (None, limit) => reason = limit,
+                }
+            }
+            let (path, limit) =
+                meter.phase(work, || Shortest::find(engine, destination, start, pass));
+            if let Some(mut path) = path {
+                self.secrets.conceal(&mut path);
+                let is_certain = path.conditions().is_empty();
+                let outcome = if is_certain { Outcome::Certain } else { Outcome::Conditional };
+                return (outcome(path), Vec::new());
+            }
+            reason = limit.or(reason);
+            if pass == Pass::Conditional && reason == Some(Limit::Work) {
+                break;
+            }
+        }
+        (Outcome::Unknown { reason: reason.unwrap_or(Limit::Changes) }, Vec::new())
+    }
+
+    /// Returns `true` if the destination is in other accounts, and nobody in the account of `start`
+    /// can reach it. This spares each of its administrators a search of the whole account.
+    fn is_confined(&mut self, start: &Identity, destination: Destination<'_>) -> bool {
+        let engine = self.engine;
+        let Some(home) = start.home.as_ref().filter(|home| !destination.includes(home.id)) else {
+            return false;
+        };
+        *self.confined_accounts.entry(home.id).or_insert_with(|| {
+            let reachable = engine.accounts.reachable_from(home.id);
+            if !reachable.into_iter().any(|account| destination.includes(account)) {
+                return true;
+            }
+            let all: Vec<_> =
+                home.entities.values().filter_map(|e| self::start(engine, e)).collect();
+            let confine = || Bound::confine(engine, destination, &all);
+            matches!(engine.meter.phase(4 * engine.options.work_limit, confine), (Some(_), None))
+        })
+    }
+}

@@ -1,0 +1,182 @@
+//! An upper bound on what any number of steps can reach.
+//!
+//! The bound pretends that no change takes anything away: every form that an entity can be given
+//! exists alongside the others. Each form is evaluated with its real denies and boundary. If none
+//! of them meets the goal, no path does.
+
+use core::ops::ControlFlow;
+use std::{collections::BTreeMap, rc::Rc};
+
+use super::Destination;
+use crate::escalation::{
+    Limit,
+    engine::Engine,
+    steps::{Actor, Demands, Move, Scope},
+    world::{Entity, Identity, Kind, World},
+};
+
+/// The work that keeping one more identity or entity is charged, which bounds memory.
+const STORAGE_WORK: usize = 4;
+
+/// A fixed point in progress. `Break` means that the goal was met or the work is used up.
+pub(super) struct Bound<'a> {
+    engine: &'a Engine<'a>,
+    destination: Destination<'a>,
+    /// All credentials in the order of discovery. A dominated form is replaced with `None`.
+    held: Vec<Option<Rc<Identity>>>,
+    /// The positions in `held`, by ARN.
+    by_arn: BTreeMap<Rc<str>, Vec<usize>>,
+    world: World,
+    /// The world's altered entities in the order of discovery.
+    altered: Vec<Rc<Entity>>,
+    demands: Demands,
+}
+
+impl<'a> Bound<'a> {
+    /// Returns all credentials that `starts` may obtain together, or `None` if they may reach the
+    /// goal.
+    pub(super) fn confine(
+        engine: &'a Engine<'a>,
+        destination: Destination<'a>,
+        starts: &[Rc<Identity>],
+    ) -> Option<Vec<Rc<Identity>>> {
+        let mut bound = Self {
+            engine,
+            destination,
+            held: Vec::new(),
+            by_arn: BTreeMap::new(),
+            world: World::default(),
+            altered: Vec::new(),
+            demands: Demands::default(),
+        };
+        bound.run(starts).is_continue().then(|| bound.held.into_iter().flatten().collect())
+    }
+
+    /// Alternates between hops and changes. Each round examines only the pairs of an actor and a
+    /// target in which one is new.
+    fn run(&mut self, starts: &[Rc<Identity>]) -> ControlFlow<()> {
+        starts.iter().try_for_each(|start| self.hold(start))?;
+        let (mut old_held, mut old_altered) = (0, 0);
+        while old_held < self.held.len() || old_altered < self.altered.len() {
+            self.follow_hops(old_held, old_altered)?;
+            let examined = (self.held.len(), self.altered.len());
+            if !self.engine.options.roles_only {
+                self.make_changes(old_held, old_altered)?;
+            }
+            (old_held, old_altered) = examined;
+        }
+        self.spend(0)
+    }
+
+    fn follow_hops(&mut self, old_held: usize, old_altered: usize) -> ControlFlow<()> {
+        let (engine, altered) = (self.engine, self.altered.clone());
+        for position in 0.. {
+            let Some(slot) = self.held.get(position) else { break };
+            let Some(actor) = slot.clone() else { continue };
+            for scope in scopes(&altered, old_altered, position >= old_held) {
+                engine.hops(&actor, scope).iter().try_for_each(|hop| self.hold(&hop.to))?;
+            }
+            self.spend(1)?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn make_changes(&mut self, old_held: usize, old_altered: usize) -> ControlFlow<()> {
+        let (engine, altered) = (self.engine, self.altered.clone());
+        let held = self.held.iter().enumerate().filter_map(|(n, slot)| Some((n, slot.clone()?)));
+        let held: Vec<Actor> = held.collect();
+        let actors: Vec<Actor> = held.iter().filter(|(_, a)| a.may_write()).cloned().collect();
+        let Some((newest_actor, _)) = actors.last() else { return ControlFlow::Continue(()) };
+        let mut has_new_demands = false;
+        for (_, holder) in held.iter().filter(|(position, _)| *position >= old_held) {
+            has_new_demands |= engine.add_demands(&mut self.demands, holder);
+        }
+        let has_new_means = *newest_actor >= old_held
+            || altered.iter().skip(old_altered).any(|entity| entity.kind == Kind::Policy);
+        for (_, subject) in held.iter().filter(|(n, _)| has_new_means || *n >= old_held) {
+            self.improve(subject, &engine.improvements(&self.world, subject, &actors))?;
+        }
+        for actor in &actors {
+            for scope in scopes(&altered, old_altered, has_new_demands || actor.0 >= old_held) {
+                self.prepare(engine.preparations(&self.world, actor, &self.demands, scope))?;
+            }
+        }
+        if has_new_means || has_new_demands {
+            self.prepare(engine.creations(&self.world, &actors, &actors, &self.demands))?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Applies all changes that only add permissions at once. If there is none, each of the others
+    /// yields a form of its own.
+    fn improve(&mut self, subject: &Identity, moves: &[Move]) -> ControlFlow<()> {
+        let changes = moves.iter().filter_map(|improvement| improvement.change.as_ref());
+        let mut best = Rc::clone(&subject.entity);
+        for change in changes.clone() {
+            self.spend(1 + best.grants.len().pow(2) / 256)?;
+            let next = change.apply(&best);
+            best = next.filter(|n| n.dominates(&best) && !best.dominates(n)).unwrap_or(best);
+        }
+        if !Rc::ptr_eq(&best, &subject.entity) {
+            return self.hold(&subject.with_entity(best));
+        }
+        let mut forms = changes.filter_map(|change| change.apply(&best));
+        forms.try_for_each(|form| self.hold(&subject.with_entity(form)))
+    }
+
+    fn prepare(&mut self, moves: Vec<Move>) -> ControlFlow<()> {
+        for Move { change, target, obtains, .. } in moves {
+            obtains.iter().try_for_each(|identity| self.hold(identity))?;
+            let Some(target) = target.filter(|t| self.world.add_variant(t)) else { continue };
+            self.spend(STORAGE_WORK)?;
+            for (_, holder) in self.forms(&target.arn) {
+                if let Some(form) = change.as_ref().and_then(|change| change.apply(&holder.entity))
+                {
+                    self.hold(&holder.with_entity(form))?;
+                }
+            }
+            self.altered.push(target);
+        }
+        self.spend(0)
+    }
+
+    fn forms(&self, arn: &str) -> Vec<Actor> {
+        let positions = self.by_arn.get(arn).into_iter().flatten();
+        positions.filter_map(|&n| Some((n, self.held.get(n)?.clone()?))).collect()
+    }
+
+    fn hold(&mut self, new: &Rc<Identity>) -> ControlFlow<()> {
+        let mut forms = self.forms(&new.entity.arn);
+        self.spend(1 + forms.len() / 16)?;
+        forms.retain(|(_, form)| form.session == new.session);
+        if forms.iter().any(|(_, f)| Rc::ptr_eq(f, new) || f.entity.dominates(&new.entity)) {
+            return ControlFlow::Continue(());
+        }
+        if self.destination.end(self.engine, new).is_some() {
+            return ControlFlow::Break(());
+        }
+        if let Some(problem) = new.problem() {
+            self.engine.meter.record(Limit::Unreadable(problem.clone()));
+        }
+        for (position, _) in forms.iter().filter(|(_, form)| new.entity.dominates(&form.entity)) {
+            self.held.get_mut(*position).map(Option::take);
+        }
+        self.by_arn.entry(Rc::clone(&new.entity.arn)).or_default().push(self.held.len());
+        self.held.push(Some(Rc::clone(new)));
+        self.spend(STORAGE_WORK)
+    }
+
+    fn spend(&self, work: usize) -> ControlFlow<()> {
+        if self.engine.meter.spend(work) {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+}
+
+/// Returns all entities for a new actor, and those from position `old` on for another.
+fn scopes(altered: &[Rc<Entity>], old: usize, is_new: bool) -> impl Iterator<Item = Scope<'_>> {
+    let unseen = altered.get(if is_new { 0 } else { old }..).filter(|unseen| !unseen.is_empty());
+    is_new.then_some(Scope::Input).into_iter().chain(unseen.map(Scope::Altered))
+}

@@ -1,0 +1,130 @@
+//! Removes the names and values that a path took from SCPs and RCPs.
+
+use std::collections::BTreeSet;
+
+use crate::escalation::{
+    Call, Condition, Goal, NEW_NAME, Path, Step, Tags, engine::Engine, world::Policy,
+};
+
+const HIDDEN: &str = "(hidden)";
+
+/// The lowercase words that only the organization's policies contain.
+pub(super) struct Secrets(BTreeSet<String>);
+
+fn words(text: &str) -> impl Iterator<Item = String> {
+    text.split(|c: char| !c.is_alphanumeric()).map(str::to_lowercase)
+}
+
+impl Secrets {
+    pub(super) fn new(engine: &Engine<'_>) -> Self {
+        let accounts = engine.accounts.by_id.values().filter(|_| engine.options.hide_guardrails);
+        let guardrails = accounts.flat_map(|account| account.scps.iter().chain(&account.rcps));
+        let documents = guardrails.flat_map(|policy| &policy.document);
+        let mut secrets = BTreeSet::new();
+        for statement in documents.flat_map(tidegate_policy::PolicyDocument::statements) {
+            let unnamed = tidegate_policy::Statement { sid: None, ..statement.clone() };
+            secrets.extend(words(&unnamed.to_json()));
+        }
+        if secrets.is_empty() {
+            return Self(secrets);
+        }
+        let mut disclose = |text: &str| words(text).for_each(|word| _ = secrets.remove(&word));
+        let mut seen = BTreeSet::<*const Policy>::new();
+        for entity in engine.accounts.entities() {
+            disclose(&entity.arn);
+            entity.tags.iter().flat_map(<[_; 2]>::from).for_each(|text| disclose(text));
+            let policies = entity.policies().chain(&entity.trust);
+            policies.filter(|p| seen.insert(&raw const ***p)).for_each(|p| disclose(p.text()));
+        }
+        super::goal::PROBES.into_iter().for_each(&mut disclose);
+        if let Goal::Access { action, resource } = &engine.options.goal {
+            disclose(&format!("{action} {resource}"));
+        }
+        secrets.remove("");
+        Self(secrets)
+    }
+
+    fn is_in(&self, text: &str) -> bool {
+        // Samples fill wildcards with `NEW_NAME` and `x`, and can join several patterns.
+        let text = text.to_lowercase().replace(NEW_NAME, " ");
+        words(&text).any(|word| self.0.contains(&word) || self.0.contains(word.trim_matches('x')))
+            || self.0.iter().any(|secret| secret.len() > 5 && text.contains(secret))
+    }
+
+    /// Hides the arguments that contain a secret, and makes their steps conditional.
+    pub(super) fn conceal(&self, path: &mut Path) {
+        if self.0.is_empty() {
+            return;
+        }
+        let mut names = Vec::new();
+        for step in path.steps.iter_mut().chain([&mut *path.end]) {
+            let before = step.clone();
+            let is_chosen = matches!(
+                step.call,
+                Call::CreateRole { .. }
+                    | Call::CreateUser { .. }
+                    | Call::CreatePolicy { .. }
+                    | Call::CreateVirtualMfaDevice
+                    | Call::Request
+            );
+            if is_chosen && self.is_in(&step.resource) {
+                names.push(step.resource.clone());
+            }
+            self.conceal_arguments(step);
+            for name in &names {
+                conceal_name(step, name);
+            }
+            if *step != before {
+                step.conditions.push(Condition::hidden());
+            }
+        }
+    }
+
+    fn conceal_arguments(&self, step: &mut Step) {
+        let hide = |text: &mut String| {
+            if self.is_in(text) {
+                HIDDEN.clone_into(text);
+            }
+        };
+        let hide_tags = |tags: &mut Tags| tags.retain(|k, v| !self.is_in(k) && !self.is_in(v));
+        match &mut step.call {
+            Call::AssumeRole {
+                session_name,
+                external_id,
+                source_identity,
+                tags,
+                transitive_tag_keys,
+            } => {
+                let optional = external_id.iter_mut().chain(source_identity);
+                optional.chain([session_name]).chain(transitive_tag_keys).for_each(hide);
+                hide_tags(tags);
+            }
+            Call::CreateRole { tags, .. }
+            | Call::CreateUser { tags, .. }
+            | Call::CreatePolicy { tags }
+            | Call::Tag { tags } => hide_tags(tags),
+            Call::Request if !super::goal::PROBES.contains(&&*step.action) => {
+                hide(&mut step.action)
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Replaces every mention of a new entity's ARN.
+fn conceal_name(step: &mut Step, arn: &str) {
+    let argument = match &mut step.call {
+        Call::AttachPolicy { policy: text }
+        | Call::PutBoundary { policy: text }
+        | Call::AddUserToGroup { user: text }
+        | Call::UpdateAssumeRolePolicy { document: text }
+        | Call::CreateRole { trust: text, .. } => Some(text),
+        _ => None,
+    };
+    let owners = step.statements.iter_mut().map(|statement| &mut statement.owner);
+    let conditions = step.conditions.iter_mut().map(|condition| &mut condition.text);
+    let others = [&mut step.actor, &mut step.resource].into_iter().chain(argument);
+    for text in owners.chain(conditions).chain(others) {
+        *text = text.replace(arn, HIDDEN);
+    }
+}

@@ -1,0 +1,229 @@
+//! Tests whether credentials meet the goal as they are.
+
+use std::{borrow::Cow, sync::Arc};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{
+    Action, CompiledPolicy, PolicySet, Request, StatementEffect, catalog,
+    internals::{CompiledStatement, simulated_context},
+    wildcard_matches,
+};
+
+use crate::{
+    escalation::{
+        Goal, Limit, Step,
+        engine::Engine,
+        permit::{Ask, Permit, Target, example, is_environment},
+        steps::most_certain,
+        world::{Account, Identity, Kind, PolicyStatement, StepAction},
+    },
+    reachability::{
+        Caller, CallerKind, Outcome, Unknowns,
+        documents::DocumentCache,
+        glob::Glob,
+        prove::{Budget, Query},
+        simplify::{Simplifier, allows_everything, has_deny},
+    },
+};
+
+/// Actions that an administrator has unless an SCP denies them. No policy lists the last one.
+pub(super) const PROBES: [&str; 5] =
+    ["iam:PutRolePolicy", "iam:CreateUser", "ec2:RunInstances", "s3:GetObject", "any:Thing"];
+/// The work that one proof is charged.
+const PROOF_WORK: usize = 2_000;
+
+impl Engine<'_> {
+    /// Returns the end of a path if `holder` meets the goal, in whichever account.
+    pub(super) fn end<'i>(&self, holder: &'i Identity) -> Option<&'i Step> {
+        let home = holder.home.as_ref()?;
+        if holder.end.get().is_none() {
+            let (end, limit) = self.meter.observe(|| match &self.options.goal {
+                Goal::Administrator => self.has_everything(holder, home),
+                Goal::Access { action, resource } => self.has_access(holder, action, resource),
+                Goal::Principals(arns) => {
+                    let arn = arns.get(&*holder.entity.arn)?;
+                    Some(Step { actor: arn.clone(), ..Step::default() })
+                }
+            });
+            if !self.meter.is_spent() {
+                holder.end.get_or_init(|| (end.map(Box::new), limit));
+            }
+        }
+        let (end, limit) = holder.end.get()?;
+        if let Some(limit) = limit {
+            self.meter.record(limit.clone());
+        }
+        end.as_deref()
+    }
+
+    /// Returns `false` if `statement` covers neither the action of a step nor that of the goal.
+    pub(crate) fn is_relevant(&self, statement: PolicyStatement<'_>) -> bool {
+        let Goal::Access { action, .. } = &self.options.goal else {
+            return !statement.actions.is_empty();
+        };
+        !statement.actions.is_empty()
+            || statement.compiled.actions.negated
+            || !overlapping(statement, &Glob::new(&action.to_ascii_lowercase())).is_empty()
+    }
+
+    fn has_access(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
+        if !action.contains(['*', '?']) {
+            return self.permit_action(holder, action, resource);
+        }
+        let within = if action == "*" { "*:*".to_owned() } else { action.to_ascii_lowercase() };
+        let glob = Glob::new(&within);
+        let statements = holder.binding_policies().flat_map(|policy| policy.statements());
+        let samples = self.samples(statements.flat_map(|s| overlapping(s, &glob)), &within);
+        let actions = samples.iter().filter(|action| Action::parse(action).is_ok());
+        most_certain(
+            actions.filter_map(|a| self.permit_action(holder, a, resource)),
+            Step::is_certain,
+        )
+    }
+
+    fn permit_action(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
+        let home = holder.home.as_ref()?;
+        let on = |entity| Some(self.permit(holder, &Ask::on(action, entity))?.step);
+        if action.to_ascii_lowercase().starts_with("sts:assumerole") {
+            let roles =
+                self.accounts.by_id.values().flat_map(|a| a.candidates(Kind::Role, resource));
+            let roles = roles.filter(|role| wildcard_matches(resource, &role.arn));
+            let steps = roles.filter_map(|role| {
+                let step = on(&**role)?;
+                let Some(problem) = &role.trust.as_ref()?.problem else { return Some(step) };
+                self.meter.record(Limit::Unreadable(problem.clone()));
+                None
+            });
+            return most_certain(steps, Step::is_certain);
+        }
+        let owner = AccountId::in_arn(resource);
+        if owner.is_some_and(|owner| owner != home.id && self.account(owner).is_some()) {
+            return None;
+        }
+        let Some(entity) = home.entities.get(resource) else {
+            let mut step = self.permit_any(holder, action, resource)?;
+            if let Some(owner) = owner.filter(|owner| *owner != home.id) {
+                let text = format!("an Allow in the resource's policy in account {owner}");
+                step.conditions.push(crate::escalation::ConditionKind::Data.needs(text));
+            }
+            return Some(step);
+        };
+        // The entity's tags are known, but the call's other arguments are not.
+        on(entity).or_else(|| {
+            let step = self.permit_any(holder, action, resource)?;
+            let assumes_tags = step.context.keys().any(|key| key.contains(":resourcetag/"));
+            (!step.is_certain() && !assumes_tags).then_some(step)
+        })
+    }
+
+    /// Finds circumstances in which `holder` is allowed everything that the SCPs leave open.
+    ///
+    /// Sample requests dismiss most principals and determine the circumstances, such as MFA. A
+    /// proof then covers all other requests.
+    fn has_everything(&self, holder: &Identity, home: &Account) -> Option<Step> {
+        let open = home.open_actions.get_or_init(|| open_actions(home));
+        open.iter().all(|action| holder.may(action)).then_some(())?;
+        let mut probes: Vec<_> =
+            open.iter().map(|a| (StepAction::new(a), "*".to_owned())).collect();
+        let statements = holder.entity.policies().flat_map(|policy| policy.statements());
+        probes.extend(statements.filter_map(|statement| self.excluded(holder, home, statement)));
+        let ask = |action: &str| Ask::new(action, Target::Everything(&probes));
+        let permits = open.iter().filter_map(|action| self.permit(holder, &ask(action)));
+        let permit = most_certain(permits, |permit| permit.step.is_certain())?;
+        (is_unrestricted(&holder.policies) || self.lacks_nothing(holder, home, &permit))
+            .then_some(permit.step)
+    }
+
+    /// Returns a request that the SCPs leave open, and that `statement` denies or leaves out.
+    fn excluded(
+        &self,
+        holder: &Identity,
+        home: &Account,
+        statement: PolicyStatement<'_>,
+    ) -> Option<(Cow<'static, StepAction>, String)> {
+        let actions = &statement.compiled.actions;
+        (statement.is_allow() == actions.negated).then_some(())?;
+        let patterns = self.patterns(holder, statement.resources().first());
+        let listed = patterns.first().filter(|_| !statement.has_not_resource());
+        let resource = listed.map_or_else(|| "*".to_owned(), |pattern| example(pattern));
+        let action = StepAction::new(&example(actions.patterns.first()?));
+        is_open(home, &action.on(&resource)).then_some((action, resource))
+    }
+
+    /// Proves that `AdministratorAccess` would allow no more, in the circumstances of `permit`.
+    fn lacks_nothing(&self, holder: &Identity, home: &Account, permit: &Permit) -> bool {
+        let mut principal = holder.principal.clone();
+        principal.session = permit.session.clone().or(principal.session);
+        let ask = Ask::new(&permit.step.action, Target::Resource("*"));
+        let context = simulated_context(ask.context(&self.context, &permit.values));
+        let request = Request::new(&principal, &ask.action.action, "*", &context);
+        let mut own = Simplifier::default().resolve(&holder.policies, &request, is_environment);
+        if is_unrestricted(&own) {
+            return true;
+        }
+        own.service_control.clone_from(&home.service_control);
+        let identity = self.allow_all.compiled.iter().cloned().collect();
+        let all = PolicySet { identity, boundary: None, ..own.clone() };
+        let mut documents = DocumentCache::default();
+        documents.load(&own);
+        documents.load(&all);
+        let is_role = holder.entity.kind == Kind::Role;
+        let kind = if is_role { CallerKind::RoleSession } else { CallerKind::User };
+        let caller =
+            Caller { kind, name: Arc::clone(&principal.arn), principal, open: Unknowns::Nothing };
+        let query =
+            Query { denied_by: Some(&own), owner: Some(home.id), ..Query::new(&documents, &all) };
+        self.meter.spend(PROOF_WORK);
+        let outcome =
+            query.prove([&caller.into()], &Budget::new(&|| self.meter.spend(1))).outcome();
+        if outcome == Outcome::Unknown {
+            self.meter.record(Limit::Work);
+        }
+        outcome == Outcome::Proved
+    }
+}
+
+/// Returns the statement's action patterns that share an action with `glob`.
+fn overlapping<'s>(statement: PolicyStatement<'s>, glob: &Glob) -> Vec<&'s str> {
+    let patterns = statement.compiled.actions.patterns.iter().map(|pattern| &**pattern);
+    patterns.filter(|p| !glob.is_trivially_disjoint(p) && Glob::new(p).intersects(glob)).collect()
+}
+
+fn is_unrestricted(set: &PolicySet) -> bool {
+    let allows_all =
+        |policy: &Arc<CompiledPolicy>| policy.statements().iter().any(allows_everything);
+    set.identity.iter().any(allows_all)
+        && set.boundary.iter().all(allows_all)
+        && !set.identity.iter().chain(&set.boundary).any(|policy| has_deny(policy))
+}
+
+/// Returns `true` if the SCPs allow `request` for some caller and context.
+fn is_open(home: &Account, request: &Request<'_>) -> bool {
+    let denies = |s: &CompiledStatement| {
+        s.effect == StatementEffect::Deny
+            && s.conditions.is_empty()
+            && s.covers_action(request)
+            && s.covers_resource(request)
+    };
+    home.service_control.iter().all(|level| {
+        level.iter().any(|policy| policy.may_allow(request))
+            && !level.iter().flat_map(|policy| policy.statements()).any(denies)
+    })
+}
+
+/// Returns some actions that the SCPs leave open. If there is none, nobody is an administrator.
+fn open_actions(home: &Account) -> Vec<String> {
+    let is_open = |action: &String| is_open(home, &StepAction::new(action).on("*"));
+    let usual: Vec<String> = PROBES.map(str::to_owned).into_iter().filter(is_open).collect();
+    if !usual.is_empty() {
+        return usual;
+    }
+    let statements = home.scps.iter().flat_map(|policy| policy.statements());
+    let listing = statements.filter(|s| s.is_allow() != s.compiled.actions.negated);
+    let patterns = listing.flat_map(|s| &s.compiled.actions.patterns).filter(|p| &***p != "*");
+    let actions = patterns.flat_map(|pattern| {
+        let known = catalog::expand(pattern).first().map(ToString::to_string);
+        known.into_iter().chain([example(pattern)])
+    });
+    actions.filter(is_open).take(PROBES.len()).collect()
+}

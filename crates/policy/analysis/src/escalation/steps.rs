@@ -1,0 +1,194 @@
+//! The steps that are possible with given credentials.
+//!
+//! A change matters only if it gives held credentials more permissions (an *improvement*), or makes
+//! an entity accept a later call (a *preparation*). Credentials stay usable, so improving a user or
+//! role can wait until it is held. Changes to all other entities are never generated.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use tidegate_policy::wildcard_matches;
+
+use super::{
+    Call, Step,
+    engine::Engine,
+    permit::Ask,
+    world::{Change, Entity, Identity, Kind, World},
+};
+
+mod assume;
+mod create;
+mod credentials;
+mod improve;
+mod managed;
+mod prepare;
+mod run_code;
+mod tags;
+
+pub(super) use managed::PolicyClasses;
+pub(super) use prepare::Demands;
+pub(super) use tags::Wishes;
+
+/// Calls by one actor that yield other credentials, and change no permissions.
+#[derive(Clone)]
+pub(super) struct Hop {
+    pub(super) steps: Vec<Rc<Step>>,
+    pub(super) to: Rc<Identity>,
+}
+
+/// Held credentials, with the number by which the search knows them.
+pub(super) type Actor = (usize, Rc<Identity>);
+
+/// A step, with the number of its actor.
+pub(super) type Act = (usize, Step);
+
+/// Calls that change something, and their effect.
+#[derive(Default)]
+pub(super) struct Move {
+    pub(super) acts: Vec<Act>,
+    pub(super) change: Option<Change>,
+    /// The entity that was created or prepared.
+    pub(super) target: Option<Rc<Entity>>,
+    pub(super) obtains: Option<Rc<Identity>>,
+}
+
+impl Move {
+    fn new(acts: Vec<Act>, change: Change) -> Self {
+        Self { acts, change: Some(change), ..Self::default() }
+    }
+
+    fn preparing(self, target: &Entity) -> Self {
+        Self { target: self.change.as_ref().and_then(|change| change.apply(target)), ..self }
+    }
+
+    pub(super) fn is_certain(&self) -> bool {
+        self.acts.iter().all(|(_, step)| step.is_certain())
+    }
+}
+
+/// The entities that steps are generated for.
+#[derive(Clone, Copy)]
+pub(super) enum Scope<'a> {
+    /// Those of the input.
+    Input,
+    /// These created or prepared ones.
+    Altered(&'a [Rc<Entity>]),
+}
+
+/// Returns the first certain option, or else the first one.
+pub(super) fn most_certain<T>(
+    options: impl IntoIterator<Item = T>,
+    is_certain: impl Fn(&T) -> bool,
+) -> Option<T> {
+    let mut options = options.into_iter();
+    let first = options.next()?;
+    if is_certain(&first) { Some(first) } else { options.find(is_certain).or(Some(first)) }
+}
+
+impl Step {
+    pub(super) fn is_certain(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
+    /// Sets the call, and the ID that pathfinding.cloud has for the action.
+    fn calling(self, call: Call) -> Self {
+        let technique = match self.action.as_str() {
+            "sts:AssumeRole" => "sts-001",
+            "iam:CreatePolicyVersion" => "iam-001",
+            "iam:CreateAccessKey" => "iam-002",
+            "iam:DeleteAccessKey" => "iam-003",
+            "iam:CreateLoginProfile" => "iam-004",
+            "iam:PutRolePolicy" => "iam-005",
+            "iam:UpdateLoginProfile" => "iam-006",
+            "iam:PutUserPolicy" => "iam-007",
+            "iam:AttachUserPolicy" => "iam-008",
+            "iam:AttachRolePolicy" => "iam-009",
+            "iam:AttachGroupPolicy" => "iam-010",
+            "iam:PutGroupPolicy" => "iam-011",
+            "iam:UpdateAssumeRolePolicy" => "iam-012",
+            "iam:AddUserToGroup" => "iam-013",
+            "iam:DeleteUserPermissionsBoundary" => "iam-022",
+            "iam:DeleteRolePermissionsBoundary" => "iam-023",
+            _ => return Self { call, ..self },
+        };
+        Self { call, technique: Some(technique.to_owned()), ..self }
+    }
+}
+
+impl Engine<'_> {
+    /// Returns the hops from `actor`. They lead to the entities as `scope` has them.
+    pub(super) fn hops(&self, actor: &Identity, scope: Scope<'_>) -> Rc<[Hop]> {
+        let compute = || {
+            let mut hops = self.role_hops(actor, scope);
+            if !self.options.roles_only && actor.home.is_some() && !actor.actions.is_empty() {
+                hops.extend(self.user_hops(actor, scope));
+                hops.extend(self.service_hops(actor, scope));
+            }
+            hops.into()
+        };
+        match scope {
+            Scope::Altered([]) => Rc::default(),
+            Scope::Input if actor.entity.is_original => {
+                self.hops.get(actor.key(), &self.meter, compute)
+            }
+            _ => compute(),
+        }
+    }
+
+    /// Creates a hop, unless it has no steps or no credentials.
+    fn hop(mut steps: Vec<Step>, to: Option<Rc<Identity>>) -> Option<Hop> {
+        let (last, to) = (steps.last_mut()?, to?);
+        if to.entity.is_disabled {
+            let text = format!("{} to be enabled or released from quarantine", to.entity.arn);
+            last.conditions.push(super::ConditionKind::Data.needs(text));
+        }
+        Some(Hop { steps: steps.into_iter().map(Rc::new).collect(), to })
+    }
+
+    /// Returns the entities of the actor's account on which it may have one of `actions`.
+    fn targets(
+        &self,
+        actor: &Identity,
+        actions: &[&str],
+        kind: Kind,
+        scope: Scope<'_>,
+    ) -> Vec<Rc<Entity>> {
+        let Some(home) = &actor.home else { return Vec::new() };
+        let mut patterns: Vec<_> =
+            actions.iter().flat_map(|action| self.allowed_patterns(actor, action)).collect();
+        patterns.sort();
+        patterns.dedup();
+        if let Scope::Altered(entities) = scope {
+            self.meter.spend(entities.len() * patterns.len() / 16);
+            let own = entities.iter().filter(|e| e.kind == kind && e.account == home.id);
+            let matches = |e: &&Rc<Entity>| patterns.iter().any(|p| wildcard_matches(p, &e.arn));
+            return own.filter(matches).cloned().collect();
+        }
+        let mut found = BTreeMap::new();
+        for pattern in patterns.iter().take_while(|_| !self.meter.is_spent()) {
+            let candidates = home.candidates(kind, pattern);
+            self.meter.spend(candidates.len() / 16);
+            let matching = candidates.into_iter().filter(|e| wildcard_matches(pattern, &e.arn));
+            found.extend(matching.map(|entity| (&entity.arn, entity)));
+        }
+        found.into_values().cloned().collect()
+    }
+
+    /// Returns the current form of a group or customer managed policy of the subject's account.
+    fn related(&self, world: &World, subject: &Entity, arn: &str) -> Option<Rc<Entity>> {
+        let is_own = tidegate_base::AccountId::in_arn(arn) == Some(subject.account);
+        let entity = self.account(subject.account)?.entities.get(arn).filter(|_| is_own)?;
+        Some(world.current(entity))
+    }
+
+    fn call(&self, actor: &Identity, ask: &Ask<'_>, call: Call) -> Option<Step> {
+        Some(self.permit(actor, ask)?.step.calling(call))
+    }
+
+    /// Finds an actor that can make the call.
+    fn call_by_any(&self, actors: &[Actor], ask: &Ask<'_>, call: Call) -> Option<Act> {
+        self.meter.spend(actors.len() / 32);
+        let acts = actors.iter().filter_map(|(n, actor)| Some((*n, self.permit(actor, ask)?.step)));
+        let (actor, step) = most_certain(acts, |(_, step)| step.is_certain())?;
+        Some((actor, step.calling(call)))
+    }
+}

@@ -1,0 +1,137 @@
+//! Assuming roles, with each session that policies can tell apart.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+use tidegate_base::AccountId;
+use tidegate_policy::{PrincipalKind, wildcard_matches};
+
+use super::{Hop, Scope};
+use crate::{
+    escalation::{
+        Call, ConditionKind, NEW_NAME,
+        engine::Engine,
+        permit::{Ask, Permit, REQUEST_TAG},
+        world::{Entity, Identity, Origin, Session, StepAction},
+    },
+    reachability::glob::Glob,
+};
+
+impl Engine<'_> {
+    pub(super) fn role_hops(&self, actor: &Identity, scope: Scope<'_>) -> Vec<Hop> {
+        let roles = match scope {
+            Scope::Input => self.assumable_roles(actor),
+            Scope::Altered(entities) => entities.iter().collect(),
+        };
+        self.meter.spend(roles.len() / 16);
+        let is_named = |role: &&Rc<Entity>| {
+            let mut statements = role.trust.iter().flat_map(|trust| trust.statements());
+            statements.any(|s| s.compiled.match_principal(&actor.principal, false).is_some())
+        };
+        roles.into_iter().filter(is_named).flat_map(|role| self.assume(actor, role)).collect()
+    }
+
+    /// Returns a superset of the input's roles that `actor` can assume.
+    fn assumable_roles<'e>(&'e self, actor: &'e Identity) -> Vec<&'e Rc<Entity>> {
+        let mut roles: Vec<_> = self.accounts.naming(&actor.principal).collect();
+        roles.extend(self.accounts.trusting("*"));
+        let patterns = self.allowed_patterns(actor, "sts:AssumeRole");
+        if !patterns.is_empty() {
+            let trusting = self.accounts.trusting(actor.entity.account.as_str());
+            let is_allowed = |r: &&Rc<Entity>| patterns.iter().any(|p| wildcard_matches(p, &r.arn));
+            if self.meter.spend(trusting.len() * patterns.len() / 16) {
+                roles.extend(trusting.iter().filter(is_allowed));
+            }
+        }
+        if actor.principal.kind == PrincipalKind::Federated {
+            // STS accepts a provider only for the roles of the provider's account.
+            let account = AccountId::in_arn(&actor.entity.arn);
+            roles.retain(|role| account.is_none_or(|account| account == role.account));
+        }
+        let distinct: BTreeMap<_, _> = roles.into_iter().map(|role| (&role.arn, role)).collect();
+        distinct.into_values().collect()
+    }
+
+    /// Returns the request to assume `role`, with the attributes that the new session inherits.
+    pub(crate) fn assume_request<'r>(actor: &Identity, role: &'r Entity) -> Ask<'r> {
+        let action = match actor.principal.kind {
+            PrincipalKind::Federated if actor.entity.arn.contains(":saml-provider/") => {
+                "sts:AssumeRoleWithSAML"
+            }
+            PrincipalKind::Federated => "sts:AssumeRoleWithWebIdentity",
+            _ => "sts:AssumeRole",
+        };
+        let mut ask = Ask::on(action, role);
+        if let Some(inherited) = &actor.session.source_identity {
+            ask = ask.with("sts:SourceIdentity", Some(inherited));
+        }
+        let inherited = actor.session.transitive_tags.keys();
+        inherited.fold(ask, |ask, key| ask.with(&format!("{REQUEST_TAG}{key}"), None))
+    }
+
+    fn assume(&self, actor: &Identity, role: &Rc<Entity>) -> Vec<Hop> {
+        let ask = Self::assume_request(actor, role);
+        let Some(plain) = self.permit(actor, &ask) else { return Vec::new() };
+        let Some(session) = self.identity(role, Origin::Assumed.into()) else { return Vec::new() };
+        let mut wishes = self.principal_wishes(&session).clone();
+        let tagging = StepAction::new("sts:TagSession");
+        if role.trust.iter().all(|trust| trust.allowed.contains(&tagging) == Some(false)) {
+            wishes.retain_tags(false);
+        }
+        let permits = [plain].into_iter().chain(self.grant_wishes(actor, &ask, &wishes));
+        let has_name = wishes.has_session_name();
+        permits.filter_map(|permit| self.session_hop(actor, role, permit, has_name)).collect()
+    }
+
+    fn session_hop(
+        &self,
+        actor: &Identity,
+        role: &Rc<Entity>,
+        Permit { mut step, values, .. }: Permit,
+        does_name_matter: bool,
+    ) -> Option<Hop> {
+        let (tags, name) = (values.tags(), values.get("sts:RoleSessionName"));
+        let mut transitive = tags.clone();
+        transitive.retain(|_, _| values.get("sts:TransitiveTagKeys").is_some());
+        let inherited = || actor.session.transitive_tags.clone().into_iter();
+        let mut session = Session {
+            origin: Origin::Assumed,
+            name: name.filter(|name| does_name_matter && *name != NEW_NAME).cloned(),
+            source_identity: values.get("sts:SourceIdentity").cloned(),
+            tags: inherited().chain(tags.clone()).collect(),
+            transitive_tags: inherited().chain(transitive.clone()).collect(),
+        };
+        if actor.principal.kind == PrincipalKind::Federated {
+            session.origin = Origin::Unknown;
+            let text = format!("a token or assertion that {} accepts", actor.entity.arn);
+            step.conditions.push(ConditionKind::Federation.needs(text));
+        } else if actor.home.is_none() {
+            step.conditions.push(ConditionKind::OutsideAccount.needs(match &*actor.entity.arn {
+                "*" => "credentials in any other account".to_owned(),
+                _ => format!("credentials and permission in account {}", actor.entity.account),
+            }));
+        }
+        let call = Call::AssumeRole {
+            session_name: name.map_or(NEW_NAME, String::as_str).to_owned(),
+            external_id: values.get("sts:ExternalId").cloned(),
+            source_identity: session.source_identity.clone(),
+            tags,
+            transitive_tag_keys: transitive.into_keys().collect(),
+        };
+        Self::hop(vec![step.calling(call)], self.identity(role, session))
+    }
+
+    /// Returns patterns for the roles outside the input that the actor's policies may let it assume.
+    pub(crate) fn unexamined_roles(&self, actor: &Identity) -> BTreeSet<String> {
+        let is_outside = |pattern: &str| match AccountId::in_arn(pattern) {
+            _ if actor.home.is_none() => false,
+            Some(account) if self.account(account).is_some() => false,
+            _ if pattern == "*" || pattern.contains(":role/") => true,
+            _ => Glob::new(pattern).intersects(&Glob::new("arn:aws:iam::????????????:role/*")),
+        };
+        let patterns = self.allowed_patterns(actor, "sts:AssumeRole").into_iter();
+        patterns.filter(|pattern| is_outside(pattern)).map(Into::into).collect()
+    }
+}

@@ -1,0 +1,153 @@
+//! Creating users, roles and policies, under each name that policies can tell apart.
+
+use std::{collections::BTreeSet, rc::Rc};
+
+use tidegate_base::AccountId;
+use tidegate_policy::internals::Key;
+
+use super::{Act, Actor, Demands, Move, most_certain};
+use crate::escalation::{
+    Call,
+    engine::Engine,
+    permit::{Ask, Permit, is_name},
+    world::{Account, Entity, Grant, Kind, World},
+};
+
+const BOUNDARY: &str = "iam:PermissionsBoundary";
+
+impl Engine<'_> {
+    /// Returns blank entities with unused names, one for each way to match the patterns in the
+    /// policies of `actors`, in trust policies and in the organization's policies.
+    pub(super) fn new_entities(&self, home: &Account, kind: Kind, actors: &[Actor]) -> Vec<Entity> {
+        let mut names = BTreeSet::new();
+        let mut add = |pattern: &str| {
+            let of_any_kind = || pattern.rsplit(':').next().filter(|rest| rest.starts_with('*'));
+            let name = pattern.split_once(kind.infix()).map(|(_, name)| name).or_else(of_any_kind);
+            if AccountId::in_arn(pattern).is_none_or(|account| account == home.id) {
+                names.extend(name.map(str::to_owned));
+            }
+        };
+        self.accounts.principal_patterns.iter().for_each(|pattern| add(pattern));
+        for (_, actor) in actors.iter().take_while(|_| self.meter.spend(1)) {
+            let statements = actor.binding_policies().flat_map(|policy| policy.statements());
+            let templates =
+                statements.filter(|s| s.actions.has_iam_or_sts()).flat_map(|statement| {
+                    let conditions = statement.compiled.conditions.iter();
+                    let on_arns =
+                        conditions.filter(|c| kind == Kind::Policy || c.key == Key::PrincipalArn);
+                    on_arns.flat_map(|condition| condition.templates()).chain(statement.resources())
+                });
+            self.patterns(actor, templates).iter().for_each(|pattern| add(pattern));
+        }
+        let unused = |name: &String| {
+            // A longer name matches the same patterns if they end with a wildcard.
+            let mut options = ["", "-2", "-3"].into_iter().map(|suffix| {
+                Entity::new(kind, home.id, &home.arn(kind, &format!("{name}{suffix}")))
+            });
+            let is_free = |e: &Entity| is_name(e.name()) && home.named(kind, e.name()).is_none();
+            if names.contains(name) {
+                options.next().filter(is_free)
+            } else {
+                options.find(is_free)
+            }
+        };
+        let samples = self.samples(&names, "*");
+        samples.iter().filter_map(unused).filter(|entity| !entity.is_protected()).collect()
+    }
+
+    pub(super) fn create_policy(&self, actors: &[Actor], policy: &Entity) -> Option<Act> {
+        let acts = actors.iter().filter_map(|(number, actor)| {
+            let Permit { step, values, .. } =
+                self.permit(actor, &Ask::on("iam:CreatePolicy", policy))?;
+            Some((*number, step.calling(Call::CreatePolicy { tags: values.tags() })))
+        });
+        most_certain(acts, |(_, step)| step.is_certain())
+    }
+
+    /// Returns the users and roles that `creators` can create for `actors` to use.
+    pub(crate) fn creations(
+        &self,
+        world: &World,
+        creators: &[Actor],
+        actors: &[Actor],
+        demands: &Demands,
+    ) -> Vec<Move> {
+        let accounts: BTreeSet<_> =
+            creators.iter().map(|(_, actor)| actor.entity.account).collect();
+        let mut moves = Vec::new();
+        for home in accounts.into_iter().filter_map(|id| self.account(id)) {
+            for (kind, action) in [(Kind::Role, "iam:CreateRole"), (Kind::User, "iam:CreateUser")] {
+                let may =
+                    |(_, actor): &&Actor| actor.entity.account == home.id && actor.may(action);
+                let creators: Vec<Actor> = creators.iter().filter(may).cloned().collect();
+                if creators.is_empty() {
+                    continue;
+                }
+                for blank in self.new_entities(home, kind, actors) {
+                    let ask = Ask::on(action, &blank);
+                    for boundary in self.boundary_options(world, &creators, &ask, demands) {
+                        let entity = Entity { boundary, ..blank.clone() };
+                        moves.extend(self.create(&creators, action, &entity, demands));
+                    }
+                }
+            }
+        }
+        moves
+    }
+
+    /// Returns no boundary, the best ones that are allowed, and those that later calls may need.
+    fn boundary_options(
+        &self,
+        world: &World,
+        creators: &[Actor],
+        ask: &Ask<'_>,
+        demands: &Demands,
+    ) -> Vec<Option<Grant>> {
+        let mut grants = Vec::new();
+        if !self.call_by_any(creators, ask, Call::Request).is_some_and(|(_, s)| s.is_certain()) {
+            let choices = self.choose_policies(world, creators, ask, BOUNDARY);
+            grants.extend(choices.into_iter().map(|(_, grant)| grant));
+        }
+        if let Some(blank) = ask.entity()
+            && let Some(home) = self.account(blank.account)
+        {
+            let demanded = self.demanded_boundaries(home, demands);
+            grants.extend(demanded.iter().filter_map(|arn| self.managed_grant(world, blank, arn)));
+        }
+        let mut seen = BTreeSet::new();
+        grants.retain(|grant| seen.insert(Rc::clone(&grant.name)));
+        [None].into_iter().chain(grants.into_iter().map(Some)).collect()
+    }
+
+    /// Creates `blank` with the tags that the call requires, and with those that later calls need.
+    fn create(
+        &self,
+        creators: &[Actor],
+        action: &str,
+        blank: &Entity,
+        demands: &Demands,
+    ) -> Vec<Move> {
+        let ask = Ask::with_boundary(action, blank);
+        let options = creators.iter().filter_map(|c| Some((c, self.permit(&c.1, &ask)?)));
+        let Some(((number, actor), plain)) = most_certain(options, |(_, p)| p.step.is_certain())
+        else {
+            return Vec::new();
+        };
+        let wishes = demands.tags.unmet_by(blank);
+        let permits = [plain].into_iter().chain(self.grant_wishes(actor, &ask, &wishes));
+        let create = |Permit { step, values, .. }| {
+            let (boundary, tags) = (blank.boundary_arn().map(str::to_owned), values.tags());
+            let mut entity = Entity { tags: tags.clone(), ..blank.clone() };
+            let (call, obtains) = if entity.kind == Kind::Role {
+                let (trust, obtains) = self.new_trust(actor, &entity);
+                let trust = entity.trust.insert(trust).text().to_owned();
+                (Call::CreateRole { trust, boundary, tags }, obtains)
+            } else {
+                (Call::CreateUser { boundary, tags }, None)
+            };
+            let acts = vec![(*number, step.calling(call))];
+            Move { acts, change: None, target: Some(Rc::new(entity)), obtains }
+        };
+        permits.map(create).collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Obtaining a user's access key, password or MFA device.
+
+use std::rc::Rc;
+
+use super::{Actor, Hop, Move, Scope, most_certain};
+use crate::escalation::{
+    Call, ConditionKind, Step, UserFacts,
+    engine::Engine,
+    permit::Ask,
+    world::{Change, Entity, Identity, Kind, Origin},
+};
+
+/// The access keys that a user can have (AWS, "IAM and AWS STS quotas").
+const ACCESS_KEYS_MAX: usize = 2;
+
+impl Engine<'_> {
+    pub(super) fn user_hops(&self, actor: &Identity, scope: Scope<'_>) -> Vec<Hop> {
+        let actions = ["iam:CreateAccessKey", "iam:CreateLoginProfile", "iam:UpdateLoginProfile"];
+        let mut hops = Vec::new();
+        for user in self.targets(actor, &actions, Kind::User, scope) {
+            let hop = |steps, origin: Origin| Self::hop(steps, self.identity(&user, origin.into()));
+            let is_new = |origin| user.arn != actor.entity.arn || actor.session.origin != origin;
+            if is_new(Origin::AccessKey) {
+                hops.extend(self.access_key(actor, &user).and_then(|s| hop(s, Origin::AccessKey)));
+            }
+            if is_new(Origin::Console) {
+                hops.extend(self.password(actor, &user).and_then(|s| hop(s, Origin::Console)));
+            }
+        }
+        hops
+    }
+
+    fn access_key(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
+        let call = |action, call| self.call(actor, &Ask::on(action, user), call);
+        let mut create = call("iam:CreateAccessKey", Call::CreateAccessKey)?;
+        let delete = || call("iam:DeleteAccessKey", Call::DeleteAccessKey);
+        match user.credentials {
+            Some(facts) if facts.access_keys >= ACCESS_KEYS_MAX => {
+                return Some(vec![delete()?, create]);
+            }
+            None if delete().is_none_or(|delete| delete.conditions != create.conditions) => {
+                let text = format!("{} to have fewer than two access keys", user.arn);
+                create.conditions.push(ConditionKind::Data.needs(text));
+            }
+            _ => {}
+        }
+        Some(vec![create])
+    }
+
+    fn password(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
+        let call = |action, call| self.call(actor, &Ask::on(action, user), call);
+        let create = || call("iam:CreateLoginProfile", Call::CreateLoginProfile);
+        let update = || call("iam:UpdateLoginProfile", Call::UpdateLoginProfile);
+        let Some(facts) = user.credentials else {
+            let created = create().map(|step| (step, "no password"));
+            let (mut step, state) = created.or_else(|| Some((update()?, "a password")))?;
+            let text = format!("{} to have {state} and no MFA device", user.arn);
+            step.conditions.push(ConditionKind::Data.needs(text));
+            return Some(vec![step]);
+        };
+        let mut steps = if facts.has_password {
+            let delete = || call("iam:DeleteLoginProfile", Call::DeleteLoginProfile);
+            let replace = core::iter::once_with(|| Some(vec![delete()?, create()?])).flatten();
+            let options = update().map(|step| vec![step]).into_iter().chain(replace);
+            most_certain(options, |steps| steps.iter().all(Step::is_certain))?
+        } else {
+            vec![create()?]
+        };
+        if facts.has_mfa {
+            if let Some(step) = call("iam:DeactivateMFADevice", Call::DeactivateMfaDevice) {
+                steps.insert(0, step);
+            } else {
+                let needs = ConditionKind::Mfa.needs(format!("MFA as {}", user.arn));
+                steps.last_mut()?.conditions.push(needs);
+            }
+        }
+        Some(steps)
+    }
+
+    /// Returns the deletions that make room for credentials which only another actor can create.
+    pub(super) fn make_room(&self, (number, actor): &Actor, user: &Entity) -> Vec<Move> {
+        let Some(facts) = user.credentials else { return Vec::new() };
+        let delete = |action, call, facts| {
+            let step = self.call(actor, &Ask::on(action, user), call)?;
+            let change = Change::Credentials(Rc::clone(&user.arn), facts);
+            Some(Move::new(vec![(*number, step)], change).preparing(user))
+        };
+        let mut moves = Vec::new();
+        if facts.access_keys >= ACCESS_KEYS_MAX && self.access_key(actor, user).is_none() {
+            let facts = UserFacts { access_keys: 1, ..facts };
+            moves.extend(delete("iam:DeleteAccessKey", Call::DeleteAccessKey, facts));
+        }
+        if facts.has_password && self.password(actor, user).is_none() {
+            let facts = UserFacts { has_password: false, ..facts };
+            moves.extend(delete("iam:DeleteLoginProfile", Call::DeleteLoginProfile, facts));
+        }
+        moves
+    }
+
+    /// Returns the calls that give a held user an MFA device that the attacker controls.
+    pub(crate) fn enroll_mfa(&self, subject: &Identity, actors: &[Actor]) -> Option<Move> {
+        matches!(subject.session.origin, Origin::AccessKey | Origin::Console).then_some(())?;
+        let ask = Ask::on("iam:EnableMFADevice", &subject.entity);
+        let enable = self.call_by_any(actors, &ask, Call::EnableMfaDevice)?;
+        let devices = self.new_entities(subject.home.as_ref()?, Kind::Other, actors);
+        let options = devices.iter().filter_map(|device| {
+            let ask = Ask::on("iam:CreateVirtualMFADevice", device);
+            self.call_by_any(actors, &ask, Call::CreateVirtualMfaDevice)
+        });
+        let create = most_certain(options, |(_, step)| step.is_certain())?;
+        let obtains = self.identity(&subject.entity, Origin::Mfa.into());
+        Some(Move { acts: vec![create, enable], obtains, ..Move::default() })
+    }
+}

@@ -1,0 +1,243 @@
+//! Changes that can give a held user or role more permissions.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use tidegate_policy::PolicyDocument;
+
+use super::{Act, Actor, Move, Scope, most_certain};
+use crate::escalation::{
+    ALLOW_ALL, Call, ConditionKind, NEW_NAME,
+    engine::Engine,
+    permit::Ask,
+    world::{Change, Entity, Grant, Identity, Kind, World},
+};
+
+// AWS, "IAM and AWS STS quotas".
+const VERSIONS_MAX: usize = 5;
+const ATTACHED_MAX: usize = 10;
+const GROUPS_MAX: usize = 10;
+
+/// Returns the characters that an entity's inline policies can have in total.
+fn inline_size_max(kind: Kind) -> usize {
+    match kind {
+        Kind::User => 2_048,
+        Kind::Group => 5_120,
+        _ => 10_240,
+    }
+}
+
+impl Engine<'_> {
+    /// Returns the changes that `actors` can make to the permissions of `subject`.
+    pub(crate) fn improvements(
+        &self,
+        world: &World,
+        subject: &Identity,
+        actors: &[Actor],
+    ) -> Vec<Move> {
+        let entity = &*subject.entity;
+        let own = actors.iter().filter(|(_, actor)| actor.entity.account == entity.account);
+        let actors: &[Actor] = &own.cloned().collect::<Vec<_>>();
+        if actors.is_empty() || subject.home.is_none() || !self.meter.spend(1 + actors.len() / 16) {
+            return Vec::new();
+        }
+        let needs_allows = !entity.has_every_allow();
+        let mut improver = Improver {
+            engine: self,
+            world,
+            actors,
+            subject: entity,
+            needs_allows,
+            moves: Vec::new(),
+        };
+        if !entity.is_protected() {
+            improver.edit_policies(entity);
+            improver.replace_boundary();
+        }
+        if entity.kind == Kind::User {
+            improver.edit_groups();
+        }
+        for grant in entity.grants.iter().filter(|grant| needs_allows || grant.policy.has_deny) {
+            improver.edit_versions(grant);
+        }
+        if let Some(boundary) = &entity.boundary {
+            improver.edit_versions(boundary);
+        }
+        let actions = [entity.kind.action("Tag", ""), entity.kind.action("Untag", "")];
+        for actor in actors.iter().filter(|(_, actor)| actions.iter().any(|a| actor.may(a))) {
+            improver.moves.extend(self.retag(actor, entity, self.principal_wishes(subject)));
+        }
+        improver.moves
+    }
+}
+
+struct Improver<'a> {
+    engine: &'a Engine<'a>,
+    world: &'a World,
+    actors: &'a [Actor],
+    subject: &'a Entity,
+    /// Whether another `Allow` can help the subject.
+    needs_allows: bool,
+    moves: Vec<Move>,
+}
+
+impl Improver<'_> {
+    fn attempt(&mut self, ask: &Ask<'_>, call: Call, change: Change) {
+        let act = self.engine.call_by_any(self.actors, ask, call);
+        self.moves.extend(act.map(|act| Move::new(vec![act], change)));
+    }
+
+    /// Makes the moves from position `first` on depend on a quota.
+    fn require_room(&mut self, first: usize, text: &str) {
+        for (_, step) in self.moves.iter_mut().skip(first).filter_map(|m| m.acts.last_mut()) {
+            step.conditions.push(ConditionKind::Data.needs(text));
+        }
+    }
+
+    /// Adds, overwrites and removes the policies of the subject or of one of its groups.
+    fn edit_policies(&mut self, holder: &Entity) {
+        let ask = |verb| Ask::with_boundary(&holder.kind.action(verb, "Policy"), holder);
+        let grants = self.subject.grants.iter().filter(|grant| grant.holder == holder.arn);
+        let (inline, attached): (Vec<&Grant>, Vec<_>) = grants.partition(|g| g.is_inline());
+        let denying = inline.iter().filter(|grant| grant.policy.has_deny);
+        let mut names: Vec<&str> = denying.clone().map(|grant| &*grant.name).collect();
+        if self.needs_allows && names.is_empty() {
+            let size =
+                |g: &&Grant| g.policy.document.as_ref().map_or(0, PolicyDocument::counted_size);
+            let total = inline.iter().map(size).sum::<usize>() + ALLOW_ALL.len();
+            let largest = inline.iter().copied().max_by_key(size);
+            let replaced = largest.filter(|_| total > inline_size_max(holder.kind));
+            names.push(replaced.map_or(NEW_NAME, |grant| &grant.name));
+        }
+        for name in names {
+            let grant = Grant::new(holder, name, Rc::clone(&self.engine.allow_all));
+            self.attempt(&ask("Put"), Call::PutPolicy { name: name.into() }, Change::Grant(grant));
+        }
+        for &grant in denying {
+            let call = Call::DeletePolicy { name: grant.name.to_string() };
+            self.attempt(&ask("Delete"), call, Change::Revoke(grant.clone()));
+        }
+        for &grant in attached.iter().filter(|grant| grant.policy.has_deny) {
+            let ask = ask("Detach").with("iam:PolicyARN", Some(&grant.name));
+            let call = Call::DetachPolicy { policy: grant.name.to_string() };
+            self.attempt(&ask, call, Change::Revoke(grant.clone()));
+        }
+        if !self.needs_allows {
+            return;
+        }
+        let first = self.moves.len();
+        let call = |policy| Call::AttachPolicy { policy };
+        for (acts, grant) in self.policy_choices(&ask("Attach"), "iam:PolicyARN", call) {
+            if attached.iter().all(|own| own.name != grant.name) {
+                self.moves.push(Move::new(acts, Change::Grant(grant)));
+            }
+        }
+        if attached.len() >= ATTACHED_MAX {
+            self.require_room(first, &format!("room for another managed policy on {}", holder.arn));
+        }
+    }
+
+    /// Returns the useful policies that `ask` can name in `key`, including one that is created.
+    fn policy_choices(
+        &self,
+        ask: &Ask<'_>,
+        key: &str,
+        call: fn(String) -> Call,
+    ) -> Vec<(Vec<Act>, Grant)> {
+        let Self { engine, actors, .. } = *self;
+        let mut choices = Vec::new();
+        for ((actor, step), grant) in engine.choose_policies(self.world, actors, ask, key) {
+            let is_best = grant.policy.is_unrestricted && step.is_certain();
+            // A customer managed policy can be edited afterward.
+            if !grant.name.contains(":aws:policy/")
+                || grant.policy.statements().any(|s| s.is_allow() && engine.is_relevant(s))
+            {
+                choices.push((vec![(actor, step.calling(call(grant.name.to_string())))], grant));
+            }
+            if is_best {
+                return choices;
+            }
+        }
+        let may_create = actors.iter().any(|(_, actor)| actor.may("iam:CreatePolicy"));
+        let home = engine.account(self.subject.account).filter(|_| may_create);
+        let names = home.map(|home| engine.new_entities(home, Kind::Policy, actors));
+        let created = names.iter().flatten().filter_map(|policy| {
+            let naming = ask.clone().with(key, Some(&policy.arn));
+            let naming = engine.call_by_any(actors, &naming, call(policy.arn.to_string()))?;
+            let grant = Grant::new(ask.entity()?, &policy.arn, Rc::clone(&engine.allow_all));
+            Some((vec![engine.create_policy(actors, policy)?, naming], grant))
+        });
+        choices.extend(most_certain(created, |(acts, _)| acts.iter().all(|(_, s)| s.is_certain())));
+        choices
+    }
+
+    fn replace_boundary(&mut self) {
+        let subject = self.subject;
+        let Some(current) = &subject.boundary else { return };
+        if current.policy.is_unrestricted {
+            return;
+        }
+        let action = |verb| subject.kind.action(verb, "PermissionsBoundary");
+        let change = |boundary| Change::Boundary(Rc::clone(&subject.arn), boundary);
+        let ask = Ask::with_boundary(&action("Delete"), subject);
+        self.attempt(&ask, Call::DeleteBoundary, change(None));
+        let (ask, call) = (Ask::on(&action("Put"), subject), |policy| Call::PutBoundary { policy });
+        for (acts, grant) in self.policy_choices(&ask, "iam:PermissionsBoundary", call) {
+            if grant.name != current.name {
+                self.moves.push(Move::new(acts, change(Some(grant))));
+            }
+        }
+    }
+
+    fn edit_groups(&mut self) {
+        let Self { engine, subject, world, .. } = *self;
+        let user = || subject.arn.to_string();
+        for group in subject.groups.iter().filter_map(|arn| engine.related(world, subject, arn)) {
+            self.edit_policies(&group);
+            if subject.grants.iter().any(|g| g.holder == group.arn && g.policy.has_deny) {
+                let change = Change::Leave(Rc::clone(&subject.arn), Rc::clone(&group.arn));
+                let call = Call::RemoveUserFromGroup { user: user() };
+                self.attempt(&Ask::on("iam:RemoveUserFromGroup", &group), call, change);
+            }
+        }
+        let (action, first) = ("iam:AddUserToGroup", self.moves.len());
+        let actors = self.actors.iter().filter(|_| self.needs_allows);
+        let groups =
+            actors.flat_map(|(_, a)| engine.targets(a, &[action], Kind::Group, Scope::Input));
+        let groups: BTreeMap<_, _> = groups.map(|group| (Rc::clone(&group.arn), group)).collect();
+        for group in groups.values().filter(|group| !subject.groups.contains(&group.arn)) {
+            let change = Change::Join(Rc::clone(&subject.arn), world.current(group));
+            self.attempt(&Ask::on(action, group), Call::AddUserToGroup { user: user() }, change);
+        }
+        if subject.groups.len() >= GROUPS_MAX {
+            self.require_room(first, &format!("room for another group of {}", subject.arn));
+        }
+    }
+
+    /// Changes the default version of a customer managed policy that the subject has.
+    fn edit_versions(&mut self, grant: &Grant) {
+        let Self { engine, actors, world, .. } = *self;
+        if grant.policy.is_unrestricted {
+            return;
+        }
+        let current = engine.related(world, self.subject, &grant.name);
+        for policy in current.iter().chain(world.variants(&grant.name)) {
+            let change = |version| Change::Version(Rc::clone(&policy.arn), version);
+            let call = |action, call| engine.call_by_any(actors, &Ask::on(action, policy), call);
+            let create = call("iam:CreatePolicyVersion", Call::CreatePolicyVersion);
+            let acts = create.and_then(|create| match policy.versions.get(VERSIONS_MAX - 1) {
+                Some((version, _)) => {
+                    let delete = Call::DeletePolicyVersion { version: version.clone() };
+                    Some(vec![call("iam:DeletePolicyVersion", delete)?, create])
+                }
+                None => Some(vec![create]),
+            });
+            let new = (NEW_NAME.to_owned(), Rc::clone(&engine.allow_all));
+            self.moves.extend(acts.map(|acts| Move::new(acts, change(new))));
+            for version in policy.versions.iter().filter(|v| !Rc::ptr_eq(&v.1, &grant.policy)) {
+                let ask = Ask::on("iam:SetDefaultPolicyVersion", policy);
+                let call = Call::SetDefaultPolicyVersion { version: version.0.clone() };
+                self.attempt(&ask, call, change(version.clone()));
+            }
+        }
+    }
+}

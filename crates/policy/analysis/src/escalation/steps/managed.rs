@@ -1,0 +1,96 @@
+//! Choosing the managed policy to attach, or to use as a permissions boundary.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+use tidegate_policy::{aws_managed, wildcard_matches};
+
+use super::{Act, Actor};
+use crate::escalation::{
+    Call,
+    engine::Engine,
+    permit::Ask,
+    world::{Account, Entity, Grant, Kind, Policy, World},
+};
+
+/// The ARNs of the attachable policies, grouped so that conditions treat each group alike.
+pub(crate) type PolicyClasses = Rc<[Vec<String>]>;
+
+impl Engine<'_> {
+    /// Returns the policies that one of `actors` can name in `ask` as the value of `key`.
+    /// `AdministratorAccess` is the only one if it is allowed, because no other can be better.
+    pub(super) fn choose_policies(
+        &self,
+        world: &World,
+        actors: &[Actor],
+        ask: &Ask<'_>,
+        key: &str,
+    ) -> Vec<(Act, Grant)> {
+        let may = |(_, actor): &&Actor| actor.actions.contains(&ask.action) == Some(true);
+        let actors: Vec<Actor> = actors.iter().filter(may).cloned().collect();
+        let Some(holder) = ask.entity().filter(|_| !actors.is_empty()) else { return Vec::new() };
+        let Some(home) = self.account(holder.account) else { return Vec::new() };
+        let choose = |class: &[String]| {
+            let ask = ask.clone().with(key, class.first().map(String::as_str));
+            let Some(act) = self.call_by_any(&actors, &ask, Call::Request) else {
+                return Vec::new();
+            };
+            let class = class.iter().take_while(|_| self.meter.spend(1));
+            let grants = class.filter_map(|arn| self.managed_grant(world, holder, arn));
+            grants.map(|grant| (act.clone(), grant)).collect()
+        };
+        let best = format!("arn:{}:iam::aws:policy/AdministratorAccess", home.partition);
+        let mut choices = choose(&[best]);
+        if choices.iter().any(|((_, step), _)| step.is_certain()) {
+            return choices;
+        }
+        let listed = actors.iter().flat_map(|(_, actor)| self.listed_values(actor, ask, key));
+        let listed: BTreeSet<String> = listed.collect();
+        if !listed.is_empty() {
+            let has_best = !choices.is_empty();
+            let classes = self.classes(home, &listed);
+            let others = classes.iter().flat_map(|class| choose(class));
+            choices.extend(others.filter(|((_, step), _)| !has_best || step.is_certain()));
+        }
+        choices.sort_by_key(|(_, grant)| {
+            (!grant.policy.is_unrestricted, !grant.name.ends_with("/IAMFullAccess"))
+        });
+        choices
+    }
+
+    /// Groups the account's and AWS's policies by the patterns that match their ARNs.
+    pub(super) fn classes(&self, home: &Account, patterns: &BTreeSet<String>) -> PolicyClasses {
+        self.policy_classes.get((home.id, patterns.iter().cloned().collect()), &self.meter, || {
+            let own = home.entities.values().filter(|entity| entity.kind == Kind::Policy);
+            let built_in = aws_managed::all().iter();
+            let built_in = built_in.map(|p| p.arn.as_str().replacen("aws", &home.partition, 1));
+            let mut arns: BTreeSet<_> = own.map(|p| p.arn.to_string()).chain(built_in).collect();
+            arns.retain(|arn| !arn.contains(":aws:policy/aws-service-role/"));
+            let mut classes: BTreeMap<Vec<_>, Vec<String>> = BTreeMap::new();
+            for arn in arns.into_iter().take_while(|_| self.meter.spend(1 + patterns.len() / 16)) {
+                let matches =
+                    |p: &String| (wildcard_matches(p, &arn), p.eq_ignore_ascii_case(&arn));
+                classes.entry(patterns.iter().map(matches).collect()).or_default().push(arn);
+            }
+            classes.into_values().collect()
+        })
+    }
+
+    /// Returns the current version of the managed policy `arn`, as `holder` would have it.
+    pub(super) fn managed_grant(&self, world: &World, holder: &Entity, arn: &str) -> Option<Grant> {
+        let home = self.account(holder.account)?;
+        let listed = home.entities.get(arn).map(|policy| world.current(policy));
+        let policy = match listed.as_ref().and_then(|policy| policy.versions.first()) {
+            Some((_, policy)) => Rc::clone(policy),
+            None => self.built_in.get(arn.to_owned(), &self.meter, || {
+                let built_in = aws_managed::find(&arn.replacen(&home.partition, "aws", 1))?;
+                Some(
+                    Policy::parse(&built_in.document, tidegate_policy::PolicyKind::Identity).into(),
+                )
+            })?,
+        };
+        Some(Grant::new(holder, arn, policy))
+    }
+}

@@ -1,0 +1,134 @@
+//! Making a service run code with a role, by the rows of [`service_steps`].
+
+use core::cell::OnceCell;
+use std::{collections::BTreeSet, rc::Rc};
+
+use tidegate_policy::{Organization, Principal, catalog};
+
+use super::{Hop, Scope, most_certain};
+use crate::escalation::{
+    Call, ConditionKind, ServiceStep, Step,
+    engine::Engine,
+    permit::{Ask, Target},
+    service_steps,
+    world::{Account, Entity, Identity, Kind, Origin},
+};
+
+impl Engine<'_> {
+    /// Returns a hop to each role, by the first row that works.
+    pub(super) fn service_hops(&self, actor: &Identity, scope: Scope<'_>) -> Vec<Hop> {
+        let (mut hops, mut reached) = (Vec::new(), BTreeSet::new());
+        let mut rejected = BTreeSet::new();
+        let may_pass = actor.may("iam:PassRole");
+        for row in service_steps().iter().filter(|row| may_pass || !row.pass_role) {
+            if !row.actions.iter().all(|action| actor.may(action)) {
+                continue;
+            }
+            let roles = match scope {
+                Scope::Input => self.accounts.trusting(&row.service),
+                Scope::Altered(entities) => entities,
+            };
+            self.meter.spend(roles.len() / 64);
+            let (calls, passed_to) = (OnceCell::new(), row.pass_role.then(|| row.passed_to()));
+            for role in roles.iter().filter(|role| role.account == actor.entity.account) {
+                let key = (Rc::as_ptr(role), &row.service, passed_to, row.instance_profile);
+                if reached.contains(&key.0) || rejected.contains(&key) || !may_trust(role, row) {
+                    continue;
+                }
+                let Some(calls) = calls.get_or_init(|| self.service_calls(actor, row)) else {
+                    break;
+                };
+                let Some(for_role) = self.role_calls(actor, row, role) else {
+                    rejected.insert(key);
+                    continue;
+                };
+                let step = service_step(actor, row, role, for_role.iter().chain(calls));
+                hops.extend(Self::hop(vec![step], self.identity(role, Origin::Service.into())));
+                reached.insert(key.0);
+            }
+        }
+        hops
+    }
+
+    fn service_calls(&self, actor: &Identity, row: &ServiceStep) -> Option<Vec<Step>> {
+        row.actions.iter().map(|action| self.permit_somewhere(actor, action)).collect()
+    }
+
+    /// Finds an allowed request for `action` on a resource of a type that the action supports.
+    fn permit_somewhere(&self, actor: &Identity, action: &str) -> Option<Step> {
+        let home = actor.home.as_ref()?;
+        let everywhere = self.permit(actor, &Ask::new(action, Target::Resource("*")));
+        let known = catalog::action(action).into_iter();
+        let types = known.flat_map(|known| {
+            let service = catalog::service(known.service);
+            known.resource_types.iter().filter_map(move |t| service?.resource_type(t.name))
+        });
+        let somewhere = types.filter_map(|t| self.permit_any(actor, action, &pattern(t.arn, home)));
+        most_certain(everywhere.map(|p| p.step).into_iter().chain(somewhere), Step::is_certain)
+    }
+
+    /// Returns the requests that involve the role: passing it, and the service's assuming it.
+    fn role_calls(&self, actor: &Identity, row: &ServiceStep, role: &Entity) -> Option<Vec<Step>> {
+        let (home, mut calls) = (actor.home.as_ref()?, Vec::new());
+        if row.pass_role {
+            let ask =
+                Ask::on("iam:PassRole", role).with("iam:PassedToService", Some(row.passed_to()));
+            calls.push(self.permit(actor, &ask)?.step);
+        }
+        if row.instance_profile && !role.has_instance_profile {
+            let action = "iam:AddRoleToInstanceProfile";
+            (row.pass_role && actor.may(action)).then_some(())?;
+            let mut add = self.permit_somewhere(actor, action)?;
+            let text = format!("an empty instance profile for {action}");
+            add.conditions.push(ConditionKind::Data.needs(text));
+            calls.push(add);
+        }
+        let principal = if row.is_federated() { Principal::federated } else { Principal::service };
+        let entity = Entity::new(Kind::Other, home.id, &row.service);
+        let service = Identity::external(entity, principal(&row.service));
+        let ask = Self::assume_request(&service, role)
+            .with("aws:SourceAccount", Some(home.id.as_str()))
+            .with("aws:SourceOrgID", home.organization.as_deref().map(Organization::id));
+        calls.push(self.permit(&service, &ask)?.step);
+        Some(calls)
+    }
+}
+
+/// Returns `false` if the role's trust policy cannot name the row's service.
+fn may_trust(role: &Entity, row: &ServiceStep) -> bool {
+    let text = role.trust.as_ref().map_or("", |trust| trust.text());
+    role.is_original || text.contains(&row.service) || row.pass_role && text.contains("\"*\"")
+}
+
+/// Turns the catalog's form of an ARN into a pattern for an account's resources.
+fn pattern(template: &str, home: &Account) -> String {
+    let own = template.replace("${Partition}", &home.partition);
+    let own = own.replace("${Account}", home.id.as_str());
+    let texts = own.split("${").map(|part| part.split_once('}').map_or(part, |(_, text)| text));
+    texts.collect::<Vec<_>>().join("*")
+}
+
+/// Merges the requests that a row needs into one step.
+fn service_step<'s>(
+    actor: &Identity,
+    row: &ServiceStep,
+    role: &Entity,
+    calls: impl Iterator<Item = &'s Step> + Clone,
+) -> Step {
+    let passing = row.pass_role.then(|| "iam:PassRole".to_owned());
+    let actions: Vec<String> = passing.into_iter().chain(row.actions.iter().cloned()).collect();
+    let statements: BTreeSet<_> = calls.clone().flat_map(|call| &call.statements).collect();
+    let mut conditions: BTreeSet<_> = calls.flat_map(|call| call.conditions.clone()).collect();
+    conditions.insert(ConditionKind::Service.needs(format!("{} to run code", row.service)));
+    conditions.extend(row.needs.iter().map(|needs| ConditionKind::Data.needs(needs)));
+    Step {
+        actor: actor.entity.arn.to_string(),
+        action: row.actions.first().cloned().unwrap_or_default(),
+        resource: role.arn.to_string(),
+        call: Call::Service { service: row.service.clone(), actions },
+        technique: Some(row.id.clone()),
+        statements: statements.into_iter().cloned().collect(),
+        conditions: conditions.into_iter().collect(),
+        ..Step::default()
+    }
+}

@@ -1,0 +1,306 @@
+//! The tags and session attributes that policies reward, and the calls that set them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+use tidegate_policy::{
+    ConditionEntry,
+    internals::{Comparison, Condition, Key, Template, TemplatePart},
+    wildcard_matches,
+};
+
+use super::{Actor, Move};
+use crate::{
+    escalation::{
+        Call, Goal, Limit,
+        call::set_tag,
+        engine::Engine,
+        permit::{Ask, Permit, REQUEST_TAG, Values, is_valid, tag_key},
+        world::{Change, Entity, Identity, Kind, PolicyStatement},
+    },
+    reachability::simplify::variables,
+};
+
+const SESSION_NAME: &str = "sts:RoleSessionName";
+/// The most combinations of values that one call is tried with.
+const COMBINATIONS_MAX: usize = 512;
+
+/// What a condition asks of a value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Wish {
+    Matching(String),
+    /// Absent, or not matching the pattern.
+    Avoiding(String),
+}
+
+impl Wish {
+    fn is_met(&self, value: Option<&String>) -> bool {
+        let matches = value.is_some_and(|value| wildcard_matches(self.pattern(), value));
+        matches == matches!(self, Self::Matching(_))
+    }
+
+    fn pattern(&self) -> &str {
+        let (Self::Matching(pattern) | Self::Avoiding(pattern)) = self;
+        pattern
+    }
+}
+
+/// Values that may get a request allowed, by the condition key of the argument that sets them.
+#[derive(Clone, Default)]
+pub(crate) struct Wishes(BTreeMap<String, BTreeSet<Wish>>);
+
+impl Wishes {
+    fn add(&mut self, key: &str, wishes: impl IntoIterator<Item = Wish>) {
+        let known = self.0.keys().find(|known| known.eq_ignore_ascii_case(key));
+        self.0.entry(known.map_or(key, String::as_str).to_owned()).or_default().extend(wishes);
+    }
+
+    fn add_tag(&mut self, tag: &str, values: impl IntoIterator<Item = String>) {
+        self.add(&format!("{REQUEST_TAG}{tag}"), values.into_iter().map(Wish::Matching));
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.values().map(BTreeSet::len).sum()
+    }
+
+    /// Keeps only the wishes for tags, or only the others.
+    pub(super) fn retain_tags(&mut self, is_tag: bool) {
+        self.0.retain(|key, _| key.starts_with(REQUEST_TAG) == is_tag);
+    }
+
+    pub(super) fn has_session_name(&self) -> bool {
+        self.0.contains_key(SESSION_NAME)
+    }
+
+    /// Returns the wishes that the entity's tags do not meet already.
+    pub(super) fn unmet_by(&self, entity: &Entity) -> Self {
+        let mut unmet = self.clone();
+        for (key, wishes) in &mut unmet.0 {
+            let value = tag_key(key, REQUEST_TAG).and_then(|tag| entity.tag(tag));
+            wishes.retain(|wish| !wish.is_met(value));
+        }
+        unmet
+    }
+}
+
+fn resource_tag(key: &str) -> Option<&str> {
+    tag_key(key, "aws:ResourceTag/").or_else(|| tag_key(key, "iam:ResourceTag/"))
+}
+
+impl Engine<'_> {
+    /// Returns what makes a condition hold in an `Allow`, or fail in a `Deny`.
+    fn wishes_of(
+        &self,
+        holder: &Identity,
+        statement: PolicyStatement<'_>,
+        (condition, entry): (&Condition, &ConditionEntry),
+    ) -> Vec<Wish> {
+        let ConditionEntry { operator, values, .. } = entry;
+        let mut patterns =
+            crate::reachability::values::boundary_values(operator.comparison, values);
+        if operator.comparison == Comparison::Null {
+            patterns.push("*".to_owned());
+        }
+        let is_typed = !patterns.is_empty();
+        patterns.extend(self.patterns(holder, condition.templates()).into_iter().map(Into::into));
+        let is_wanted = is_typed || statement.is_allow() != operator.negated;
+        let wish = if is_wanted { Wish::Matching } else { Wish::Avoiding };
+        let is_plain = !operator.if_exists
+            && operator.qualifier == tidegate_policy::internals::Qualifier::None;
+        let absent = (is_typed || !is_plain).then(|| Wish::Avoiding("*".to_owned()));
+        patterns.into_iter().map(wish).chain(absent).collect()
+    }
+
+    /// Adds the resource tags that `statement` asks for when `holder` is the caller.
+    pub(super) fn add_resource_wishes(
+        &self,
+        wishes: &mut Wishes,
+        holder: &Identity,
+        statement: PolicyStatement<'_>,
+    ) {
+        for test @ (condition, entry) in statement.conditions() {
+            if let Some(tag) = resource_tag(&entry.key) {
+                wishes.add(&format!("{REQUEST_TAG}{tag}"), self.wishes_of(holder, statement, test));
+            }
+            for variable in variables(condition.templates()) {
+                if let Some(tag) = resource_tag(&variable.to_string()) {
+                    let own = Template::new(&format!("${{{}}}", entry.key), true);
+                    wishes.add_tag(tag, self.patterns(holder, [&own]).into_iter().map(Into::into));
+                }
+            }
+        }
+    }
+
+    /// Returns the tags, session names and source identities that may give `holder` more access.
+    pub(super) fn principal_wishes<'i>(&self, holder: &'i Identity) -> &'i Wishes {
+        holder.wishes.get_or_init(|| {
+            let (mut wishes, principal) = (Wishes::default(), &holder.principal);
+            let trusts = self.accounts.selective_roles.iter().flat_map(|role| &role.trust);
+            let rcps = self.accounts.by_id.values().flat_map(|account| &account.rcps);
+            let policies = holder.binding_policies().chain(trusts).chain(rcps);
+            self.meter.spend(self.accounts.selective_roles.len() / 16);
+            for statement in policies.flat_map(|policy| policy.statements()) {
+                let is_own_deny = !statement.is_allow() && !statement.is_guardrail;
+                if statement.compiled.match_principal(principal, false).is_some()
+                    && (is_own_deny || self.is_relevant(statement))
+                {
+                    self.add_principal_wishes(&mut wishes, holder, statement);
+                }
+            }
+            let naming = self.accounts.naming(principal).flat_map(|role| &role.trust);
+            for name in naming.flat_map(|trust| &trust.document).flat_map(|d| d.aws_principals()) {
+                if let Some((role, session)) = name.rsplit_once(['/', ':'])
+                    && (role.contains(":assumed-role/") || *role == *principal.entity_id)
+                {
+                    wishes.add(SESSION_NAME, [Wish::Matching(session.to_owned())]);
+                }
+            }
+            wishes.unmet_by(&holder.entity)
+        })
+    }
+
+    fn add_principal_wishes(
+        &self,
+        wishes: &mut Wishes,
+        holder: &Identity,
+        statement: PolicyStatement<'_>,
+    ) {
+        // The values that make a principal tag equal to the condition key `key`.
+        let values_of = |key: &str| {
+            let mut values = BTreeSet::from(["*".to_owned()]);
+            if let Some(tag) = resource_tag(key) {
+                let used = self.accounts.tag_values.get(&tag.to_ascii_lowercase());
+                values.extend(used.into_iter().flatten().cloned());
+                self.meter.spend(values.len() / 4);
+            }
+            values
+        };
+        for test @ (condition, entry) in statement.conditions() {
+            let asked = || self.wishes_of(holder, statement, test);
+            if let Some(tag) = tag_key(&entry.key, "aws:PrincipalTag/") {
+                wishes.add(&format!("{REQUEST_TAG}{tag}"), asked());
+                let others = variables(condition.templates());
+                wishes.add_tag(tag, others.flat_map(|key| values_of(&key.to_string())));
+            } else if entry.key.eq_ignore_ascii_case("aws:SourceIdentity") {
+                wishes.add("sts:SourceIdentity", asked());
+            } else if condition.key == Key::UserId {
+                let names = entry.values.iter().filter_map(|id| id.rsplit(':').next());
+                wishes.add(SESSION_NAME, names.map(|name| Wish::Matching(name.to_owned())));
+            }
+            for variable in variables(condition.templates()) {
+                if let Key::PrincipalTag(tag) = variable {
+                    wishes.add_tag(tag, values_of(&entry.key));
+                }
+            }
+        }
+        for template in statement.resources() {
+            let Template::Parts(parts) = template else { continue };
+            for (index, part) in parts.iter().enumerate() {
+                if let TemplatePart::Variable { key: Some(Key::PrincipalTag(tag)), .. } = part {
+                    wishes.add_tag(tag, self.values_in_arns(parts, index));
+                }
+            }
+        }
+    }
+
+    /// Returns values for the variable at `index` with which a pattern matches an entity or the
+    /// goal's resource.
+    fn values_in_arns(&self, parts: &[TemplatePart], index: usize) -> BTreeSet<String> {
+        let texts = parts.iter().map(|part| match part {
+            TemplatePart::Pattern(text) | TemplatePart::Escape(text) => &**text,
+            TemplatePart::Variable { .. } => "*",
+        });
+        let whole: String = texts.clone().collect();
+        let head: String = texts.clone().take(index).collect();
+        let tail: String = texts.skip(index + 1).collect();
+        let mut arns = Vec::new();
+        for kind in [Kind::Role, Kind::User, Kind::Group, Kind::Policy] {
+            let entities = self.accounts.by_id.values().flat_map(|a| a.candidates(kind, &whole));
+            arns.extend(entities.map(|entity| &*entity.arn));
+        }
+        if let Goal::Access { resource, .. } = &self.options.goal {
+            arns.push(resource);
+        }
+        self.meter.spend(arns.len() / 4);
+        let value = |arn: &str| {
+            let starts = (0..arn.len()).filter_map(|at| arn.split_at_checked(at));
+            starts.filter(|(before, _)| wildcard_matches(&head, before)).find_map(|(_, rest)| {
+                let mut ends = (1..=rest.len()).filter_map(|at| rest.split_at_checked(at));
+                Some(ends.find(|(_, after)| wildcard_matches(&tail, after))?.0.to_owned())
+            })
+        };
+        let matching = arns.into_iter().filter(|arn| wildcard_matches(&whole, arn));
+        matching.filter_map(value).chain(["*".to_owned()]).collect()
+    }
+
+    /// Returns the allowed forms of `ask` that meet some combination of `wishes`.
+    pub(super) fn grant_wishes(
+        &self,
+        actor: &Identity,
+        ask: &Ask<'_>,
+        wishes: &Wishes,
+    ) -> Vec<Permit> {
+        let (mut allowed, mut permits) = (vec![Values::default()], Vec::new());
+        for (key, wishes) in wishes.0.iter().filter(|(_, wishes)| !wishes.is_empty()) {
+            let listed = self.listed_values(actor, ask, key);
+            let patterns =
+                wishes.iter().map(Wish::pattern).chain(listed.iter().map(String::as_str));
+            let mut values = self.samples(patterns, "*").to_vec();
+            values.retain(|v| is_valid(key, v) && wishes.iter().any(|wish| wish.is_met(Some(v))));
+            for earlier in allowed.clone() {
+                for value in &values {
+                    if allowed.len() > COMBINATIONS_MAX || self.meter.is_spent() {
+                        self.meter.record(Limit::Work);
+                        return permits;
+                    }
+                    let mut extended = earlier.clone();
+                    extended.0.push((key.clone(), Some(value.clone())));
+                    if let Some(permit) = self.permit(actor, &ask.with_all(&extended)) {
+                        allowed.push(extended);
+                        permits.push(permit);
+                    }
+                }
+            }
+        }
+        permits
+    }
+
+    /// Returns the calls that set or remove the tags of `target` according to `wishes`.
+    pub(super) fn retag(
+        &self,
+        (number, actor): &Actor,
+        target: &Entity,
+        wishes: &Wishes,
+    ) -> Vec<Move> {
+        let (mut wishes, mut moves) = (wishes.unmet_by(target), Vec::new());
+        wishes.retain_tags(true);
+        if wishes.len() == 0 || target.is_protected() && !target.is_service_linked() {
+            return moves;
+        }
+        let change = |tags| Change::Tags(Rc::clone(&target.arn), tags);
+        let ask = Ask::on(&target.kind.action("Tag", ""), target);
+        for Permit { step, values, .. } in self.grant_wishes(actor, &ask, &wishes) {
+            let (mut all, tags) = (target.tags.clone(), values.tags());
+            for (key, value) in &tags {
+                set_tag(&mut all, key, Some(value));
+            }
+            moves.push(Move::new(vec![(*number, step.calling(Call::Tag { tags }))], change(all)));
+        }
+        for key in target.tags.keys() {
+            let name = format!("{REQUEST_TAG}{key}");
+            let own = wishes.0.iter().filter(|(own, _)| own.eq_ignore_ascii_case(&name));
+            let ask =
+                Ask::on(&target.kind.action("Untag", ""), target).with("aws:TagKeys", Some(key));
+            if own.flat_map(|(_, wishes)| wishes).any(|wish| wish.is_met(None))
+                && let Some(step) = self.call(actor, &ask, Call::Untag { keys: vec![key.clone()] })
+            {
+                let mut rest = target.tags.clone();
+                rest.remove(key);
+                moves.push(Move::new(vec![(*number, step)], change(rest)));
+            }
+        }
+        moves
+    }
+}
