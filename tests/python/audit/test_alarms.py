@@ -154,11 +154,21 @@ def test_every_credential_change_of_an_administrator_raises_an_alarm(cluster, ho
     iam.add_user_to_group(GroupName="admins", UserName="ada")
     iam.create_user(UserName="clerk")
     actions = ["iam:*AccessKey", "iam:ChangePassword", "iam:Upload*", "iam:Reset*"]
-    cluster.allow("clerk", {"Action": actions, "Resource": "*"})
+    cluster.allow("clerk", {"Action": actions, "Resource": "arn:aws:iam::*:user/${aws:username}"})
     change_credentials(cluster, pki, "clerk")
     operations = change_credentials(cluster, pki, "ada")
     assert credential_alarms(cluster, hooks, "first", "user/staff/Ada") == operations
     assert not hooks.has("pager", "user/clerk")
+
+
+@pytest.mark.parametrize("action", ["AddUserToGroup", "CreateAccessKey", "PassRole"])
+def test_a_step_of_an_escalation_path_raises_alarms(cluster, hooks, action):
+    name = f"may-{action}"
+    cluster.iam.create_user(UserName=name)
+    cluster.allow(name, {"Action": f"iam:{action}", "Resource": "*"})
+    cluster.iam.create_access_key(UserName=name)
+    hooks.wait_for("pager", '"AdministratorChanged"', "PutUserPolicy", f"user/{name}")
+    hooks.wait_for("pager", CREDENTIALS, f"user/{name}")
 
 
 def test_root_and_indirect_administrators_raise_alarms(cluster, hooks):

@@ -87,9 +87,9 @@ pub enum Rule {
     AuditShareLow,
     /// A node's clock or a Raft group's time disagrees with the voters' clocks.
     WrongClock,
-    /// The policies of a principal that can grant permissions changed.
+    /// The policies of a principal that may escalate changed.
     AdministratorChanged,
-    /// The credentials of a root user, or of a principal that can grant permissions, changed.
+    /// The credentials of a root user, or of a principal that may escalate, changed.
     AdministratorCredentialsChanged,
     /// A control or the cluster-wide minimum was weakened, or an exception was created.
     ControlWeakened,

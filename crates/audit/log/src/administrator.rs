@@ -43,7 +43,7 @@ pub fn flag_command(event: &mut Event, account: &AccountState, command: &Command
     }
 }
 
-/// Records in the event the first affected resource that can grant permissions in `account`, itself
+/// Records in the event the first affected resource that may escalate in `account`, itself
 /// or through a role. Does nothing if one is already recorded, or if the event changes no
 /// permissions or credentials.
 pub fn flag_administrator_change(event: &mut Event, account: &AccountState) {
@@ -57,10 +57,9 @@ pub fn flag_administrator_change(event: &mut Event, account: &AccountState) {
         PermissionChange::PolicyDocument => true,
     };
     let is_changed = |arn: &&String| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
-    let grants = event.resources.iter().any(|arn| account.policy_can_grant(arn));
-    let found = event.resources.iter().filter(is_changed).find(|arn| {
-        grants || account.is_administrator(arn) || account.can_assume_administrator(arn)
-    });
+    let grants = event.resources.iter().any(|arn| account.policy_may_escalate(arn));
+    let found =
+        event.resources.iter().filter(is_changed).find(|arn| grants || account.may_escalate(arn));
     if let Some(arn) = found {
         event.facts.entry(alarms::ADMINISTRATOR.to_owned()).or_insert_with(|| arn.clone());
     }

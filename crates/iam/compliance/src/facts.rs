@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_model::{
-    compliance::{Control, Controls, Exception},
+    compliance::{Administrator, Control, Controls, Exception},
     resource::PasswordPolicy,
 };
 use tidegate_proto::compliance::v1::{FindingIdentity, FindingRecord};
@@ -85,8 +85,8 @@ pub struct User {
     pub arn: String,
     /// The type.
     pub kind: UserKind,
-    /// True if the user can grant permissions, directly or through a role.
-    pub is_administrator: bool,
+    /// Whether the user is an administrator or can become one, and why.
+    pub administrator: Administrator,
     /// True if the user is marked as a third party.
     pub is_third_party: bool,
     /// The end date.

@@ -68,7 +68,7 @@ pub use record::{
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
     AccountState, BadRecord, Entity, LocalRow, PolicyState,
-    caller::resolved::ResolvedCaller,
+    caller::{escalation::is_escalation_action, resolved::ResolvedCaller},
     directory::{
         DirectoryState,
         organizations::{policies::Membership, tree::OrganizationState},
@@ -91,7 +91,7 @@ pub mod compliance {
             SetControlMinimum,
             account::{controls::*, inactivity::*, user_status::*},
         },
-        record::compliance::{controls::*, exceptions::*, *},
+        record::compliance::{administrator::*, controls::*, exceptions::*, *},
     };
 
     /// Access reviews: campaigns in which reviewers keep or revoke each identity's access.

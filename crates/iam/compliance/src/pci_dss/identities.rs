@@ -1,7 +1,12 @@
 //! The checks of requirements 7 and 8, which depend on the account.
 
 use tidegate_base::UnixMillis;
-use tidegate_model::{compliance::Control, resource::PasswordPolicy, sign_in::DAY_MILLIS};
+use tidegate_model::{
+    compliance::{AdministratorStatus, Basis, Control},
+    resource::PasswordPolicy,
+    sign_in::DAY_MILLIS,
+};
+use tidegate_proto::compliance::v1::FindingIdentity;
 
 use crate::{
     facts::{Facts, Review, User, UserKind},
@@ -42,13 +47,35 @@ fn with_control(verdict: Verdict, facts: &Facts, control: Control) -> Verdict {
     verdict.with_setting(format!("Control {}: {value}", control.name()), since)
 }
 
+fn is_administrator(user: &User) -> bool {
+    user.administrator.status() == AdministratorStatus::Yes
+}
+
+/// Lists a user with the reason for their administrator status, unless they simply are one.
+fn with_reason(user: &User, detail: &str) -> FindingIdentity {
+    match user.administrator.basis() {
+        Basis::FullAccess => identity(user, detail),
+        _ => identity(user, format!("{detail}; {}", user.administrator)),
+    }
+}
+
 pub(super) fn least_privilege(facts: &Facts) -> Verdict {
-    let administrators = facts.account.users.iter().filter(|user| user.is_administrator);
+    let describe = |user: &User| {
+        let label = match user.administrator.status() {
+            AdministratorStatus::No => return None,
+            AdministratorStatus::Unknown => "unknown",
+            AdministratorStatus::Yes => "administrator",
+        };
+        Some(with_reason(user, label))
+    };
+    // A long list is truncated, so the known administrators come first.
+    let mut users = Vec::from_iter(&facts.account.users);
+    users.sort_by_key(|user| !is_administrator(user));
     Verdict::out_of_scope(
-        "Tidegate does not know what each job needs. The listed users can grant permissions; \
-         access reviews show what every identity can do and has used.",
+        "Tidegate does not know what each job needs. The listed users are or may be \
+         administrators; access reviews show what every identity can do and has used.",
     )
-    .listing(administrators.map(|user| identity(user, "administrator")).collect())
+    .listing(users.into_iter().filter_map(describe).collect())
 }
 
 /// Checks the latest review, and that no user of this `kind` has gone without one. A user whose
@@ -287,25 +314,41 @@ fn unless_mfa_is_bypassed<'a>(
 }
 
 pub(super) fn administrator_mfa(facts: &Facts) -> Verdict {
-    let administrators = || subject_to_mfa(facts).filter(|user| user.is_administrator);
-    let without = administrators().filter(|user| user.password.is_some() && !user.has_mfa);
-    let without: Vec<_> = without.map(|user| identity(user, "no MFA device")).collect();
-    let verdict = if without.is_empty() {
-        let met = "Every administrator who has a password also has an MFA device or an exception.";
-        unless_mfa_is_bypassed(facts, administrators(), met)
-    } else {
+    let with_status =
+        |status| subject_to_mfa(facts).filter(move |u| u.administrator.status() == status);
+    let without_mfa = |status| -> Vec<_> {
+        let without = with_status(status).filter(|user| user.password.is_some() && !user.has_mfa);
+        without.map(|user| with_reason(user, "no MFA device")).collect()
+    };
+    let failing = without_mfa(AdministratorStatus::Yes);
+    let unknown = without_mfa(AdministratorStatus::Unknown);
+    let verdict = if !failing.is_empty() {
         Verdict::fail(
             "The listed administrators have a password but no MFA device.",
-            "Have them register a passkey or an authenticator app.",
+            "Have them register a passkey or an authenticator app. For those who should not be \
+             administrators, `tidegate policy escalation` shows the statements to remove.",
         )
-        .listing(without)
+        .listing(failing)
+    } else if unknown.is_empty() {
+        let met = "Every administrator who has a password also has an MFA device or an exception.";
+        let possible =
+            with_status(AdministratorStatus::Yes).chain(with_status(AdministratorStatus::Unknown));
+        unless_mfa_is_bypassed(facts, possible, met)
+    } else {
+        Verdict::unknown(
+            "The listed users have a password but no MFA device, and may be able to become \
+             administrators.",
+            "Have them register a passkey or an authenticator app, or examine their access with \
+             `tidegate policy escalation`.",
+        )
+        .listing(unknown)
     };
-    verdict.with_setting("MFA devices of users who can grant permissions", None)
+    verdict.with_setting("MFA devices of users who are or can become administrators", None)
 }
 
 pub(super) fn required_mfa(facts: &Facts) -> Verdict {
     let verdict = if facts.account.controls.require_mfa {
-        let others = subject_to_mfa(facts).filter(|user| !user.is_administrator);
+        let others = subject_to_mfa(facts).filter(|user| !is_administrator(user));
         unless_mfa_is_bypassed(facts, others, "Signing in requires a second factor.")
     } else {
         let without = subject_to_mfa(facts).filter(|user| user.password.is_some() && !user.has_mfa);

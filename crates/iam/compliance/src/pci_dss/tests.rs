@@ -1,6 +1,10 @@
 //! Tests of the evaluation: one compliant account, and one change to it per case.
 
-use tidegate_model::{compliance::Controls, resource::PasswordPolicy, sign_in::DAY_MILLIS as DAY};
+use tidegate_model::{
+    compliance::{Basis, Controls},
+    resource::PasswordPolicy,
+    sign_in::DAY_MILLIS as DAY,
+};
 use tidegate_proto::compliance::v1::{
     FindingIdentity,
     FindingStatus::{self, Fail, OutOfScope, Pass, Unknown},
@@ -24,6 +28,7 @@ fn compliant() -> Facts {
         id: id.into(),
         arn: id.into(),
         kind,
+        administrator: Basis::NoPath.into(),
         unreviewed_since: START,
         ..User::default()
     };
@@ -48,8 +53,13 @@ fn compliant() -> Facts {
         pci_rules_since: Some(START),
         password_policy: Some((policy, START)),
         users: vec![
-            User { is_administrator: true, ..user("root", UserKind::Root) },
-            User { is_administrator: true, password, has_mfa: true, ..user("a", UserKind::Person) },
+            User { administrator: Basis::FullAccess.into(), ..user("root", UserKind::Root) },
+            User {
+                administrator: Basis::FullAccess.into(),
+                password,
+                has_mfa: true,
+                ..user("a", UserKind::Person)
+            },
             User { is_third_party: true, end_date: Some(2 * START), ..user("v", UserKind::Person) },
             User { keys: vec![("AKIA".into(), START)], ..user("r", UserKind::Service) },
         ],
@@ -197,6 +207,30 @@ fn missing_data_is_unknown() {
     check("8.4.2", Unknown, |f| add_key(f, VENDOR));
     let account = "7.2.4 7.2.5.1 8.2.2 8.2.6 8.2.7 8.3.5 8.3.6 8.3.7 8.3.9 8.4.1 8.4.2 8.6.1 8.6.3";
     check(account, Unknown, |f| f.staleness = Some(why()));
+}
+
+#[test]
+fn a_possible_administrator_without_mfa_does_not_pass() {
+    let mut without_mfa = compliant();
+    without_mfa.account.users[VENDOR].password = without_mfa.account.users[ADMIN].password;
+    for (basis, status) in [
+        (Basis::CertainPath, Fail),
+        (Basis::ConditionalPath, Fail),
+        (Basis::GrantingPolicy, Fail),
+        (Basis::GrantingRole, Fail),
+        (Basis::Incomplete, Unknown),
+        (Basis::LongerPath, Unknown),
+        (Basis::OtherAccount, Unknown),
+    ] {
+        let set = |f: &mut Facts, user: usize| f.account.users[user].administrator = basis.into();
+        check_from(&without_mfa, "8.4.1", status, |f| set(f, VENDOR));
+        // A user with MFA meets the requirement either way.
+        check("", status, |f| set(f, ADMIN));
+    }
+    check("8.4.1 8.4.2", Unknown, |f| {
+        f.account.users[ADMIN].administrator = Basis::Incomplete.into();
+        add_key(f, ADMIN);
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The parts of records that the compliance controls use.
 
+pub(crate) mod administrator;
 pub(crate) mod controls;
 pub(crate) mod exceptions;
 pub(crate) mod reviews;

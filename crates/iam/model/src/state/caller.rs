@@ -2,6 +2,7 @@
 
 pub(crate) mod administrator;
 mod cache;
+pub(crate) mod escalation;
 pub(crate) mod origins;
 pub(crate) mod resolved;
 pub(crate) mod stamps;

@@ -1328,12 +1328,16 @@ pub struct ReviewAccess {
     /// True if it has an MFA device or a passkey.
     #[prost(bool, tag = "8")]
     pub has_mfa: bool,
-    /// True if one of its policies allows granting permissions, ignoring conditions and denies.
-    #[prost(bool, tag = "9")]
-    pub administrator: bool,
+    /// Whether it is an administrator.
+    #[prost(enumeration = "ReviewAdministrator", tag = "9")]
+    pub administrator: i32,
     /// True if the user is disabled.
     #[prost(bool, tag = "10")]
     pub disabled: bool,
+    /// The reason for `administrator`, as a phrase for people. It can name an action, but never a
+    /// resource, a statement or a condition.
+    #[prost(string, tag = "11")]
+    pub administrator_reason: ::prost::alloc::string::String,
 }
 /// The recorded activity of an identity.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1416,7 +1420,7 @@ pub struct ReviewFilter {
     /// Only items that changed during the review.
     #[prost(bool, tag = "6")]
     pub changed: bool,
-    /// Only administrators.
+    /// Only administrators, and identities for which that is unknown. Check `access.administrator`.
     #[prost(bool, tag = "7")]
     pub administrator: bool,
     /// Only identities with no known activity in this many days. Check `usage.known_unused`.
@@ -1925,6 +1929,44 @@ impl ReviewChange {
             "REVIEW_CHANGE_MODIFIED" => Some(Self::Modified),
             "REVIEW_CHANGE_CREATED" => Some(Self::Created),
             "REVIEW_CHANGE_DELETED" => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+/// Whether an identity is an administrator, or can become one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReviewAdministrator {
+    /// Not set. Treat it as unknown.
+    Unspecified = 0,
+    /// It has no path to administrator among the documented steps.
+    No = 1,
+    /// A limit cut the search off, or a path may continue in another account.
+    Unknown = 2,
+    /// It has full access or a certain or conditional path to it, or a policy of the identity or of a
+    /// role that it can assume allows granting permissions.
+    Yes = 3,
+}
+impl ReviewAdministrator {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REVIEW_ADMINISTRATOR_UNSPECIFIED",
+            Self::No => "REVIEW_ADMINISTRATOR_NO",
+            Self::Unknown => "REVIEW_ADMINISTRATOR_UNKNOWN",
+            Self::Yes => "REVIEW_ADMINISTRATOR_YES",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REVIEW_ADMINISTRATOR_UNSPECIFIED" => Some(Self::Unspecified),
+            "REVIEW_ADMINISTRATOR_NO" => Some(Self::No),
+            "REVIEW_ADMINISTRATOR_UNKNOWN" => Some(Self::Unknown),
+            "REVIEW_ADMINISTRATOR_YES" => Some(Self::Yes),
             _ => None,
         }
     }

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tidegate_authn::payload_hash;
 use tidegate_base::AccountId;
 use tidegate_cluster::{forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
     AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, ResourceKind,
     command::{VersionedReply, caller_kind},
-    encode_context, permissions,
 };
 use tidegate_net::telemetry::trace;
 use tidegate_policy::PrincipalKind;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{
-    Caller, Reason, ServiceError, UnknownPrincipal, View, find_principals, find_unknown_principal,
+    Caller, Reason, ServiceError, UnknownPrincipal, View, encoded_condition_keys, find_principals,
+    find_unknown_principal,
 };
 use tracing::Instrument as _;
 
@@ -242,6 +241,14 @@ impl Context {
         }
     }
 
+    /// Fails as [`Self::forward_to`] does if this node cannot propose commands to `group`.
+    pub(crate) fn forward_unless_voter(&self, group: GroupId) -> Result<(), ServiceError> {
+        if self.cluster()?.group(group).is_none() {
+            return Err(self.forward_to(group));
+        }
+        Ok(())
+    }
+
     /// Submits an envelope to `group` together with the audit record. It neither authorizes the
     /// command nor waits until it is visible: prefer [`Self::commit`].
     ///
@@ -258,8 +265,8 @@ impl Context {
         let cluster = self.cluster()?;
         forks::check(cluster, group)?;
         let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-        if !is_system && cluster.group(group).is_none() {
-            return Err(self.forward_to(group));
+        if !is_system {
+            self.forward_unless_voter(group)?;
         }
         let entry = if is_system { envelope.to_bytes() } else { self.audit.log_entry(envelope)? };
         let proposal =
@@ -458,18 +465,4 @@ pub fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
 fn with_client_key(mut error: ServiceError, envelope: &Envelope, key: &str) -> ServiceError {
     error.message = error.message.replace(&envelope.request_id, key);
     error
-}
-
-/// Encodes the caller's condition keys for the log, where the command is authorized again. The
-/// root user needs them only for SCPs, which the leader checks again before it lifts a quarantine.
-pub(crate) fn encoded_condition_keys(caller: &Caller) -> Bytes {
-    if caller.reference.kind == caller_kind::ROOT && !caller.has_scps() {
-        return Bytes::new();
-    }
-    match caller.membership.as_ref().map(|member| &member.organization) {
-        Some(organization) => {
-            encode_context(&permissions::with_organization(caller.context.clone(), organization))
-        }
-        None => encode_context(&caller.context),
-    }
 }

@@ -33,7 +33,7 @@ pub struct Filters {
     /// Only items that changed during the review
     #[arg(long)]
     changed: bool,
-    /// Only administrators
+    /// Only administrators, and identities for which that is unknown
     #[arg(long)]
     administrator: bool,
     /// Only identities with no known activity in this many days
@@ -98,8 +98,8 @@ pub struct Selection {
     /// Select all pending items that match the filters
     ///
     /// A decision skips the items that you cannot decide, changed items unless --changed is set,
-    /// and, with --unused-days, items whose activity is unknown. Use --decision to select items
-    /// that are already decided.
+    /// and items for which --unused-days or --administrator has an unknown result. Use --decision
+    /// to select items that are already decided.
     #[arg(long, conflicts_with = "identities")]
     all: bool,
     #[command(flatten)]
@@ -205,6 +205,10 @@ fn skip_items(items: &mut Vec<pb::ReviewItem>, filters: &Filters, action: &Actio
                     && !item.usage.as_ref().is_some_and(|u| u.known_unused)
             },
         );
+        skip("not known to be an administrator; you can still name them", &|item| {
+            filters.administrator
+                && item.access.as_ref().is_none_or(render::is_administrator_unknown)
+        });
     }
     before - items.len()
 }

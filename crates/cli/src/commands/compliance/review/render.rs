@@ -78,9 +78,14 @@ fn last_used(usage: &pb::ReviewUsage) -> String {
     }
 }
 
+pub(super) fn is_administrator_unknown(access: &pb::ReviewAccess) -> bool {
+    !matches!(access.administrator(), pb::ReviewAdministrator::Yes | pb::ReviewAdministrator::No)
+}
+
 fn flags(access: &pb::ReviewAccess) -> String {
     let flags = [
-        (access.administrator, "administrator"),
+        (access.administrator() == pb::ReviewAdministrator::Yes, "administrator"),
+        (is_administrator_unknown(access), "administrator unknown"),
         (access.disabled, "disabled"),
         (access.has_password, "password"),
         (access.has_mfa, "MFA"),
@@ -187,6 +192,7 @@ pub(super) fn item(item: &pb::ReviewItem) -> String {
         ("unique ID", item.identity_id.clone()),
         ("kind", label(item.kind().as_str_name())),
         ("access", flags(&access)),
+        ("escalation", access.administrator_reason),
         ("groups", access.groups.join(", ")),
         ("policies", policies),
         ("boundary", access.permissions_boundary),

@@ -11,9 +11,12 @@ use crate::{
     AccountState, Command, EntityKind, Key, Rejection, RejectionKind, Reply, RequiredPermission,
     ResourceKind, TargetResource,
     record::{
-        compliance::reviews::{
-            BATCH_MAX, Counts, Decision, ITEMS_MAX, Item, REVIEWERS_MAX, REVIEWS_MAX, Review,
-            ReviewState, Reviewer, Schedule, Scope, Usage,
+        compliance::{
+            administrator::Administrator,
+            reviews::{
+                BATCH_MAX, Counts, Decision, ITEMS_MAX, Item, REVIEWERS_MAX, REVIEWS_MAX, Review,
+                ReviewState, Reviewer, Schedule, Scope, Usage,
+            },
         },
         node_local::ROOT_ENTITY,
         resource::{Resource, ResourceBody},
@@ -106,6 +109,7 @@ impl Apply for ChangeReview {
         if let Some(ReviewChange::Decide(decide)) = &mut self.change {
             for item in &mut decide.items {
                 item.usage = Usage::default();
+                item.administrator = Administrator::default();
             }
         }
     }
@@ -150,6 +154,8 @@ messages! {
         fingerprint: String = (string, tag = "2");
         /// Looked up by the serving node, because last-use data is not in the Raft log.
         usage: Usage = (message, required, tag = "3");
+        /// Determined by the serving node, because the path search is expensive and reads SCPs.
+        administrator: Administrator = (message, required, tag = "4");
     }
 
     /// Signs off or cancels a review.
@@ -377,13 +383,14 @@ impl<'a> ApplyContext<'a> {
         let resolved = self.account.resolve(caller, self.time)?;
         let decider = Decider::new(self.account, caller, &resolved);
         let ids: Vec<_> = c.items.iter().map(|item| &item.id).collect();
-        for (entry, seen) in self.batch_entries(review, &ids)?.into_iter().zip(&c.items) {
+        for (mut entry, seen) in self.batch_entries(review, &ids)?.into_iter().zip(&c.items) {
+            entry.set_administrator(seen.administrator.clone());
             let arn = &entry.item.arn;
             if let Some(objection) = decider.objection(review, &entry) {
                 let message = format!("You cannot decide on {arn}: {objection}.");
                 return Err(Rejection::new(RejectionKind::AccessDenied, message));
             }
-            if seen.fingerprint != entry.fingerprint {
+            if !entry.was_listed_as(&seen.fingerprint) {
                 return Err(conflict(format!(
                     "The access of {arn} has changed since it was listed. Review it again."
                 )));

@@ -1,4 +1,4 @@
-//! Tests that `is_administrator` tracks changes to policies, names and group membership.
+//! Tests of who counts as an administrator for admission and for alarms.
 
 use super::*;
 
@@ -47,5 +47,37 @@ fn is_administrator_tracks_policy_changes() {
             });
             assert_eq!(found.join(" "), expected);
         }
+    }
+}
+
+#[test]
+fn steps_count_only_for_alarms_and_self_service_does_not() {
+    let mut world = World::new();
+    world.root(create_user("Ada")).unwrap();
+    let ada = format!("arn:aws:iam::{ACCOUNT}:user/Ada");
+    let own = "arn:aws:iam::*:user/${aws:username}";
+    for (action, element, resources, expected) in [
+        ("iam:AddUserToGroup", "Resource", vec!["arn:aws:iam::*:group/admins"], true),
+        ("iam:Pass*", "Resource", vec!["*"], true),
+        ("iam:*AccessKey*", "Resource", vec!["*"], true),
+        ("iam:*AccessKey*", "Resource", vec![own], false),
+        ("iam:*AccessKey*", "Resource", vec![ada.as_str()], false),
+        ("iam:*AccessKey*", "NotResource", vec![own], true),
+        ("iam:*AccessKey*", "Resource", vec![own, "arn:aws:iam::*:user/Eve"], true),
+        ("iam:*AccessKey*", "Resource", vec!["arn:aws:iam::*:user/*${aws:username}"], true),
+        ("iam:*MFADevice", "Resource", vec![own, "arn:aws:iam::*:mfa/*"], false),
+        ("iam:CreateVirtualMFADevice", "Resource", vec!["*"], false),
+        ("iam:Delete*", "Resource", vec![own], true),
+        ("iam:Get*", "Resource", vec!["*"], false),
+    ] {
+        let statement =
+            serde_json::json!({"Effect": "Allow", "Action": action, element: resources});
+        let document = format!(r#"{{"Version":"2012-10-17","Statement":{statement}}}"#);
+        let put = PutInline::new(EntityKind::User, owned("Ada"), owned("P"), document);
+        world.root(Command::PutInline(put)).unwrap();
+        let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
+        assert_eq!(account.may_escalate(&ada), expected, "{statement}");
+        assert!(!account.is_administrator(&ada), "{statement}");
+        assert!(!account.administers(&account.user("ada").unwrap().value), "{statement}");
     }
 }

@@ -10,6 +10,7 @@
 
 use prost::Enumeration;
 
+use super::administrator::Administrator;
 use crate::record::sign_in::DAY_MILLIS;
 
 /// Maximum number of identities in a review when it starts.
@@ -173,8 +174,8 @@ messages! {
         access_keys: Vec<String> = (string, repeated, tag = "6");
         has_password: bool = (bool, tag = "7");
         has_mfa: bool = (bool, tag = "8");
-        /// See `AccountState::is_administrator`.
-        is_administrator: bool = (bool, tag = "9");
+        /// Unknown until `Entry::set_administrator` is called.
+        administrator: Administrator = (message, required, tag = "9");
         /// `true` for a disabled user, and for a role that a review has cut off.
         is_disabled: bool = (bool, tag = "10");
     }
@@ -192,6 +193,13 @@ impl Counts {
     /// Returns the number of items.
     pub fn total(self) -> u32 {
         self.pending + self.keep + self.revoke
+    }
+}
+
+impl Item {
+    /// Returns `true` if the item was decided with a lower administrator status than `current`.
+    pub fn has_escalated(&self, current: &Administrator) -> bool {
+        self.decision.as_ref().is_some_and(|d| d.access.administrator.status() < current.status())
     }
 }
 

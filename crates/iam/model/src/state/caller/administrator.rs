@@ -1,4 +1,7 @@
-//! Identifies principals that can grant permissions, for the alarm on changes to their policies.
+//! Identifies administrators from the actions in their policies, without a search for paths.
+//!
+//! Admission, audit reserves and the lockout checks count only principals that can grant
+//! permissions. Alarms also count those that are allowed any other step of an escalation path.
 
 use std::{
     collections::BTreeSet,
@@ -9,6 +12,7 @@ use tidegate_policy::{
     Action, CompiledPolicy, Context, Effect, Principal, Request, StatementEffect,
 };
 
+use super::escalation::allows_step;
 use crate::{
     AccountState, EntityKind,
     record::{Role, User, node_local::ROOT_ENTITY},
@@ -16,7 +20,7 @@ use crate::{
 };
 
 /// Actions that allow a principal to grant arbitrary permissions.
-const GRANTING_ACTIONS: [&str; 7] = [
+pub(super) const GRANTING_ACTIONS: [&str; 7] = [
     "iam:AttachUserPolicy",
     "iam:AttachGroupPolicy",
     "iam:AttachRolePolicy",
@@ -62,7 +66,15 @@ pub(crate) fn may_allow_iam_or_sts(document: &str) -> bool {
     !has_action
 }
 
-fn allows_granting(policy: &Arc<CompiledPolicy>) -> bool {
+/// Decides whether a policy makes its holder an administrator.
+type PolicyTest<'a> = &'a dyn Fn(&CompiledPolicy) -> bool;
+
+/// Like [`allows_step`], for a policy that is not a particular user's.
+fn allows_any_step(policy: &CompiledPolicy) -> bool {
+    allows_step(policy, "")
+}
+
+fn allows_granting(policy: &CompiledPolicy) -> bool {
     static PROBE: LazyLock<(Principal, Vec<Action>, Context)> = LazyLock::new(|| {
         let actions = GRANTING_ACTIONS.into_iter().filter_map(|name| Action::parse(name).ok());
         (Principal::anonymous(), actions.collect(), Context::default())
@@ -88,7 +100,7 @@ fn may_assume(principal: &Principal, policies: &[Arc<CompiledPolicy>], arn: Opti
     })
 }
 
-/// A search for a role that can grant permissions and that a principal may reach by assuming roles.
+/// A search for an administrator role that a principal may reach by assuming roles.
 ///
 /// Conditions, denies and boundaries are ignored: a false alarm is better than a missed one.
 struct RoleSearch<'a> {
@@ -138,12 +150,14 @@ impl<'a> RoleSearch<'a> {
         }
     }
 
-    /// Returns a role that can grant permissions, among those that were added and those that they
-    /// may assume.
-    fn find_granting(mut self) -> Option<&'a Role> {
+    /// Returns a role with a policy that passes `test`, among those that were added and those that
+    /// they may assume.
+    fn find(mut self, test: PolicyTest<'_>) -> Option<&'a Role> {
         while let Some(role) = self.pending.pop() {
             self.examined += 1;
-            if self.examined > ROLES_MAX || self.account.can_grant(EntityKind::Role, &role.name) {
+            if self.examined > ROLES_MAX
+                || self.account.has_policy_that(EntityKind::Role, &role.name, test)
+            {
                 return Some(role);
             }
             if let Some(session) = self.account.resolve_role_session(&role.id, "alarm") {
@@ -161,6 +175,22 @@ impl AccountState {
     /// For a managed policy, returns `true` if it allows granting permissions or is attached to an
     /// entity that can grant them.
     pub fn is_administrator(&self, arn: &str) -> bool {
+        self.is_administrator_by(arn, &allows_granting)
+    }
+
+    /// Returns `true` if a change to this user, group, role or managed policy raises an alarm: it
+    /// is allowed a step of an escalation path, or may assume a role that is.
+    pub fn may_escalate(&self, arn: &str) -> bool {
+        self.is_administrator_by(arn, &|policy| allows_step(policy, arn))
+            || self.can_assume_role_that(arn, &allows_any_step)
+    }
+
+    /// Returns `true` if `arn` is a managed policy that allows a step of an escalation path.
+    pub fn policy_may_escalate(&self, arn: &str) -> bool {
+        self.is_policy_that(arn, &allows_any_step)
+    }
+
+    fn is_administrator_by(&self, arn: &str, test: PolicyTest<'_>) -> bool {
         let (prefix, path) = arn.split_once('/').unwrap_or_default();
         let kinds = [
             (":user", EntityKind::User),
@@ -170,13 +200,14 @@ impl AccountState {
         if let Some((_, kind)) = kinds.into_iter().find(|(suffix, _)| prefix.ends_with(suffix)) {
             // Few entities can grant, so check that before comparing the full ARN.
             let name = path.rsplit('/').next().unwrap_or_default();
-            return self.can_grant(kind, name) && self.find_entity_by_arn(arn).is_some();
+            return self.has_policy_that(kind, name, test)
+                && self.find_entity_by_arn(arn).is_some();
         }
-        self.policy_can_grant(arn)
+        self.is_policy_that(arn, test)
             || self
                 .entities_for(arn)
                 .take(ATTACHED_ENTITIES_MAX)
-                .any(|(kind, name)| self.can_grant(kind, name))
+                .any(|(kind, name)| self.has_policy_that(kind, name, test))
     }
 
     /// Returns `true` if the user can grant permissions, directly or by assuming a role. Unlike
@@ -186,7 +217,7 @@ impl AccountState {
         let Some(resolved) = self.resolve_user(&name) else { return false };
         let principal = &resolved.principal;
         if !self.can_grant(EntityKind::User, &name) {
-            return self.can_assume_administrator(&principal.arn);
+            return self.can_assume_role_that(&principal.arn, &allows_granting);
         }
         // Administrators are often required to use MFA, which is within their power.
         let context = Context::default()
@@ -200,7 +231,11 @@ impl AccountState {
 
     /// Returns `true` if `arn` is a managed policy that allows granting permissions.
     pub fn policy_can_grant(&self, arn: &str) -> bool {
-        arn.contains(":policy/") && self.managed(arn).iter().any(allows_granting)
+        self.is_policy_that(arn, &allows_granting)
+    }
+
+    fn is_policy_that(&self, arn: &str, test: PolicyTest<'_>) -> bool {
+        arn.contains(":policy/") && self.managed(arn).is_some_and(|policy| test(&policy))
     }
 
     /// Returns a superset of the users for whom [`Self::administers`] is true, ordered by name. It
@@ -230,8 +265,8 @@ impl AccountState {
         names.into_iter().filter_map(|name| Some(&self.users.get(name)?.value))
     }
 
-    /// Returns `true` if one of the entity's inline policies allows granting permissions.
-    fn inline_policy_can_grant(&self, kind: EntityKind, name: &str) -> bool {
+    /// Returns `true` if one of the entity's inline policies for IAM or STS passes `test`.
+    fn has_inline_policy_that(&self, kind: EntityKind, name: &str, test: PolicyTest<'_>) -> bool {
         if self.indexes.privileged.is_empty() {
             return false;
         }
@@ -240,26 +275,33 @@ impl AccountState {
         let keys = self.indexes.privileged.range(from..);
         keys.take_while(|(k, entity, _)| *k == kind && *entity == name)
             .filter_map(|key| self.inline.get(key)?.compiled(kind, &name))
-            .any(|policy| allows_granting(&policy))
+            .any(|policy| test(&policy))
+    }
+
+    /// Like [`Self::is_administrator`], for an entity that is given by name.
+    pub(crate) fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
+        self.has_policy_that(kind, name, &allows_granting)
     }
 
     /// Skips empty sets explicitly: searching them is not free, and this runs twice per policy
     /// change.
-    pub(crate) fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
+    fn has_policy_that(&self, kind: EntityKind, name: &str, test: PolicyTest<'_>) -> bool {
         let has_groups = kind == EntityKind::User && !self.memberships.is_empty();
-        self.inline_policy_can_grant(kind, name)
+        self.has_inline_policy_that(kind, name, test)
             || !self.attachments.is_empty()
                 && self
                     .attached(kind, name)
-                    .any(|arn| self.managed(arn).iter().any(allows_granting))
+                    .any(|arn| self.managed(arn).is_some_and(|policy| test(&policy)))
             || has_groups
-                && self.groups_of(name).any(|group| self.can_grant(EntityKind::Group, group))
+                && self
+                    .groups_of(name)
+                    .any(|group| self.has_policy_that(EntityKind::Group, group, test))
     }
 
     /// Returns `true` if the user or role may be able to assume, directly or through other roles, a
-    /// role that can grant permissions. For a group or a managed policy, returns `true` if it may
-    /// allow that.
-    pub fn can_assume_administrator(&self, arn: &str) -> bool {
+    /// role with a policy that passes `test`. For a group or a managed policy, returns `true` if it
+    /// may allow that.
+    fn can_assume_role_that(&self, arn: &str, test: PolicyTest<'_>) -> bool {
         let mut search = RoleSearch::new(self);
         match self.find_entity_by_arn(arn) {
             Some((EntityKind::User, name)) => {
@@ -278,10 +320,10 @@ impl AccountState {
             }
             None => search.add_assumable(&Principal::anonymous(), self.managed(arn).as_slice()),
         }
-        search.find_granting().is_some()
+        search.find(test).is_some()
     }
 
-    /// Returns an ARN if a credential owner has administrative access.
+    /// Returns an ARN if a credential owner [may escalate](Self::may_escalate).
     /// It is the owner's own, or for an identity provider that of a role that it leads to.
     pub fn administrator_behind(&self, owner: &str) -> Option<String> {
         match owner.split_once('/') {
@@ -289,7 +331,7 @@ impl AccountState {
             Some((kind @ ("user" | "role"), name)) => {
                 let kind = if kind == "user" { EntityKind::User } else { EntityKind::Role };
                 let arn = self.entity_arn(kind, name);
-                (self.can_grant(kind, name) || self.can_assume_administrator(&arn)).then_some(arn)
+                self.may_escalate(&arn).then_some(arn)
             }
             Some(_) => {
                 let (provider, mut search) = (owner.to_ascii_lowercase(), RoleSearch::new(self));
@@ -299,7 +341,9 @@ impl AccountState {
                         search.add(role);
                     }
                 }
-                search.find_granting().map(|role| self.entity_arn(EntityKind::Role, &role.name))
+                search
+                    .find(&allows_any_step)
+                    .map(|role| self.entity_arn(EntityKind::Role, &role.name))
             }
         }
     }

@@ -11,8 +11,12 @@ use crate::{
     AccountState, ResourceKind,
     record::{
         Role,
-        compliance::reviews::{
-            Access, Change, Counts, Decision, Item, Review, ReviewState, Reviewer, Schedule, Scope,
+        compliance::{
+            administrator::{Administrator, AdministratorStatus, Basis},
+            reviews::{
+                Access, Change, Counts, Decision, Item, Review, ReviewState, Reviewer, Schedule,
+                Scope,
+            },
         },
         resource::ResourceBody,
         sign_in::DAY_MILLIS,
@@ -38,9 +42,11 @@ pub struct Entry {
     /// The stored item, or the one to store for a new identity.
     pub item: Item,
     pub access: Access,
-    /// A hash of everything that determines the access.
+    /// A hash of the identity's own policies, attributes and credentials.
     pub fingerprint: String,
     pub change: Change,
+    /// `true` if the administrator status is greater than it was at the latest decision.
+    pub has_escalated: bool,
 }
 
 impl Entry {
@@ -53,6 +59,7 @@ impl Entry {
                 access,
                 fingerprint,
                 change: Change::Deleted,
+                has_escalated: false,
             });
         };
         // An identity cannot escape a review by leaving its scope.
@@ -68,7 +75,7 @@ impl Entry {
         } else {
             Change::Unchanged
         };
-        Some(Self { item, access, fingerprint, change })
+        Some(Self { item, access, fingerprint, change, has_escalated: false })
     }
 
     fn closed(item: &Item) -> Option<Self> {
@@ -78,12 +85,43 @@ impl Entry {
             access: decision.access.clone(),
             fingerprint: decision.fingerprint.clone(),
             change: decision.change(),
+            has_escalated: false,
         })
+    }
+
+    /// Adds the result of the path search to an entry of an open review. A change to another
+    /// identity can open a path, so this can invalidate a decision whose fingerprint still matches.
+    pub fn set_administrator(&mut self, found: Administrator) {
+        let found = if self.change == Change::Deleted { Basis::NoPath.into() } else { found };
+        self.has_escalated = self.item.has_escalated(&found);
+        if self.has_escalated && self.change == Change::Unchanged {
+            self.change = Change::Modified;
+        }
+        self.access.administrator = found;
+    }
+
+    /// Returns the fingerprint that reviewers see, which also has the administrator status.
+    pub fn listed_fingerprint(&self) -> String {
+        self.fingerprint_with(self.access.administrator.status())
+    }
+
+    fn fingerprint_with(&self, status: AdministratorStatus) -> String {
+        format!("{}{}", self.fingerprint, status as u8)
+    }
+
+    /// Returns `true` if a reviewer who saw `listed` saw this access, and at least this status.
+    /// A lower status is accepted, because a search may have finished in the meantime.
+    pub(crate) fn was_listed_as(&self, listed: &str) -> bool {
+        [AdministratorStatus::No, AdministratorStatus::Unknown, AdministratorStatus::Yes]
+            .into_iter()
+            .filter(|seen| *seen >= self.access.administrator.status())
+            .any(|seen| self.fingerprint_with(seen) == listed)
     }
 
     /// Returns the decision, unless the access has changed since.
     pub fn current_decision(&self) -> Option<&Decision> {
-        self.item.decision.as_ref().filter(|decision| decision.fingerprint == self.fingerprint)
+        let decision = self.item.decision.as_ref().filter(|_| !self.has_escalated);
+        decision.filter(|decision| decision.fingerprint == self.fingerprint)
     }
 
     /// Returns the outcome.
@@ -145,7 +183,7 @@ fn as_item(body: Option<&ResourceBody>) -> Option<&Item> {
 
 impl AccountState {
     /// Returns a review's entries, sorted by ARN and unique ID. For an open review, this inspects
-    /// every user and role.
+    /// every user and role, but leaves [`Entry::set_administrator`] to the caller.
     pub fn review_entries(&self, review: &Review) -> Vec<Entry> {
         let mut entries = Vec::new();
         if review.state() == ReviewState::Open {
@@ -195,10 +233,8 @@ impl AccountState {
         as_item(stored.value.body.as_ref()).filter(|item| item.id == id)
     }
 
-    pub(crate) fn review_items<'a>(
-        &'a self,
-        review: &Review,
-    ) -> impl Iterator<Item = &'a Item> + use<'a> {
+    /// Returns the stored items of a review.
+    pub fn review_items<'a>(&'a self, review: &Review) -> impl Iterator<Item = &'a Item> + use<'a> {
         let (kind, prefix) = (ResourceKind::ReviewItem, review.item_name(""));
         self.resources
             .range((kind, Arc::<str>::from(prefix.as_str()))..)

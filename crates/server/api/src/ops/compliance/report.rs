@@ -11,12 +11,13 @@ use tidegate_compliance::{
     facts::{AuditSettings, Facts, Observed},
     pci_dss,
 };
+use tidegate_model::compliance::AdministratorStatus;
 use tidegate_proto::compliance::v1 as pb;
 
 use crate::{
     context::{ClusterContext, ResourceRef},
     error::ApiError,
-    ops::wire,
+    ops::{escalation::find_administrators, wire},
 };
 
 const AUDIT_DAYS_DEFAULT: u32 = 90;
@@ -41,7 +42,8 @@ pub(crate) async fn get(
     let bound = consistency_metadata.as_ref().and_then(|metadata| metadata.staleness_bound);
     let is_current = bound.is_some_and(|b| b.seconds.unsigned_abs() < STALENESS_MAX.as_secs());
     let (now, settings) = (cx.now(), &cx.config().audit);
-    let account = account::gather(cx, &view, &state, now.0)?;
+    let administrators = find_administrators(cx, &view, &state).await?;
+    let account = account::gather(cx, &view, &state, &administrators, now.0)?;
     let facts = Facts {
         now: now.0,
         staleness: (!is_current)
@@ -89,6 +91,10 @@ fn limitations(facts: &Facts, is_development: bool) -> Vec<String> {
         report in an assessment.";
     let mut all = Vec::from_iter(is_development.then(|| development.to_owned()));
     all.extend(facts.staleness.clone());
+    let mut statuses = facts.account.users.iter().map(|user| user.administrator.status());
+    if statuses.any(|status| status == AdministratorStatus::Unknown) {
+        all.push("It is unknown whether some users can become administrators. See 7.2.2.".into());
+    }
     match &facts.audit_log {
         Ok(log) => all.extend_from_slice(&log.gaps),
         Err(reason) => all.push(reason.clone()),

@@ -6,20 +6,22 @@ mod items;
 use tidegate_model::{
     Reply,
     compliance::reviews::{
-        AssignItems, CloseReview, Counts, DecideItems, DecidedItem, PutSchedule, ReviewChange,
-        ReviewState, StartReview, result_digest, result_lines,
+        AssignItems, CloseReview, Counts, DecideItems, DecidedItem, Item, PutSchedule,
+        ReviewChange, ReviewState, StartReview, result_digest, result_lines,
     },
     resource::{Resource, ResourceBody},
 };
 use tidegate_proto::compliance::v1 as pb;
+use tidegate_service::{Reason, ServiceError};
 
 use items::find;
 pub(crate) use items::list as list_items;
 
 use crate::{
+    consistency::ReadView,
     context::{CommitResult, Context, ResourceRef},
     error::ApiError,
-    ops::wire,
+    ops::{escalation::find_administrators, wire},
 };
 
 /// The size after which a page of an export ends.
@@ -70,11 +72,11 @@ pub(crate) async fn get(
     cx: &Context,
     request: pb::GetAccessReviewRequest,
 ) -> Result<pb::GetAccessReviewResponse, ApiError> {
-    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let (view, account) = cx.read(ResourceRef::Account).await?;
     let review = find(&account, &request.review_id)?;
     let mut converted = convert::review(review);
     if review.state() == ReviewState::Open {
-        let entries = account.review_entries(review);
+        let entries = items::entries(cx, &view, &account, review).await?;
         let counts: Counts = entries.iter().collect();
         converted.counts = Some(convert::counts(counts));
         if counts.pending == 0 {
@@ -97,6 +99,42 @@ pub(crate) async fn assign(
     Ok(pb::AssignAccessReviewItemsResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
+/// Returns a view with every acknowledged change to the account, for a search that a write relies
+/// on. The state machine cannot repeat the search.
+async fn view_for_search(cx: &Context) -> Result<ReadView, ApiError> {
+    let group = cx.caller()?.group;
+    cx.forward_unless_voter(group)?;
+    Ok(cx.strong_view(&[group]).await?)
+}
+
+/// Rejects a sign-off if an identity may have become an administrator after it was decided on.
+async fn check_no_new_paths(cx: &Context, review_id: &str) -> Result<(), ApiError> {
+    let view = view_for_search(cx).await?;
+    let account = view.account(cx.caller()?.account)?;
+    // The state machine responds to a retry, and rejects any other request for a closed review.
+    let open = account.review(review_id).filter(|review| review.state() == ReviewState::Open);
+    let Some(review) = open else { return Ok(()) };
+    let administrators = find_administrators(cx, &view, account).await?;
+    let escalated = |item: &Item| {
+        let found = items::administrator(account, &administrators, &item.id)?;
+        item.has_escalated(&found).then(|| {
+            format!(
+                "Access review {} cannot be signed off: the administrator status of {} has \
+                 changed since it was decided on. Review it again.",
+                review.id, item.arn
+            )
+        })
+    };
+    match account.review_items(review).find_map(escalated) {
+        Some(_) if !administrators.is_finished() => {
+            let message = "the search for escalation paths has not finished; retry to continue it";
+            Err(ServiceError::new(Reason::Overloaded, message).into())
+        }
+        Some(message) => Err(ServiceError::new(Reason::ConcurrentModification, message).into()),
+        None => Ok(()),
+    }
+}
+
 pub(crate) async fn decide(
     cx: &Context,
     request: pb::DecideAccessReviewItemsRequest,
@@ -109,13 +147,16 @@ pub(crate) async fn decide(
     };
     let command = |decide| ReviewChange::Decide(decide).command(&request.review_id);
     cx.authorize_command(&command(DecideItems::default()))?;
-    let view = cx.view().await?;
+    let view = view_for_search(cx).await?;
     let account = view.account(cx.caller()?.account)?;
+    let administrators = find_administrators(cx, &view, account).await?;
     let activity = cx.activity(&view, account);
     let decided = |item: &pb::ReviewItemRef| DecidedItem {
         id: item.identity_id.clone(),
         fingerprint: item.fingerprint.clone(),
         usage: items::usage(cx, account, &activity, &item.identity_id),
+        administrator: items::administrator(account, &administrators, &item.identity_id)
+            .unwrap_or_default(),
     };
     let items = request.items.iter().map(decided).collect();
     let reason = request.reason.clone();
@@ -128,7 +169,10 @@ pub(crate) async fn sign_off(
     request: pb::SignOffAccessReviewRequest,
 ) -> Result<pb::SignOffAccessReviewResponse, ApiError> {
     let close = CloseReview { digest: request.result_digest, comment: request.comment };
-    let result = cx.commit(ReviewChange::SignOff(close).command(&request.review_id)).await?;
+    let command = ReviewChange::SignOff(close).command(&request.review_id);
+    cx.authorize_command(&command)?;
+    check_no_new_paths(cx, &request.review_id).await?;
+    let result = cx.commit(command).await?;
     Ok(pb::SignOffAccessReviewResponse {
         review: committed_review(&result),
         metadata: wire::write_metadata(cx, &result)?,

@@ -50,8 +50,9 @@ impl Verb {
 }
 
 /// The properties that deserve a second look, in the order of [`Selection::add`].
-const WARNINGS: [&str; 7] = [
+const WARNINGS: [&str; 8] = [
     "Administrators",
+    "Administrator status unknown",
     "Changed during the review",
     "Password without MFA",
     "Used in the last 90 days",
@@ -73,6 +74,8 @@ struct Selection {
     blocked: usize,
     /// The number of items that match the filter for unused identities only for lack of data.
     unknown: usize,
+    /// The same for the filter for administrators.
+    unknown_administrators: usize,
     hasher: Sha256,
 }
 
@@ -94,15 +97,18 @@ impl Selection {
         loop {
             let page = api::list_items(ctx, &filter, BATCH_ITEMS_MAX, &token).await?;
             let total = page.matching.unwrap_or_default().total as usize;
-            if total.max(selection.items.len() + selection.blocked + selection.unknown) > ITEMS_MAX
-            {
+            let omitted = selection.blocked + selection.unknown + selection.unknown_administrators;
+            if total.max(selection.items.len() + omitted) > ITEMS_MAX {
                 let limit = count(ITEMS_MAX, "identity");
                 return Err(ConsoleError::invalid(format!("Narrow the filter to {limit}.")));
             }
             for item in page.items {
                 let is_unused = item.usage.as_ref().is_some_and(|usage| usage.known_unused);
+                let is_administrator = item.access.as_ref().is_some_and(table::is_administrator);
                 if verb != Verb::Assign && filter.unused_days > 0 && !is_unused {
                     selection.unknown += 1;
+                } else if verb != Verb::Assign && filter.administrator && !is_administrator {
+                    selection.unknown_administrators += 1;
                 } else {
                     selection.add(ctx, verb, item);
                 }
@@ -122,7 +128,8 @@ impl Selection {
         let last_used = item.usage.as_ref().and_then(|usage| usage.last_used);
         let is_unused = humanize::is_old(api::time(last_used), ctx.viewer.now);
         let applies = [
-            item.access.as_ref().is_some_and(|access| access.administrator),
+            item.access.as_ref().is_some_and(table::is_administrator),
+            item.access.as_ref().is_none_or(table::is_administrator_unknown),
             item.change() != ReviewChange::Unspecified,
             item.access.as_ref().is_some_and(table::lacks_mfa),
             verb == Verb::Revoke && !is_unused,
@@ -139,6 +146,20 @@ impl Selection {
         if self.shown.len() < ROWS_MAX as usize {
             self.shown.push(item);
         }
+    }
+
+    /// Describes the items that were left out for lack of data.
+    fn unknown_notes(&self) -> impl Iterator<Item = String> {
+        let all = [
+            (self.unknown, "recent activity"),
+            (self.unknown_administrators, "administrator status"),
+        ];
+        all.into_iter().filter(|(number, _)| *number > 0).map(|(number, property)| {
+            format!(
+                "Leaves out {} whose {property} is unknown. You can still select them in the list.",
+                count(number, "identity")
+            )
+        })
     }
 
     fn digest(&self) -> String {
@@ -181,13 +202,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         let blocked = count(selection.blocked, "identity");
         page.notes.push(format!("Leaves out {blocked} that you cannot decide."));
     }
-    if selection.unknown > 0 {
-        let unknown = count(selection.unknown, "identity");
-        page.notes.push(format!(
-            "Leaves out {unknown} whose recent activity is unknown. You can still select them in \
-             the list."
-        ));
-    }
+    page.notes.extend(selection.unknown_notes());
     let subject = match selection.items.as_slice() {
         [] => return Ok(Page::new(&page.heading, &page)),
         [(arn, _)] => short_name(arn).to_owned(),

@@ -11,7 +11,7 @@ const UNUSED_DAYS: u32 = 90;
 pub(super) const FLAGS: [(&str, &str); 5] = [
     ("mine", "Mine to decide"),
     ("changed", "Changed during the review"),
-    ("administrators", "Administrators"),
+    ("administrators", "Administrators, or unknown"),
     ("unused", "No known use in 90 days"),
     ("without_mfa", "Password without MFA"),
 ];

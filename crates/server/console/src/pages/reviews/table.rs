@@ -2,7 +2,7 @@
 
 use askama::Template;
 use tidegate_proto::compliance::v1::{
-    self as pb, ReviewChange, ReviewDecision, ReviewIdentityKind,
+    self as pb, ReviewAdministrator, ReviewChange, ReviewDecision, ReviewIdentityKind,
 };
 
 use super::{api, filter};
@@ -57,6 +57,14 @@ pub(super) fn render(ctx: &PageContext<'_>, items: &[pb::ReviewItem], actions: R
     })
 }
 
+pub(super) fn is_administrator(access: &pb::ReviewAccess) -> bool {
+    access.administrator() == ReviewAdministrator::Yes
+}
+
+pub(super) fn is_administrator_unknown(access: &pb::ReviewAccess) -> bool {
+    !matches!(access.administrator(), ReviewAdministrator::Yes | ReviewAdministrator::No)
+}
+
 pub(super) fn lacks_mfa(access: &pb::ReviewAccess) -> bool {
     access.has_password && !access.has_mfa
 }
@@ -72,7 +80,8 @@ impl<'a> Row<'a> {
         };
         let is_deleted = item.change() == ReviewChange::Deleted;
         let warnings = [
-            (access.administrator, "Administrator"),
+            (is_administrator(&access), "Administrator"),
+            (is_administrator_unknown(&access), "Administrator status unknown"),
             (item.change() == ReviewChange::Modified, "Changed"),
             (item.change() == ReviewChange::Created, "New"),
             (is_deleted, "Deleted"),
@@ -113,6 +122,10 @@ impl<'a> Row<'a> {
 
     fn unlisted_policies(&self) -> usize {
         (self.access.policy_count as usize).saturating_sub(self.access.policies.len())
+    }
+
+    fn may_be_administrator(&self) -> bool {
+        self.access.administrator() != ReviewAdministrator::No
     }
 
     fn has_details(&self) -> bool {

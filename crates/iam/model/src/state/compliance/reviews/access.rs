@@ -49,7 +49,6 @@ pub(crate) struct Identity {
 struct Policies {
     names: Arc<[String]>,
     hash: [u8; 32],
-    can_grant: bool,
 }
 
 pub(super) fn to_hex(bytes: impl IntoIterator<Item = u8>) -> String {
@@ -158,8 +157,7 @@ impl<'a> Inspector<'a> {
             add(&mut hasher, "document", &inline.document);
             names.push(format!("inline:{}", inline.name));
         }
-        let can_grant = account.can_grant(kind, name);
-        Policies { names: names.into(), hash: hasher.finalize().into(), can_grant }
+        Policies { names: names.into(), hash: hasher.finalize().into() }
     }
 
     fn group_policies(&mut self, name: &'a str) -> Policies {
@@ -190,11 +188,7 @@ impl<'a> Inspector<'a> {
         if !boundary.is_empty() {
             add(&mut hasher, "boundary", self.managed_hash(boundary));
         }
-        let mut access = Access {
-            boundary: boundary.to_owned(),
-            is_administrator: own.can_grant,
-            ..Access::default()
-        };
+        let mut access = Access { boundary: boundary.to_owned(), ..Access::default() };
         list_policies(&mut access, &own.names, None);
         (access, hasher)
     }

@@ -9,7 +9,10 @@ use sha2::{Digest as _, Sha256};
 use tidegate_base::{AccountId, UnixMillis, text::escape};
 
 use super::{Entry, access::to_hex};
-use crate::record::compliance::reviews::{Change, Counts, Decision, IdentityKind, Review, Usage};
+use crate::record::compliance::{
+    administrator::AdministratorStatus,
+    reviews::{Change, Counts, Decision, IdentityKind, Review, Usage},
+};
 
 fn time(millis: u64) -> String {
     UnixMillis(millis).to_string()
@@ -42,7 +45,13 @@ fn item(review: &Review, entry: &Entry, decision: &Decision) -> Value {
     json!({
         "access": {
             "accessKeys": access.access_keys,
-            "administrator": access.is_administrator,
+            "administrator": match access.administrator.status() {
+                AdministratorStatus::No => json!(false),
+                AdministratorStatus::Unknown => json!("unknown"),
+                AdministratorStatus::Yes => json!(true),
+            },
+            "administratorAction": access.administrator.action,
+            "administratorBasis": access.administrator.basis().as_str(),
             "boundary": access.boundary,
             "disabled": access.is_disabled,
             "groups": access.groups,

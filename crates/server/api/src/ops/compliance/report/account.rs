@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_account_analysis::Administrators;
 use tidegate_base::UnixMillis;
 use tidegate_compliance::{
     facts::{Account, Password, Review, User, UserKind},
@@ -10,7 +11,7 @@ use tidegate_compliance::{
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
     compliance::{
-        Control, Controls,
+        Basis, Control, Controls,
         reviews::{ReviewState, Scope},
     },
     node_local::ROOT_ENTITY,
@@ -30,9 +31,10 @@ pub(super) fn gather(
     cx: &Context,
     view: &View,
     state: &AccountState,
+    administrators: &Administrators,
     now: u64,
 ) -> Result<Account, ServiceError> {
-    let users = users(cx, state, now)?;
+    let users = users(cx, state, administrators, now)?;
     let changed = |kind| Some(state.resource(kind, state.id().as_str())?.value.created);
     let since = |control| Some((control, state.control_since(control)?));
     let activity = AccountActivity::new(view, state, now);
@@ -61,7 +63,12 @@ pub(super) fn gather(
 }
 
 /// Returns the root user and the users that have access.
-fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, ServiceError> {
+fn users(
+    cx: &Context,
+    state: &AccountState,
+    administrators: &Administrators,
+    now: u64,
+) -> Result<Vec<User>, ServiceError> {
     let mut keys = BTreeMap::<&str, Vec<_>>::new();
     for key in state.all_access_keys().filter(|key| key.active) {
         keys.entry(&key.user).or_default().push((key.id.clone(), key.created));
@@ -84,7 +91,7 @@ fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, Serv
         id: ROOT_ENTITY.to_owned(),
         arn: state.root_arn(),
         kind: UserKind::Root,
-        is_administrator: true,
+        administrator: Basis::FullAccess.into(),
         ..credentials("")
     }];
     for user in state.users().map(|user| &user.value) {
@@ -99,7 +106,7 @@ fn users(cx: &Context, state: &AccountState, now: u64) -> Result<Vec<User>, Serv
         users.push(User {
             id: user.id.clone(),
             kind: if status.is_service { UserKind::Service } else { UserKind::Person },
-            is_administrator: state.is_administrator(&arn) || state.can_assume_administrator(&arn),
+            administrator: administrators.get(&arn),
             arn,
             is_third_party: status.is_third_party,
             end_date: (status.end_date != 0).then_some(status.end_date),

@@ -1,8 +1,12 @@
 //! Conversions between stored reviews and their protobuf messages.
 
 use tidegate_base::UnixMillis;
-use tidegate_model::compliance::reviews::{
-    Access, Change, Counts, IdentityKind, Review, ReviewState, Reviewer, Schedule, Scope, Verdict,
+use tidegate_model::compliance::{
+    AdministratorStatus,
+    reviews::{
+        Access, Change, Counts, IdentityKind, Review, ReviewState, Reviewer, Schedule, Scope,
+        Verdict,
+    },
 };
 use tidegate_proto::compliance::v1 as pb;
 
@@ -98,6 +102,11 @@ pub(super) fn schedule(schedule: &Schedule, next: u64) -> pb::ReviewSchedule {
 }
 
 pub(super) fn access(access: Access) -> pb::ReviewAccess {
+    let administrator = match access.administrator.status() {
+        AdministratorStatus::No => pb::ReviewAdministrator::No,
+        AdministratorStatus::Unknown => pb::ReviewAdministrator::Unknown,
+        AdministratorStatus::Yes => pb::ReviewAdministrator::Yes,
+    };
     pb::ReviewAccess {
         policies: access.policies,
         policy_count: access.policy_count,
@@ -107,7 +116,8 @@ pub(super) fn access(access: Access) -> pb::ReviewAccess {
         access_key_ids: access.access_keys,
         has_password: access.has_password,
         has_mfa: access.has_mfa,
-        administrator: access.is_administrator,
+        administrator: administrator.into(),
+        administrator_reason: access.administrator.to_string(),
         disabled: access.is_disabled,
     }
 }

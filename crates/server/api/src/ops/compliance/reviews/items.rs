@@ -1,21 +1,25 @@
 //! Lists and filters the items of an access review.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use tidegate_account_analysis::Administrators;
 use tidegate_model::{
-    AccountState,
-    compliance::reviews::{BATCH_MAX, Change, Decider, Entry, Review, ReviewState, Usage},
+    AccountState, EntityKind,
+    compliance::{
+        Administrator, AdministratorStatus,
+        reviews::{BATCH_MAX, Change, Decider, Entry, Review, ReviewState, Usage},
+    },
     node_local::LastUses,
     sign_in::DAY_MILLIS,
 };
 use tidegate_proto::compliance::v1 as pb;
-use tidegate_service::inactivity::AccountActivity;
+use tidegate_service::{View, inactivity::AccountActivity};
 
 use super::convert;
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::wire,
+    ops::{escalation::find_administrators, wire},
 };
 
 pub(super) fn find<'a>(account: &'a AccountState, id: &str) -> Result<&'a Review, ApiError> {
@@ -27,6 +31,35 @@ pub(super) fn check_batch(size: usize) -> Result<(), ApiError> {
         return Err(ApiError::invalid(format!("{size} items exceed the limit of {BATCH_MAX}")));
     }
     Ok(())
+}
+
+/// Returns the entries of a review. Those of an open one have their current administrator status.
+pub(super) async fn entries(
+    cx: &Context,
+    view: &View,
+    account: &Arc<AccountState>,
+    review: &Review,
+) -> Result<Vec<Entry>, ApiError> {
+    let mut entries = account.review_entries(review);
+    if review.state() == ReviewState::Open {
+        let administrators = find_administrators(cx, view, account).await?;
+        for entry in &mut entries {
+            entry.set_administrator(administrators.get(&entry.item.arn));
+        }
+    }
+    Ok(entries)
+}
+
+/// Returns the result for the user or role with the unique ID `id`, if it still exists.
+pub(super) fn administrator(
+    account: &AccountState,
+    all: &Administrators,
+    id: &str,
+) -> Option<Administrator> {
+    let user = account.user_by_id(id).map(|u| account.arn(EntityKind::User, &u.path, &u.name));
+    let role =
+        || account.reviewed_role(id).map(|r| account.arn(EntityKind::Role, &r.path, &r.name));
+    Some(all.get(&user.or_else(role)?))
 }
 
 /// Returns the last activity of the user or role with the unique ID `id`.
@@ -100,7 +133,7 @@ impl Listing<'_> {
             && [0, convert::kind(item.kind()).into()].contains(&filter.kind)
             && (filter.identity_ids.is_empty() || filter.identity_ids.contains(&item.id))
             && (!filter.changed || entry.change != Change::Unchanged)
-            && (!filter.administrator || access.is_administrator)
+            && (!filter.administrator || access.administrator.status() != AdministratorStatus::No)
             && (!filter.without_mfa || access.has_password && !access.has_mfa)
             && (filter.reviewer_arn.is_empty() || reviewer() == Some(&filter.reviewer_arn))
             && (period == 0 || self.usage(entry).last_used <= unused_since)
@@ -131,9 +164,9 @@ impl Listing<'_> {
             decided_by: decision.map(|d| d.by.clone()).unwrap_or_default(),
             decide_time: decision.and_then(|d| convert::time(d.time)),
             blocked_reason: self.blocked_reason(&entry).unwrap_or_default(),
+            fingerprint: entry.listed_fingerprint(),
             identity_id: entry.item.id,
             arn: entry.item.arn,
-            fingerprint: entry.fingerprint,
             access: Some(convert::access(entry.access)),
         }
     }
@@ -148,6 +181,7 @@ pub(crate) async fn list(
     let mut filter = request.filter.unwrap_or_default();
     filter.search.make_ascii_lowercase();
     check_batch(filter.identity_ids.len().max(request.page_size as usize))?;
+    let mut entries = entries(cx, &view, &account, review).await?;
     let (caller, now) = (cx.caller()?, cx.now().0);
     let listing = Listing {
         cx,
@@ -158,7 +192,6 @@ pub(crate) async fn list(
         decider: Decider::new(&account, &caller.reference, &caller.resolved),
         now,
     };
-    let mut entries = account.review_entries(review);
     let counts = convert::counts(entries.iter().collect());
     entries.retain(|entry| listing.matches(&filter, entry));
     let matching = convert::counts(entries.iter().collect());

@@ -1,0 +1,164 @@
+//! Determines whom access reviews and the PCI DSS report count as an administrator.
+//!
+//! This takes up to two searches, one per [`Phase`]. A large account may need more time than one
+//! request has, so the work can be stopped and resumed.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_model::compliance::{Administrator, AdministratorStatus, Basis};
+use tidegate_policy_analysis::escalation::{
+    Call, Finding, Goal, Input, Limit, Options, Outcome, Path, StartKind, Step, search,
+};
+
+/// The goal of the current search.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    /// Every permission that the SCPs leave open.
+    #[default]
+    FullAccess,
+    /// A role that can grant permissions, although a deny or a boundary keeps it from full access.
+    GrantingRoles,
+    Finished,
+}
+
+/// The administrator status of an account's users and roles, as far as it is known.
+#[derive(Clone, Debug, Default)]
+pub struct Administrators {
+    by_arn: BTreeMap<String, Administrator>,
+    phase: Phase,
+    /// The principals that this phase has yet to search from. At first, empty means all.
+    pending: BTreeSet<String>,
+    /// The identities that may assume a role in another account, and whether a policy names it.
+    exits: Vec<(String, bool)>,
+    /// Whether a principal of another account may have a path to administrator of this one.
+    has_outside_path: bool,
+}
+
+impl Administrators {
+    /// Returns the result for the user or role with this ARN. It is unknown for any other ARN.
+    pub fn get(&self, arn: &str) -> Administrator {
+        let is_final =
+            |found: &&Administrator| self.is_finished() || found.basis() != Basis::NoPath;
+        self.by_arn.get(arn).filter(is_final).cloned().unwrap_or_default()
+    }
+
+    /// Returns `true` if [`Self::advance`] has nothing left to do.
+    pub fn is_finished(&self) -> bool {
+        self.phase == Phase::Finished
+    }
+
+    /// Searches until it has finished or `should_continue` returns `false`. `input` must have one
+    /// account, and be the same in every call. `can_grant` returns whether the identity with an ARN
+    /// has a policy that allows granting permissions. The goal in `options` is ignored.
+    pub fn advance(
+        &mut self,
+        can_grant: &dyn Fn(&str) -> bool,
+        input: &Input,
+        options: &Options,
+        should_continue: &dyn Fn() -> bool,
+    ) {
+        while !self.is_finished() {
+            let roles_only = self.phase == Phase::GrantingRoles;
+            let goal = if roles_only {
+                Goal::Principals(self.granting_roles())
+            } else {
+                Goal::Administrator
+            };
+            let principals = core::mem::take(&mut self.pending);
+            let options = Options { goal, principals, roles_only, ..options.clone() };
+            for finding in search(input, &options, should_continue).findings {
+                self.record(can_grant, finding);
+            }
+            if !self.pending.is_empty() {
+                return;
+            }
+            self.mark_exits(input);
+            if !roles_only && !self.granting_roles().is_empty() {
+                let others = self
+                    .by_arn
+                    .iter()
+                    .filter(|(_, found)| found.status() != AdministratorStatus::Yes);
+                self.pending = others.map(|(arn, _)| arn.clone()).collect();
+            }
+            self.phase =
+                if self.pending.is_empty() { Phase::Finished } else { Phase::GrantingRoles };
+        }
+    }
+
+    fn granting_roles(&self) -> BTreeSet<String> {
+        let granting =
+            self.by_arn.iter().filter(|(_, found)| found.basis() == Basis::GrantingPolicy);
+        granting.map(|(arn, _)| arn).filter(|arn| arn.contains(":role/")).cloned().collect()
+    }
+
+    /// Marks the identities that may leave the account as unknown. A wildcard for the account
+    /// counts only within an organization, or if a path could lead back from outside.
+    fn mark_exits(&mut self, input: &Input) {
+        let counts_wildcards = self.has_outside_path
+            || input.accounts.iter().any(|account| account.organization.is_some());
+        for (arn, is_named) in core::mem::take(&mut self.exits) {
+            if let Some(known) = self.by_arn.get_mut(&arn).filter(|_| is_named || counts_wildcards)
+            {
+                raise(known, Basis::OtherAccount.into());
+            }
+        }
+    }
+
+    fn record(&mut self, can_grant: &dyn Fn(&str) -> bool, finding: Finding) {
+        let Finding { principal, kind, outcome, unexamined_accounts, .. } = finding;
+        let is_stopped = outcome == Outcome::Unknown { reason: Limit::Stopped };
+        if is_stopped {
+            self.pending.insert(principal.clone());
+        }
+        let found = match (&outcome, self.phase) {
+            (Outcome::NoPath, _) => Basis::NoPath.into(),
+            (Outcome::Unknown { reason: Limit::Changes }, Phase::FullAccess) => {
+                Basis::LongerPath.into()
+            }
+            (Outcome::Unknown { .. }, _) => Basis::Incomplete.into(),
+            (_, Phase::GrantingRoles) => Basis::GrantingRole.into(),
+            (Outcome::Certain(path), _) if path.steps.is_empty() => Basis::FullAccess.into(),
+            (Outcome::Certain(path), _) => through(Basis::CertainPath, path),
+            (Outcome::Conditional(path), _) => through(Basis::ConditionalPath, path),
+        };
+        if self.phase != Phase::FullAccess {
+            if let Some(known) = self.by_arn.get_mut(&principal).filter(|_| !is_stopped) {
+                raise(known, found);
+            }
+        } else if matches!(kind, StartKind::User | StartKind::Role) {
+            if !unexamined_accounts.is_empty() {
+                self.exits
+                    .push((principal.clone(), unexamined_accounts.iter().any(|id| id != "*")));
+            }
+            let only_grants = outcome.path().is_none() && can_grant(&principal);
+            self.by_arn
+                .insert(principal, if only_grants { Basis::GrantingPolicy.into() } else { found });
+        } else if kind == StartKind::Outside && !is_stopped {
+            self.has_outside_path |= outcome != Outcome::NoPath;
+        }
+    }
+}
+
+fn raise(known: &mut Administrator, found: Administrator) {
+    if known.status() < found.status() {
+        *known = found;
+    }
+}
+
+/// Names the first step that does more than assume a role or make room, or else the first step.
+fn through(basis: Basis, path: &Path) -> Administrator {
+    let is_main = |step: &&Step| {
+        !matches!(
+            step.call,
+            Call::AssumeRole { .. } | Call::DeleteAccessKey | Call::DeletePolicyVersion { .. }
+        )
+    };
+    let step = path.steps.iter().find(is_main).or(path.steps.first());
+    Administrator {
+        action: step.map(|step| step.action.clone()).unwrap_or_default(),
+        ..basis.into()
+    }
+}

@@ -1,0 +1,75 @@
+//! Tests of interrupted searches, and of the alarms' list of actions.
+
+use std::cell::Cell;
+
+use serde_json::json;
+use tidegate_base::UnixMillis;
+use tidegate_model::is_escalation_action;
+use tidegate_policy_analysis::escalation::{AccountInput, STEP_ACTIONS};
+
+use super::*;
+
+const ACCOUNT: &str = "111111111111";
+/// Each role's name, its only action and resource, and the expected result.
+const ROLES: [(&str, &str, &str, Basis); 7] = [
+    ("admin", "*", "*", Basis::FullAccess),
+    ("deputy", "sts:AssumeRole", "arn:aws:iam::111111111111:role/admin", Basis::CertainPath),
+    ("limited", "iam:PutGroupPolicy", "*", Basis::GrantingPolicy),
+    ("helper", "sts:AssumeRole", "arn:aws:iam::111111111111:role/limited", Basis::GrantingRole),
+    ("exit", "sts:AssumeRole", "arn:aws:iam::222222222222:role/far", Basis::OtherAccount),
+    ("visitor", "sts:AssumeRole", "arn:aws:iam::111111111111:role/exit", Basis::OtherAccount),
+    ("reader", "s3:GetObject", "*", Basis::NoPath),
+];
+
+fn arn(name: &str) -> String {
+    format!("arn:aws:iam::{ACCOUNT}:role/{name}")
+}
+
+fn input() -> Input {
+    let trust =
+        json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}});
+    let roles = ROLES.map(|(name, action, resource, _)| {
+        let own = json!({"Effect": "Allow", "Action": action, "Resource": resource});
+        json!({
+            "RoleName": name,
+            "RoleId": name,
+            "Arn": arn(name),
+            "AssumeRolePolicyDocument": {"Statement": trust},
+            "RolePolicyList": [{"PolicyName": "own", "PolicyDocument": {"Statement": own}}],
+        })
+    });
+    let details = serde_json::from_str(&json!({"RoleDetailList": roles}).to_string()).unwrap();
+    AccountInput::new(ACCOUNT.parse().unwrap(), details).into()
+}
+
+#[test]
+fn a_search_that_is_stopped_anywhere_is_unknown_and_can_be_resumed() {
+    let (input, options) = (input(), Options::new(Goal::Administrator, UnixMillis(0)));
+    let can_grant = |role: &str| role == arn("admin") || role == arn("limited");
+    for limit in 0.. {
+        let (mut found, polls) = (Administrators::default(), Cell::new(0));
+        found.advance(&can_grant, &input, &options, &|| polls.replace(polls.get() + 1) < limit);
+        let stopped = found.clone();
+        found.advance(&can_grant, &input, &options, &|| true);
+        for (name, _, _, expected) in ROLES {
+            let (early, last) = (stopped.get(&arn(name)).status(), found.get(&arn(name)));
+            assert_eq!(last.basis(), expected, "{name} after {limit} polls");
+            assert!([AdministratorStatus::Unknown, last.status()].contains(&early), "{name}");
+        }
+        if stopped.is_finished() {
+            assert!(limit > 0);
+            break;
+        }
+    }
+}
+
+#[test]
+fn alarms_cover_the_iam_actions_of_every_step() {
+    // Alarms follow trust policies instead of STS actions. A new device belongs to nobody until
+    // `iam:EnableMFADevice` is called.
+    let is_exempt =
+        |action: &str| action.starts_with("sts:") || action == "iam:CreateVirtualMFADevice";
+    let missing: Vec<_> =
+        STEP_ACTIONS.iter().filter(|a| !is_exempt(a) && !is_escalation_action(a)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}
