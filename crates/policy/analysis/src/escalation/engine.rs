@@ -14,6 +14,8 @@ use super::{
 
 /// The number of items at which a cache is emptied.
 const CACHE_ITEMS_MAX: usize = 100_000;
+/// The work that keeping one more step, identity or entity is charged, which bounds memory.
+pub(super) const STORAGE_WORK: usize = 4;
 /// The work between two calls of `should_continue`.
 const POLL_INTERVAL: usize = 256;
 

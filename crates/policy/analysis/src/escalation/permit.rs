@@ -15,7 +15,7 @@ use tidegate_policy::{
 
 use super::{
     Condition, ConditionKind, Limit, StatementId, Step,
-    engine::Engine,
+    engine::{Engine, STORAGE_WORK},
     world::{Account, Identity, Origin, Policy, PolicyStatement},
 };
 
@@ -234,6 +234,7 @@ impl Solver<'_> {
     }
 
     fn step(&self, allowing: &[StatementRef]) -> Step {
+        self.engine.meter.spend(STORAGE_WORK);
         let mut statements = Vec::new();
         for statement in allowing.iter().filter_map(|statement| self.locate(statement)) {
             if !statements.contains(&statement) {

@@ -24,6 +24,10 @@ use bound::Bound;
 use conceal::Secrets;
 use shortest::{Pass, Shortest};
 
+/// The approximate size of a report at which the remaining principals become unknown. Many users
+/// can share one long chain of roles, so a report can be far larger than its input.
+const REPORT_BYTES_MAX: usize = 128 << 20;
+
 /// Finds a shortest path to the goal from each principal. A certain path is preferred to a shorter
 /// conditional one.
 ///
@@ -36,6 +40,7 @@ pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bo
         secrets: Secrets::new(engine),
         confined_accounts: BTreeMap::new(),
         not_examined: BTreeSet::new(),
+        report_bytes: 0,
     };
     let mut findings = Vec::new();
     for entity in engine.accounts.entities().filter(|entity| options.includes(&entity.arn)) {
@@ -89,6 +94,7 @@ struct Search<'a> {
     /// Whether all principals of an account together cannot reach the goal in another account.
     confined_accounts: BTreeMap<AccountId, bool>,
     not_examined: BTreeSet<NotExamined>,
+    report_bytes: usize,
 }
 
 impl Search<'_> {
@@ -151,18 +157,22 @@ impl Search<'_> {
         let elsewhere = Destination { except_account: Some(*account), ..destination };
         let onward = can_go_on.then(|| self.outcome(start, elsewhere).0);
         let mut unexamined_accounts = BTreeSet::new();
-        held.push(Rc::clone(start));
+        held.extend((self.report_bytes <= REPORT_BYTES_MAX).then(|| Rc::clone(start)));
         for holder in held {
             for to in engine.unexamined_roles(&holder) {
                 unexamined_accounts.insert(AccountId::digits_in_arn(&to).unwrap_or("*").to_owned());
                 if holder.entity.is_original {
-                    self.not_examined
-                        .insert(NotExamined { from: holder.entity.arn.to_string(), to });
+                    let step = NotExamined { from: holder.entity.arn.to_string(), to };
+                    let bytes = step.from.len() + step.to.len();
+                    self.report_bytes += bytes * usize::from(self.not_examined.insert(step));
                 }
             }
         }
         let onward = onward.filter(|onward| *onward != Outcome::NoPath);
-        Finding { principal: arn.to_string(), kind, outcome, onward, unexamined_accounts }
+        let finding =
+            Finding { principal: arn.to_string(), kind, outcome, onward, unexamined_accounts };
+        self.report_bytes += serde_json::to_vec(&finding).map_or(0, |json| json.len());
+        finding
     }
 
     /// Returns the result for `start`. If it has no path, also returns what it can obtain.
@@ -175,6 +185,9 @@ impl Search<'_> {
         let (meter, work) = (&engine.meter, engine.options.work_limit);
         if !meter.poll() {
             return (Outcome::Unknown { reason: Limit::Stopped }, Vec::new());
+        }
+        if self.report_bytes > REPORT_BYTES_MAX {
+            return (Outcome::Unknown { reason: Limit::Work }, Vec::new());
         }
         if self.is_confined(start, destination) {
             return (Outcome::NoPath, Vec::new());

@@ -45,6 +45,8 @@ pub(super) type Act = (usize, Step);
 #[derive(Default)]
 pub(super) struct Move {
     pub(super) acts: Vec<Act>,
+    /// Further actors that take part in a service step.
+    pub(super) helpers: Vec<usize>,
     pub(super) change: Option<Change>,
     /// The entity that was created or prepared.
     pub(super) target: Option<Rc<Entity>>,

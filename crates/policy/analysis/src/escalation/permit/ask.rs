@@ -126,7 +126,8 @@ impl<'a> Ask<'a> {
         tagging.into_iter().chain(source).map(StepAction::new).collect()
     }
 
-    /// Returns the request's context. Any value of `sts:TransitiveTagKeys` stands for all tags.
+    /// Returns the request's context. Any value of `sts:TransitiveTagKeys` stands for all tags,
+    /// and that of `aws:TagKeys` has one key per line.
     pub(crate) fn context(&self, common: &Arc<Context>, values: &Values) -> Context {
         let mut context = Context::default().with_fallback(Arc::clone(common));
         if values.0.iter().any(|(key, value)| value.is_none() && common.get(key).is_some()) {
@@ -153,7 +154,7 @@ impl<'a> Ask<'a> {
             if key.eq_ignore_ascii_case("sts:TransitiveTagKeys") {
                 context.insert(key, tag_keys.clone());
             } else if key.eq_ignore_ascii_case("aws:TagKeys") {
-                context.insert(key, vec![value.clone()]);
+                context.insert(key, value.lines().map(str::to_owned).collect::<Vec<_>>());
             } else {
                 context.insert(key, value.as_str());
             }

@@ -11,7 +11,10 @@ use tidegate_policy::{
 
 use super::{REQUEST_TAG, Solver, Target, Values, example, resolve, samples::is_valid, tag_key};
 use crate::{
-    escalation::{Condition, ConditionKind, Step, world::Origin},
+    escalation::{
+        Condition, ConditionKind, Step,
+        world::{Kind, Origin},
+    },
     reachability::values::boundary_values,
 };
 
@@ -171,6 +174,13 @@ impl Solver<'_> {
             }
             (_, Target::Resource(_)) if !name.starts_with("aws:") || Context::is_tag_key(name) => {
                 Some(Freedom::Needs(ConditionKind::Data))
+            }
+            // An export lacks the tags of policies and providers.
+            (_, Target::Entity(entity)) if name.starts_with("aws:resourcetag/") => {
+                (matches!(entity.kind, Kind::Policy | Kind::Other)
+                    && !self.owner.is_live
+                    && entity.tags.is_empty())
+                .then_some(Freedom::Needs(ConditionKind::Data))
             }
             _ if self.actor.session.origin == Origin::Unknown && is_claim(name) => {
                 Some(Freedom::Needs(ConditionKind::Federation))

@@ -2,7 +2,12 @@
 
 use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
 
-use tidegate_policy::{Request, internals::Template, wildcard_matches};
+use tidegate_base::AccountId;
+use tidegate_policy::{
+    Request,
+    internals::{Template, TemplatePart},
+    wildcard_matches,
+};
 
 use super::{Ask, REQUEST_TAG, Target, tag_key};
 use crate::{
@@ -29,11 +34,10 @@ pub(crate) fn example(pattern: &str) -> String {
 /// Substitutes the caller's variables in a pattern. Those of the request become wildcards, unless
 /// one is the whole pattern. Returns `None` if it matches nothing.
 pub(crate) fn resolve<'t>(template: &'t Template, request: &Request<'_>) -> Option<Cow<'t, str>> {
-    use tidegate_policy::internals::TemplatePart::Variable;
     match template {
         Template::Plain(text) => return Some(Cow::Borrowed(text)),
         Template::Parts(parts) => {
-            if let [Variable { key: Some(key), .. }] = &***parts
+            if let [TemplatePart::Variable { key: Some(key), .. }] = &***parts
                 && let Some(value) = key.single(request)
             {
                 return Some(value.to_owned().into());
@@ -152,7 +156,11 @@ impl Engine<'_> {
             let statements = actor.binding_policies().flat_map(|policy| policy.statements());
             let templates =
                 statements.filter(|s| s.covers(&action)).flat_map(PolicyStatement::resources);
-            self.samples(self.patterns(actor, templates), within).to_vec()
+            let mut patterns = self.patterns(actor, templates);
+            // A wildcard can span the fields of an ARN, but no real resource has two accounts.
+            let account = AccountId::in_arn(within);
+            patterns.retain(|p| account.zip(AccountId::in_arn(p)).is_none_or(|(a, b)| a == b));
+            self.samples(patterns, within).to_vec()
         });
         let others = others.flatten().filter(|arn| *arn != plain).filter_map(|arn| attempt(&arn));
         most_certain(first.into_iter().chain(others), Step::is_certain)

@@ -10,13 +10,10 @@ use std::{collections::BTreeMap, rc::Rc};
 use super::Destination;
 use crate::escalation::{
     Limit,
-    engine::Engine,
+    engine::{Engine, STORAGE_WORK},
     steps::{Actor, Demands, Move, Scope},
     world::{Entity, Identity, Kind, World},
 };
-
-/// The work that keeping one more identity or entity is charged, which bounds memory.
-const STORAGE_WORK: usize = 4;
 
 /// A fixed point in progress. `Break` means that the goal was met or the work is used up.
 pub(super) struct Bound<'a> {
@@ -85,6 +82,7 @@ impl<'a> Bound<'a> {
         let (engine, altered) = (self.engine, self.altered.clone());
         let held = self.held.iter().enumerate().filter_map(|(n, slot)| Some((n, slot.clone()?)));
         let held: Vec<Actor> = held.collect();
+        self.prepare(engine.joint_service_steps(&self.world, &held))?;
         let actors: Vec<Actor> = held.iter().filter(|(_, a)| a.may_write()).cloned().collect();
         let Some((newest_actor, _)) = actors.last() else { return ControlFlow::Continue(()) };
         let mut has_new_demands = false;

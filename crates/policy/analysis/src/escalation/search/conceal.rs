@@ -87,6 +87,12 @@ impl Secrets {
             }
         };
         let hide_tags = |tags: &mut Tags| tags.retain(|k, v| !self.is_in(k) && !self.is_in(v));
+        if step.call == Call::Request {
+            step.context.retain(|key, value| {
+                let tag = key.split_once('/').map(|(_, tag)| tag);
+                !tag.into_iter().chain(value.as_deref()).any(|text| self.is_in(text))
+            });
+        }
         match &mut step.call {
             Call::AssumeRole {
                 session_name,

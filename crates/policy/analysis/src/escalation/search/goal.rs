@@ -4,18 +4,18 @@ use std::{borrow::Cow, sync::Arc};
 
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Action, CompiledPolicy, PolicySet, Request, StatementEffect, catalog,
+    Action, CompiledPolicy, PolicyKind, PolicySet, Request, StatementEffect, catalog,
     internals::{CompiledStatement, simulated_context},
     wildcard_matches,
 };
 
 use crate::{
     escalation::{
-        Goal, Limit, Step,
+        ConditionKind, Goal, Limit, Step,
         engine::Engine,
         permit::{Ask, Permit, Target, example, is_environment},
         steps::most_certain,
-        world::{Account, Identity, Kind, PolicyStatement, StepAction},
+        world::{Account, Identity, Kind, Policy, PolicyStatement, StepAction},
     },
     reachability::{
         Caller, CallerKind, Outcome, Unknowns,
@@ -29,6 +29,9 @@ use crate::{
 /// Actions that an administrator has unless an SCP denies them. No policy lists the last one.
 pub(super) const PROBES: [&str; 5] =
     ["iam:PutRolePolicy", "iam:CreateUser", "ec2:RunInstances", "s3:GetObject", "any:Thing"];
+/// What an administrator is compared with. `NotAction` never allows Tidegate's own actions.
+const ALL_OF_AWS: &str =
+    r#"{"Statement": {"Effect": "Allow", "NotAction": "tidegate:*", "Resource": "*"}}"#;
 /// The work that one proof is charged.
 const PROOF_WORK: usize = 2_000;
 
@@ -83,7 +86,14 @@ impl Engine<'_> {
 
     fn permit_action(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
         let home = holder.home.as_ref()?;
-        let on = |entity| Some(self.permit(holder, &Ask::on(action, entity))?.step);
+        let on = |entity| {
+            let Permit { mut step, values, .. } = self.permit(holder, &Ask::on(action, entity))?;
+            // The last request has no call that could carry its arguments.
+            if !step.conditions.contains(&crate::escalation::Condition::hidden()) {
+                step.context.extend(values.0.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v)));
+            }
+            Some(step)
+        };
         if action.to_ascii_lowercase().starts_with("sts:assumerole") {
             let roles =
                 self.accounts.by_id.values().flat_map(|a| a.candidates(Kind::Role, resource));
@@ -104,7 +114,7 @@ impl Engine<'_> {
             let mut step = self.permit_any(holder, action, resource)?;
             if let Some(owner) = owner.filter(|owner| *owner != home.id) {
                 let text = format!("an Allow in the resource's policy in account {owner}");
-                step.conditions.push(crate::escalation::ConditionKind::Data.needs(text));
+                step.conditions.push(ConditionKind::Data.needs(text));
             }
             return Some(step);
         };
@@ -147,7 +157,8 @@ impl Engine<'_> {
         let listed = patterns.first().filter(|_| !statement.has_not_resource());
         let resource = listed.map_or_else(|| "*".to_owned(), |pattern| example(pattern));
         let action = StepAction::new(&example(actions.patterns.first()?));
-        is_open(home, &action.on(&resource)).then_some((action, resource))
+        (action.action.service() != "tidegate" && is_open(home, &action.on(&resource)))
+            .then_some((action, resource))
     }
 
     /// Proves that `AdministratorAccess` would allow no more, in the circumstances of `permit`.
@@ -162,7 +173,8 @@ impl Engine<'_> {
             return true;
         }
         own.service_control.clone_from(&home.service_control);
-        let identity = self.allow_all.compiled.iter().cloned().collect();
+        let identity =
+            Policy::parse(ALL_OF_AWS, PolicyKind::Identity).compiled.into_iter().collect();
         let all = PolicySet { identity, boundary: None, ..own.clone() };
         let mut documents = DocumentCache::default();
         documents.load(&own);

@@ -186,6 +186,12 @@ impl<'a> Shortest<'a> {
                 break;
             }
         }
+        if self.pass == Pass::Exhaustive
+            || self.pass == Pass::Conditional && state.entries.is_empty()
+        {
+            let team: Vec<_> = held.iter().map(|(n, h)| (*n, Rc::clone(&h.identity))).collect();
+            moves.extend(engine.joint_service_steps(world, &team).into_iter().map(|m| (None, m)));
+        }
         if state.changes >= CHANGES_MAX || state.entries.len() + 2 >= self.limit {
             return moves;
         }
@@ -207,7 +213,7 @@ impl<'a> Shortest<'a> {
 
     /// Returns the state after a move, unless no acceptable path can include the move.
     fn apply(&mut self, state: &State, subject: Option<usize>, next: Move) -> Option<State> {
-        let Move { acts, change, target, obtains } = next;
+        let Move { acts, helpers, change, target, obtains } = next;
         let changes = state.changes + acts.iter().filter(|(_, step)| step.call.is_change()).count();
         let is_last_attachment = self.engine.options.goal == Goal::Administrator
             && acts.last().is_some_and(|(actor, step)| {
@@ -223,21 +229,21 @@ impl<'a> Shortest<'a> {
         }
         let entry_of = |position: usize| state.held.get(position)?.entry;
         let mut entries = state.entries.clone();
-        entries.extend(self.chain(subject.and_then(entry_of)));
+        entries.extend(subject.into_iter().chain(helpers).flat_map(|n| self.chain(entry_of(n))));
         for (actor, step) in acts {
             let credentials = entry_of(actor);
             self.log.push(Entry { step: Rc::new(step), credentials, after: credentials });
             entries.extend(self.chain(Some(self.log.len() - 1)));
         }
         // A preparation is of no use without a further step.
-        if entries.len() + usize::from(subject.is_none()) >= self.limit {
+        if entries.len() + usize::from(target.is_some()) >= self.limit {
             return None;
         }
         self.engine.meter.spend(state.held.len() / 8);
         let mut state = State { entries, changes, target, ..state.clone() };
-        for held in &mut state.held {
+        for (position, held) in state.held.iter_mut().enumerate() {
             let entity = change.as_ref().and_then(|change| change.apply(&held.identity.entity));
-            held.is_fresh = entity.is_some();
+            held.is_fresh = entity.is_some() || subject == Some(position);
             if let Some(entity) = entity {
                 held.identity = held.identity.with_entity(entity);
             }

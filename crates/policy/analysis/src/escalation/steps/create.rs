@@ -146,7 +146,7 @@ impl Engine<'_> {
                 (Call::CreateUser { boundary, tags }, None)
             };
             let acts = vec![(*number, step.calling(call))];
-            Move { acts, change: None, target: Some(Rc::new(entity)), obtains }
+            Move { acts, target: Some(Rc::new(entity)), obtains, ..Move::default() }
         };
         permits.map(create).collect()
     }

@@ -93,10 +93,12 @@ impl Improver<'_> {
         }
     }
 
-    /// Adds, overwrites and removes the policies of the subject or of one of its groups.
+    /// Adds, overwrites and removes the policies of the subject or of a group.
     fn edit_policies(&mut self, holder: &Entity) {
         let ask = |verb| Ask::with_boundary(&holder.kind.action(verb, "Policy"), holder);
-        let grants = self.subject.grants.iter().filter(|grant| grant.holder == holder.arn);
+        let is_member = self.subject.groups.contains(&holder.arn);
+        let owner = if is_member { self.subject } else { holder };
+        let grants = owner.grants.iter().filter(|grant| grant.holder == holder.arn);
         let (inline, attached): (Vec<&Grant>, Vec<_>) = grants.partition(|g| g.is_inline());
         let denying = inline.iter().filter(|grant| grant.policy.has_deny);
         let mut names: Vec<&str> = denying.clone().map(|grant| &*grant.name).collect();
@@ -128,6 +130,10 @@ impl Improver<'_> {
         let call = |policy| Call::AttachPolicy { policy };
         for (acts, grant) in self.policy_choices(&ask("Attach"), "iam:PolicyARN", call) {
             if attached.iter().all(|own| own.name != grant.name) {
+                if grant.policy.has_deny {
+                    // Its Deny may prevent editing it later.
+                    self.edit_versions(&grant);
+                }
                 self.moves.push(Move::new(acts, Change::Grant(grant)));
             }
         }
@@ -205,7 +211,12 @@ impl Improver<'_> {
             actors.flat_map(|(_, a)| engine.targets(a, &[action], Kind::Group, Scope::Input));
         let groups: BTreeMap<_, _> = groups.map(|group| (Rc::clone(&group.arn), group)).collect();
         for group in groups.values().filter(|group| !subject.groups.contains(&group.arn)) {
-            let change = Change::Join(Rc::clone(&subject.arn), world.current(group));
+            let group = &world.current(group);
+            if group.policies().any(|policy| policy.has_deny) {
+                // Its Deny may prevent editing it later.
+                self.edit_policies(group);
+            }
+            let change = Change::Join(Rc::clone(&subject.arn), Rc::clone(group));
             self.attempt(&Ask::on(action, group), Call::AddUserToGroup { user: user() }, change);
         }
         if subject.groups.len() >= GROUPS_MAX {
@@ -213,7 +224,7 @@ impl Improver<'_> {
         }
     }
 
-    /// Changes the default version of a customer managed policy that the subject has.
+    /// Changes the default version of a customer managed policy.
     fn edit_versions(&mut self, grant: &Grant) {
         let Self { engine, actors, world, .. } = *self;
         if grant.policy.is_unrestricted {

@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_policy::{Organization, Principal, catalog};
 
-use super::{Hop, Scope, most_certain};
+use super::{Actor, Hop, Move, Scope, most_certain};
 use crate::escalation::{
     Call, ConditionKind, ServiceStep, Step,
     engine::Engine,
     permit::{Ask, Target},
     service_steps,
-    world::{Account, Entity, Identity, Kind, Origin},
+    world::{Account, ActionSet, Entity, Identity, Kind, Origin, StepAction, World},
 };
 
 impl Engine<'_> {
@@ -50,13 +50,78 @@ impl Engine<'_> {
         hops
     }
 
+    /// Returns the steps in which one identity makes a row's first call and passes the role, and
+    /// others make the remaining calls, such as invoking the function.
+    pub(crate) fn joint_service_steps(&self, world: &World, held: &[Actor]) -> Vec<Move> {
+        let mut active: Vec<_> =
+            held.iter().filter(|(_, a)| a.home.is_some() && !a.actions.is_empty()).collect();
+        active.sort_by_key(|(_, actor)| actor.entity.account);
+        let teams = active.chunk_by(|a, b| a.1.entity.account == b.1.entity.account);
+        // The roles that need no further hop.
+        let mut reached: BTreeSet<_> = held.iter().map(|(_, a)| Rc::clone(&a.entity.arn)).collect();
+        let mut moves = Vec::new();
+        for team in teams.filter(|team| team.len() > 1 && self.meter.spend(team.len())) {
+            let mut together = ActionSet::default();
+            for (_, actor) in team {
+                together.add(&actor.actions);
+            }
+            let may = |action: &String| together.contains(&StepAction::new(action)) == Some(true);
+            for row in service_steps() {
+                if row.actions.len() > 1 && row.actions.iter().all(may) {
+                    moves.extend(
+                        self.joint_steps(world, team, row, &mut reached).into_iter().flatten(),
+                    );
+                }
+            }
+        }
+        moves
+    }
+
+    fn joint_steps(
+        &self,
+        world: &World,
+        team: &[&Actor],
+        row: &ServiceStep,
+        reached: &mut BTreeSet<Rc<str>>,
+    ) -> Option<Vec<Move>> {
+        let ((first, rest), account) = (row.actions.split_first()?, team.first()?.1.entity.account);
+        let roles = self.accounts.trusting(&row.service).iter().filter(|role| {
+            role.account == account && !reached.contains(&role.arn) && !world.is_replaced(&role.arn)
+        });
+        let roles: Vec<_> = roles.collect();
+        roles.first()?;
+        let help = |action: &String| {
+            team.iter().find_map(|(n, actor)| Some((*n, self.permit_somewhere(actor, action)?)))
+        };
+        let (helpers, calls): (Vec<_>, Vec<_>) = rest.iter().map(help).collect::<Option<_>>()?;
+        let mut moves = Vec::new();
+        for (number, actor) in team {
+            let Some(call) = self.permit_somewhere(actor, first) else { continue };
+            if self.service_calls(actor, row).is_some() {
+                continue;
+            }
+            for role in &roles {
+                let Some(for_role) = self.role_calls(actor, row, role) else { continue };
+                let step =
+                    service_step(actor, row, role, for_role.iter().chain([&call]).chain(&calls));
+                moves.extend(reached.insert(Rc::clone(&role.arn)).then(|| Move {
+                    acts: vec![(*number, step)],
+                    helpers: helpers.clone(),
+                    obtains: self.identity(&world.current(role), Origin::Service.into()),
+                    ..Move::default()
+                }));
+            }
+        }
+        Some(moves)
+    }
+
     fn service_calls(&self, actor: &Identity, row: &ServiceStep) -> Option<Vec<Step>> {
         row.actions.iter().map(|action| self.permit_somewhere(actor, action)).collect()
     }
 
     /// Finds an allowed request for `action` on a resource of a type that the action supports.
     fn permit_somewhere(&self, actor: &Identity, action: &str) -> Option<Step> {
-        let home = actor.home.as_ref()?;
+        let home = actor.home.as_ref().filter(|_| actor.may(action))?;
         let everywhere = self.permit(actor, &Ask::new(action, Target::Resource("*")));
         let known = catalog::action(action).into_iter();
         let types = known.flat_map(|known| {
@@ -77,7 +142,7 @@ impl Engine<'_> {
         }
         if row.instance_profile && !role.has_instance_profile {
             let action = "iam:AddRoleToInstanceProfile";
-            (row.pass_role && actor.may(action)).then_some(())?;
+            row.pass_role.then_some(())?;
             let mut add = self.permit_somewhere(actor, action)?;
             let text = format!("an empty instance profile for {action}");
             add.conditions.push(ConditionKind::Data.needs(text));

@@ -7,7 +7,7 @@ use std::{
 
 use tidegate_policy::{
     ConditionEntry,
-    internals::{Comparison, Condition, Key, Template, TemplatePart},
+    internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart},
     wildcard_matches,
 };
 
@@ -20,7 +20,7 @@ use crate::{
         permit::{Ask, Permit, REQUEST_TAG, Values, is_valid, tag_key},
         world::{Change, Entity, Identity, Kind, PolicyStatement},
     },
-    reachability::simplify::variables,
+    reachability::{simplify::variables, values::boundary_values},
 };
 
 const SESSION_NAME: &str = "sts:RoleSessionName";
@@ -70,6 +70,12 @@ impl Wishes {
         self.0.retain(|key, _| key.starts_with(REQUEST_TAG) == is_tag);
     }
 
+    fn prefers_absent(&self, tag: &str) -> bool {
+        let key = format!("{REQUEST_TAG}{tag}");
+        let own = self.0.iter().filter(|(own, _)| own.eq_ignore_ascii_case(&key));
+        own.flat_map(|(_, wishes)| wishes).any(|wish| wish.is_met(None))
+    }
+
     pub(super) fn has_session_name(&self) -> bool {
         self.0.contains_key(SESSION_NAME)
     }
@@ -98,8 +104,7 @@ impl Engine<'_> {
         (condition, entry): (&Condition, &ConditionEntry),
     ) -> Vec<Wish> {
         let ConditionEntry { operator, values, .. } = entry;
-        let mut patterns =
-            crate::reachability::values::boundary_values(operator.comparison, values);
+        let mut patterns = boundary_values(operator.comparison, values);
         if operator.comparison == Comparison::Null {
             patterns.push("*".to_owned());
         }
@@ -107,8 +112,7 @@ impl Engine<'_> {
         patterns.extend(self.patterns(holder, condition.templates()).into_iter().map(Into::into));
         let is_wanted = is_typed || statement.is_allow() != operator.negated;
         let wish = if is_wanted { Wish::Matching } else { Wish::Avoiding };
-        let is_plain = !operator.if_exists
-            && operator.qualifier == tidegate_policy::internals::Qualifier::None;
+        let is_plain = !operator.if_exists && operator.qualifier == Qualifier::None;
         let absent = (is_typed || !is_plain).then(|| Wish::Avoiding("*".to_owned()));
         patterns.into_iter().map(wish).chain(absent).collect()
     }
@@ -186,8 +190,9 @@ impl Engine<'_> {
             } else if entry.key.eq_ignore_ascii_case("aws:SourceIdentity") {
                 wishes.add("sts:SourceIdentity", asked());
             } else if condition.key == Key::UserId {
-                let names = entry.values.iter().filter_map(|id| id.rsplit(':').next());
-                wishes.add(SESSION_NAME, names.map(|name| Wish::Matching(name.to_owned())));
+                let ids = entry.values.iter().map(|id| id.split_once(':').unwrap_or((id, id)));
+                let own = ids.filter(|(role, _)| wildcard_matches(role, &holder.entity.unique_id));
+                wishes.add(SESSION_NAME, own.map(|(_, name)| Wish::Matching(name.to_owned())));
             }
             for variable in variables(condition.templates()) {
                 if let Key::PrincipalTag(tag) = variable {
@@ -288,18 +293,23 @@ impl Engine<'_> {
             }
             moves.push(Move::new(vec![(*number, step.calling(Call::Tag { tags }))], change(all)));
         }
-        for key in target.tags.keys() {
-            let name = format!("{REQUEST_TAG}{key}");
-            let own = wishes.0.iter().filter(|(own, _)| own.eq_ignore_ascii_case(&name));
-            let ask =
-                Ask::on(&target.kind.action("Untag", ""), target).with("aws:TagKeys", Some(key));
-            if own.flat_map(|(_, wishes)| wishes).any(|wish| wish.is_met(None))
-                && let Some(step) = self.call(actor, &ask, Call::Untag { keys: vec![key.clone()] })
-            {
-                let mut rest = target.tags.clone();
-                rest.remove(key);
-                moves.push(Move::new(vec![(*number, step)], change(rest)));
+        let untag = |keys: &[String]| {
+            let ask = Ask::on(&target.kind.action("Untag", ""), target);
+            let ask = ask.with("aws:TagKeys", Some(&keys.join("\n")));
+            let step = self.call(actor, &ask, Call::Untag { keys: keys.to_vec() })?;
+            let mut rest = target.tags.clone();
+            rest.retain(|key, _| !keys.contains(key));
+            Some(Move::new(vec![(*number, step)], change(rest)))
+        };
+        let mut removable = Vec::new();
+        for key in target.tags.keys().filter(|key| wishes.prefers_absent(key)) {
+            if let Some(removal) = untag(core::slice::from_ref(key)) {
+                moves.push(removal);
+                removable.push(key.clone());
             }
+        }
+        if removable.len() > 1 {
+            moves.extend(untag(&removable));
         }
         moves
     }
