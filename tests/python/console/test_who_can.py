@@ -10,19 +10,21 @@ from support.callers import Connection
 from support.cluster import ACCOUNT
 from support.console import Console
 from support.sign_in import PASSWORD, Browser, Page, concurrently, policy
+from support.tenant_organization import TenantOrganization
 from support.wait import wait_until
 
 OTHER = "210987654321"
 BUCKET = "arn:aws:s3:::who-photos"
+LEDGER = "arn:aws:s3:::who-ledger"
 OBJECTS = {"Action": "s3:GetObject", "Resource": f"{BUCKET}/*"}
 EVERYTHING = {"Action": ["*", "tidegate:*"], "Resource": "*"}
 XSS = "<img src=x id=injected>"
 
 
 class Account:
-    def __init__(self, cluster):
+    def __init__(self, cluster, name: str = "who-can"):
         self.cluster, self.connection = cluster, Connection(cluster)
-        self.id, self.keys = cluster.create_account("who-can")
+        self.id, self.keys = cluster.create_account(name)
         self.iam = cluster.client("iam", path="/read-your-writes", keys=self.keys)
         self.arn = f"arn:aws:iam::{self.id}"
 
@@ -280,6 +282,83 @@ def test_reveals_only_what_the_user_may_read(account):
     assert audit.send("/who-can?resource=who-photos").status == 403
     search = "/audit?principal=eve&action=GetAccountAuthorizationDetails&show=all"
     wait_until(lambda: "/event?id=" in audit.send(search).text, "the analysis is audited")
+
+
+@pytest.fixture(scope="module")
+def chains(shared_cluster) -> tuple[Account, Browser]:
+    """An account in which `reader` can read a bucket, and `hop` can assume `reader`."""
+    account = Account(shared_cluster, "who-chains")
+
+    def trust(*names: str, **condition) -> dict:
+        principal = {"AWS": [f"{account.arn}:{name}" if "/" in name else name for name in names]}
+        return {"Action": "sts:AssumeRole", "Principal": principal, "Condition": condition}
+
+    read = OBJECTS | {"Resource": f"{LEDGER}/*"}
+    for name in ("ada", "careful", "intern"):
+        account.user(name)
+    account.user("direct", read)
+    account.user("denied", {"Effect": "Deny", "Action": "sts:*", "Resource": "*"})
+    account.user("editor", {"Action": "iam:UpdateAssumeRolePolicy", "Resource": "*"})
+    mfa = trust("user/careful", Bool={"aws:MultiFactorAuthPresent": "true"})
+    account.role("hop", trust("user/ada", "user/direct", "user/denied", OTHER), mfa, Path="/x/")
+    account.role("reader", trust("role/x/hop"))
+    account.role("narrow", trust("user/ada", "user/intern"))
+    for role, grant in (("reader", read), ("narrow", read | {"Resource": f"{LEDGER}/2020/*"})):
+        account.iam.put_role_policy(RoleName=role, PolicyName=role, PolicyDocument=policy(grant))
+    account.bucket(LEDGER, read | {"Action": "s3:PutObject", "Principal": "*"})
+    return account, account.browser("mia", EVERYTHING)
+
+
+def test_lists_access_through_role_chains(chains):
+    page = ask(chains[1], LEDGER)
+    found = {name: plain(row).replace(" ,", ",") for name, row in rows(page).items()}
+    users = ["ada", "careful", "direct", "intern", "mia"]
+    assert list(found) == [OTHER, "root", *users, "hop", "narrow", "reader"]
+    assert page.heading == "10 principals can read who-ledger"
+    chain = "s3:GetObject by assuming hop, then reader"
+    # The shorter chain through `narrow` gives only conditional access.
+    assert f"Allowed {chain} reader (inline in role reader)" in found["ada"]
+    assert all(f"Conditional {chain} That needs" in found[name] for name in ("careful", OTHER))
+    assert "by assuming narrow Only when" in found["intern"]
+    assert "by assuming" not in found["direct"]
+    assert list(rows(ask(chains[1], LEDGER, q="ada"))) == ["ada"]
+    assert list(rows(ask(chains[1], "role/reader"))) == [OTHER, "ada", "careful", "direct", "hop"]
+
+
+def test_role_chains_in_a_browser(chains, chromium):
+    with Console(chains[0].cluster, chromium, "mia", chains[0].id) as console:
+        console.follow("Simulator", "Who can do this?")
+        console.submit("Find principals", fields={"Resource": "who-ledger"})
+        console.expect_text("by assuming hop, then reader")
+        console.check_page("who-can-chains")
+
+
+def test_applies_scps_and_rcps_without_showing_their_text(chains):
+    (account, browser), rcp = chains, "RESOURCE_CONTROL_POLICY"
+    org = TenantOrganization(account.connection)
+    org.do("EnablePolicyType", RootId=org.root, PolicyType=rcp)
+    org.connection.operator.call_ok(
+        "AccountService/AddOrganizationMember", account_id=account.id, organization_id=org.id
+    )
+
+    def ask_under(denied: str, access: str = "read", **elements) -> dict[str, str]:
+        attached = org.deny(account.id, denied, **elements)
+        org.connection.sync()
+        page = ask(browser, LEDGER, access=access)
+        org.do("DetachPolicy", PolicyId=attached, TargetId=account.id)
+        assert "999988887777" not in page.text, page
+        return {name: plain(row) for name, row in rows(page).items()}
+
+    assert not ask_under("s3:*")
+    direct = ["root", "direct", "mia", "narrow", "reader"]
+    assert list(ask_under("sts:AssumeRole", kind=rcp, Principal="*")) == direct
+    network = {"StringNotEquals": {"aws:SourceVpc": "vpc-999988887777"}}
+    assert "Conditional" in ask_under("sts:AssumeRole", Condition=network)["ada"]
+    narrow = ask_under("s3:GetObject", Condition=network)["narrow"]
+    assert "2020/*" in narrow and "policies limit this access" in narrow
+    partner = {"StringNotEquals": {"aws:PrincipalAccount": "999988887777"}}
+    found = ask_under("s3:*", "write", kind=rcp, Principal="*", Condition=partner)
+    assert list(found) == ["Any account"] and "Conditional" in found["Any account"]
 
 
 def test_in_a_browser(account, mia, chromium):

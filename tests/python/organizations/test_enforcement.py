@@ -166,8 +166,9 @@ def test_scp_applies_in_the_console_without_showing_its_text(org):
         assert "service control policy" in member.send("/me/password", hidden | password).text
         simulation = member.send(f"/simulator?{query}").text
         assert arn in simulation and "Confidential" not in simulation
-        assert "were not examined" in member.send(f"/who-can?{query}").text
-        assert "were not examined" not in management.send(f"/who-can?{query}").text
+        access = member.send(f"/who-can?{query}").text
+        assert "policies limit this access" in access and "Confidential" not in access
+        assert "policies limit this access" not in management.send(f"/who-can?{query}").text
 
 
 def test_scp_binds_application_subjects_and_narrows_plans(org):

@@ -28,7 +28,6 @@ use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Caller, Reason, ServiceError, View};
 
-pub(crate) use self::commit::encoded_condition_keys;
 pub use self::{
     authorize::Authorized,
     commit::{CommitResult, LogPosition, scoped_key},
@@ -144,6 +143,12 @@ impl Context {
     /// Returns the time left until the request's deadline.
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_sub(self.api.cluster.platform.monotonic())
+    }
+
+    /// Returns a function that is true until `limit` has passed. It can outlive the request.
+    pub(crate) fn timer(&self, limit: Duration) -> impl Fn() -> bool + Send + use<> {
+        let (platform, end) = (Arc::clone(&self.api.cluster.platform), self.monotonic() + limit);
+        move || platform.monotonic() < end
     }
 
     /// Returns true if the client of an expensive operation has disconnected.

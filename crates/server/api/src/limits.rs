@@ -4,6 +4,7 @@ mod attempts;
 mod parser_pool;
 mod queues;
 mod requests;
+mod searches;
 pub(crate) mod sign_in_queue;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -17,12 +18,13 @@ use tidegate_net::{
     fair_limiter::{FairLimiter, FairQueue},
 };
 
+pub(crate) use self::searches::CachedSearch;
 pub use self::{
     attempts::AttemptLimiter,
     parser_pool::ParserPool,
     queues::{Cancellation, WorkQueues},
 };
-use self::{requests::RequestLimiter, sign_in_queue::SignInQueue};
+use self::{requests::RequestLimiter, searches::SearchCache, sign_in_queue::SignInQueue};
 use crate::error::ApiError;
 
 /// One account may use at most this fraction (1/n) of `limits.requests_max`.
@@ -49,6 +51,8 @@ pub struct Limits {
     pub(crate) anonymous_clients: Arc<FairLimiter>,
     /// CPU-bound work.
     pub queues: WorkQueues,
+    /// Recent searches for administrators.
+    pub(crate) searches: Arc<SearchCache>,
     /// Backups in progress.
     pub backups: FairQueue,
     /// Password hashing for authenticated callers, which also takes a lot of memory.
@@ -75,6 +79,7 @@ impl Limits {
             registry_calls: FairLimiter::new(account_max),
             anonymous_clients: FairLimiter::new(account_max),
             queues: WorkQueues::new(Arc::clone(&cluster.platform)),
+            searches: Arc::default(),
             backups: FairQueue::default(),
             password_hashes: FairQueue::default(),
             parsers: ParserPool::default(),

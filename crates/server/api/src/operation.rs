@@ -72,7 +72,7 @@ pub enum Queue {
     Simulations,
     /// Large authorization requests and batches.
     Decisions,
-    /// Policy analysis, for the console and the Access Analyzer API.
+    /// Policy analysis, for the console, the Access Analyzer API and escalation searches.
     Analysis,
     /// The changes for followers.
     FollowerUpdates,

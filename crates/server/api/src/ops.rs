@@ -7,6 +7,7 @@ pub mod authzen;
 pub(crate) mod cloudtrail;
 pub(crate) mod compliance;
 pub(crate) mod decision;
+pub(crate) mod escalation;
 pub mod federation;
 pub(crate) mod follower;
 pub(crate) mod gateway;

@@ -4,12 +4,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tidegate_account_analysis::{TooLarge, search_input, trust_policy};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
     AccountState, Collection, EntityKind, OrganizationState, RequiredPermission, TargetResource,
-    organization, record::AccountPlacement,
+    organization,
+    record::{AccountPlacement, Role},
 };
-use tidegate_policy::{Explanation, Organization, Principal, catalog::ServiceDefinitions};
+use tidegate_policy::{Explanation, Principal, catalog::ServiceDefinitions};
+use tidegate_policy_analysis::escalation::AccountInput;
 use tidegate_service::{
     AuthorizationRequest, AuthorizationResponse, Caller, ServiceError, View, check_permissions,
     inactivity::{AccountActivity, Coverage, LastUse},
@@ -284,13 +287,13 @@ pub enum PermissionTarget {
 }
 
 /// A point-in-time snapshot of an account.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(crate) account: Arc<AccountState>,
     // Private because it also contains other accounts.
     view: Arc<View>,
     coverage: Coverage,
-    now: UnixMillis,
+    pub(crate) now: UnixMillis,
 }
 
 impl Snapshot {
@@ -304,9 +307,19 @@ impl Snapshot {
         Self { account, view, coverage, now }
     }
 
-    /// Returns the account's position in its organization.
-    pub(crate) fn organization(&self) -> Option<Arc<Organization>> {
-        Some(Arc::clone(&self.view.membership(self.account.id())?.organization))
+    /// Returns the account's place in its organization. Pages must not show its policies or path.
+    pub(crate) fn membership(&self) -> Option<Arc<tidegate_model::Membership>> {
+        self.view.membership(self.account.id())
+    }
+
+    /// Returns a role's trust policy with the current names of its principals.
+    pub(crate) fn trust_policy(&self, role: &Role) -> String {
+        trust_policy(&self.view, &self.account, role)
+    }
+
+    /// Describes the account for an escalation search.
+    pub(crate) fn search_input(&self) -> Result<AccountInput, TooLarge> {
+        search_input(&self.view, &self.account, self.now)
     }
 
     /// Returns `true` if the user, role or access key with this ID and creation time has no

@@ -519,6 +519,7 @@ def only_grpc(e: Entities) -> dict:
         "UserStatusService/ListUserStatuses": dict,
         "SignInService/SetRootPassword": lambda: {"password": PASSWORD},
         "SignInService/CancelRootRecovery": dict,
+        "AnalysisService/FindEscalationPaths": lambda: {"principals": [e.ci], "verify": True},
         "SignInService/GetSignInSettings": dict,
         "SignInService/SetSignInRules": lambda: {"rules": "modern"},
         "SignInService/PutSignInProvider": lambda: {

@@ -11,8 +11,9 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     Membership, RequiredPermission, TargetResource, record::Role, service_linked,
 };
-use tidegate_policy::{Action, Budget, Context, Decision, Guardrails, Request};
+use tidegate_policy::{Action, Budget, Context, Decision, Guardrails, Request, WorkLimit};
 
+use super::ENFORCEMENT_STEPS;
 use crate::{Caller, ServiceError, View};
 
 /// A member must be able to contain a leaked key by itself, so no SCP applies to this action.
@@ -106,6 +107,15 @@ impl Caller {
             .map_err(ServiceError::internal)?;
         budget.check()?;
         Ok(decision.is_allowed())
+    }
+
+    /// Returns true if the caller may read all SCPs and RCPs that apply to its own account. A check
+    /// that takes too much work counts as denied.
+    pub fn can_read_guardrails(&self, view: &View) -> bool {
+        let member = view.membership(self.account);
+        let guardrails = guardrails(member.as_deref(), member.as_deref(), &Action::placeholder());
+        let limit = WorkLimit::new(ENFORCEMENT_STEPS);
+        guardrails.is_empty() || can_read(view, self, &guardrails, limit.budget()).unwrap_or(false)
     }
 
     /// Returns true if SCPs apply to the caller's account.

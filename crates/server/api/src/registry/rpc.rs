@@ -17,8 +17,8 @@ use crate::{
             access_keys, accounts, backup, cluster, development, group_time, membership, node,
             organization_members, quotas, recovery,
         },
-        audit, compliance, decision, follower, gateway, hardware_tokens, propagation, quarantine,
-        resources, service_definitions, sign_in, workload,
+        audit, compliance, decision, escalation, follower, gateway, hardware_tokens, propagation,
+        quarantine, resources, service_definitions, sign_in, workload,
     },
 };
 
@@ -127,6 +127,9 @@ operations! {
         Tidegate ListQuotas => unary quotas::list, Read;
         Tidegate SetQuota => unary quotas::set, Write;
         Tidegate ImportAccessKey => unary access_keys::import, Write;
+    }
+    iam.AnalysisService {
+        Tidegate FindEscalationPaths => streaming escalation::find_paths, Read, Expensive(Analysis);
     }
     iam.IamService {
         Tidegate ImportHardwareToken => unary hardware_tokens::import, Write;

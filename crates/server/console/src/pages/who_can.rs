@@ -13,7 +13,8 @@ use tidegate_policy_analysis::reachability::Registered;
 use tidegate_proto::resource::v1::{ListResourcesRequest, ListResourcesResponse, Resource};
 
 use self::{
-    analysis::{Analysis, Findings, Ownership},
+    analysis::{Analysis, Ownership},
+    findings::Findings,
     question::{ACCESS_KINDS, Input, Question, is_pattern, owner_in},
     rows::{PrincipalRow, RowBuilder},
 };
@@ -28,6 +29,8 @@ use crate::{
 };
 
 mod analysis;
+mod chains;
+mod findings;
 mod question;
 mod rows;
 
@@ -172,17 +175,16 @@ async fn answer<'a>(
     question: Question,
 ) -> Result<WhoCanPage<'a>, ConsoleError> {
     let (ownership, unknown_policy) = ownership(ctx, &question).await;
-    let caveat = ctx.viewer.guardrail_caveat();
-    let is_policy_known = unknown_policy.is_none() && caveat.is_none();
+    let is_policy_known = unknown_policy.is_none();
     let mut warnings = Vec::from_iter(unknown_policy.map(|reason| {
         format!("{reason} This list is based only on this account’s identity policies.")
     }));
-    warnings.extend(caveat);
     let mut notes = Vec::new();
     if let Ownership::Registered(resource) = &ownership {
         if resource.owner != ctx.viewer.account {
             warnings.push(format!(
-                "Account {} owns the resource. Access that its own policies grant is not listed.",
+                "Account {} owns the resource. Access that its own policies grant is not listed, \
+                 and its resource control policies were not examined.",
                 resource.owner
             ));
         }
@@ -194,8 +196,7 @@ async fn answer<'a>(
     }
     let commands = commands(&question, &ownership);
     let analysis = Analysis {
-        account: Arc::clone(&snapshot.account),
-        organization: snapshot.organization(),
+        snapshot: snapshot.clone(),
         question: question.clone(),
         ownership,
         name_filter: ctx.query("q").to_ascii_lowercase(),
@@ -241,7 +242,11 @@ fn limitations(findings: &Findings) -> impl Iterator<Item = String> {
         "The analysis could not decide the results that are marked Unknown. Assume that they are \
          allowed.",
     );
-    timed_out.into_iter().chain(unknown).map(str::to_owned)
+    let chains = findings.are_chains_unknown.then_some(
+        "The search for role chains reached a limit, so it is unknown who else can get this access \
+         by assuming roles. Filter by name, or enter a single action.",
+    );
+    timed_out.into_iter().chain(chains).chain(unknown).map(str::to_owned)
 }
 
 fn heading(
@@ -303,5 +308,7 @@ mod tests {
         assert_eq!(heading(&none, "read x", "", true, false), "It is unknown who can read x");
         assert_eq!(limitations(&none).count(), 0);
         assert_eq!(limitations(&Findings { is_timed_out: true, ..none }).count(), 1);
+        let cut_off = Findings { are_chains_unknown: true, ..Findings::default() };
+        assert_eq!(limitations(&cut_off).count(), 1);
     }
 }

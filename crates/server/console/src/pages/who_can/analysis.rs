@@ -1,4 +1,4 @@
-//! Runs the analysis on a snapshot of the account, and keeps one page of the results.
+//! Runs the analysis on a snapshot of the account, with its organization's policies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,21 +6,22 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_model::{AccountState, ResolvedCaller};
+use tidegate_model::{Membership, ResolvedCaller, record::Role};
 use tidegate_policy::{
-    CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
-    Statement, Version,
+    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
 };
 use tidegate_policy_analysis::reachability::{
     Account, Caller, CallerKind, Member, Outcome, PrincipalAccess, Registered, Target, Verdict,
     who_can_while,
 };
+use tidegate_service::guardrails;
 
-use super::question::{Check, Question, is_pattern, owner_in};
-use crate::humanize::short_name;
-
-/// Principals per page.
-const ROWS_MAX: usize = 50;
+use super::{
+    chains::DirectAccess,
+    findings::{Access, Findings, outsider},
+    question::{Check, Question, is_pattern},
+};
+use crate::{humanize::short_name, node::Snapshot};
 
 /// The available information about a resource's owner and policy.
 pub(super) enum Ownership {
@@ -35,8 +36,7 @@ pub(super) enum Ownership {
 }
 
 pub(super) struct Analysis {
-    pub(super) account: Arc<AccountState>,
-    pub(super) organization: Option<Arc<Organization>>,
+    pub(super) snapshot: Snapshot,
     pub(super) question: Question,
     pub(super) ownership: Ownership,
     /// Lowercase text that the names of principals must contain.
@@ -45,62 +45,107 @@ pub(super) struct Analysis {
     pub(super) after: String,
 }
 
-#[derive(Default)]
-pub(super) struct Findings {
-    /// One page of principals by sort key, with the checks that they may pass.
-    pub(super) page: BTreeMap<String, Vec<(Check, PrincipalAccess)>>,
-    pub(super) has_more: bool,
-    /// The sort keys of the principals that have access, on all pages.
-    pub(super) confirmed: BTreeSet<String>,
-    /// The number of those that are outside the account.
-    pub(super) outside: usize,
-    /// True if anonymous clients or all accounts have unconditional access.
-    pub(super) is_public: bool,
-    /// The number of results that are neither proved nor refuted.
-    pub(super) unknown: usize,
-    /// True if the time limit left some of the account's principals unanalyzed.
-    pub(super) is_timed_out: bool,
-}
-
-fn compile(text: &str, kind: PolicyKind, source: PolicySource) -> Option<Arc<CompiledPolicy>> {
-    Some(Arc::new(CompiledPolicy::compile(source, &PolicyDocument::parse(text, kind).ok()?)))
-}
-
 impl Analysis {
     pub(super) fn run(&self, should_continue: &dyn Fn() -> bool) -> Findings {
-        let (trust, deleted) = self.trust_policy().unzip();
-        let account = Account {
-            id: self.account.id(),
-            members: self.members(should_continue),
-            trust: trust
-                .map(|policy| (self.question.resource.clone(), policy))
-                .into_iter()
-                .collect(),
-            organization: self.organization.clone(),
-            service_control: Vec::new(),
-            resource_control: Vec::new(),
-            services: self.account.service_definitions().clone(),
-        };
-        let deleted = deleted.unwrap_or_default();
+        let (state, checks) = (&self.snapshot.account, &self.question.checks);
+        let (listed, unlisted): (Vec<_>, Vec<_>) =
+            state.roles().map(|role| &role.value).partition(|role| self.matches(&role.name));
+        // The analysis reads the session name `*` as any session.
+        let session = |role: &&Role| state.resolve_role_session(&role.id, "*");
+        let users = state.users().filter(|user| self.matches(&user.value.name));
+        let users =
+            users.filter_map(|user| state.resolve_user(&user.value.name.to_ascii_lowercase()));
+        let mut account =
+            self.account(users.chain(listed.iter().filter_map(session)), should_continue);
         let mut findings = Findings { is_timed_out: !should_continue(), ..Findings::default() };
-        for check in &self.question.checks {
-            let rows = self.who_can(&account, check, should_continue);
-            let is_stopped = !should_continue();
-            for row in rows {
-                let is_relevant = row.outcome != Outcome::Proved
-                    && can_send(row.caller.kind, &check.action)
-                    && !deleted.contains(&*row.caller.name)
-                    && self.passes_filter(&row.caller);
-                let is_own = row.caller.principal.account == Some(account.id);
-                if is_stopped && is_own && row.outcome == Outcome::Unknown && row.grants.is_empty()
-                {
-                    findings.is_timed_out = true;
-                } else if is_relevant {
-                    findings.add(&self.after, is_own, check, row);
-                }
+        let mut direct: Vec<_> = checks.iter().map(|_| DirectAccess::default()).collect();
+        for (check, direct) in checks.iter().zip(&mut direct) {
+            let (found, is_timed_out) = self.evaluate(&mut account, check, should_continue);
+            findings.is_timed_out |= is_timed_out;
+            for access in found.into_iter().filter(|access| self.passes_filter(access.caller())) {
+                let is_own = self.is_own(access.caller());
+                direct.add(&access, is_own);
+                findings.add(&self.after, is_own, access);
             }
         }
+        // A chain can end at a role that the name filter hides.
+        if !unlisted.is_empty() {
+            account = self.account(unlisted.iter().filter_map(session), should_continue);
+            for (check, direct) in checks.iter().zip(&mut direct) {
+                let (found, _) = self.evaluate(&mut account, check, should_continue);
+                for access in found.iter().filter(|access| !self.passes_filter(access.caller())) {
+                    direct.add(access, self.is_own(access.caller()));
+                }
+            }
+            findings.are_chains_unknown = !should_continue();
+        }
+        self.add_chains(&direct, &mut findings, should_continue);
         findings
+    }
+
+    /// Returns those who may pass `check` directly, and whether the time limit left any out.
+    fn evaluate(
+        &self,
+        account: &mut Account,
+        check: &Check,
+        should_continue: &dyn Fn() -> bool,
+    ) -> (Vec<Access>, bool) {
+        set_guardrails(account, self.snapshot.membership().as_deref(), &check.action);
+        let mut rows = self.who_can(account, check, should_continue);
+        let (is_stopped, count) = (!should_continue(), rows.len());
+        rows.retain(|row| {
+            let is_blank = row.outcome == Outcome::Unknown && row.grants.is_empty();
+            !(is_stopped && is_blank && self.is_own(&row.caller))
+        });
+        let is_timed_out = rows.len() < count;
+        let trusted = self.role().map(|role| role.trusted.as_slice()).unwrap_or_default();
+        rows.retain(|row| {
+            // Only a deleted principal appears as its unique ID.
+            let is_deleted = trusted.iter().any(|principal| *principal.id == *row.caller.name);
+            row.outcome != Outcome::Proved
+                && can_send(row.caller.kind, &check.action)
+                && !is_deleted
+        });
+        let access =
+            |result| Access { check: check.clone(), result, is_limited: false, chain: None };
+        let mut found: Vec<Access> = rows.into_iter().map(access).collect();
+        if !account.service_control.is_empty() || !account.resource_control.is_empty() {
+            self.hide_guardrails(account, check, &mut found, should_continue);
+        }
+        (found, is_timed_out)
+    }
+
+    /// Removes the text of SCPs and RCPs, which can appear in a condition, in an example request or
+    /// as the name of an outsider. An analysis without those policies supplies the replacements.
+    fn hide_guardrails(
+        &self,
+        account: &Account,
+        check: &Check,
+        found: &mut [Access],
+        should_continue: &dyn Fn() -> bool,
+    ) {
+        let detailed: BTreeSet<&str> = found
+            .iter()
+            .filter(|access| access.result.verdict != Verdict::Always || is_pattern(&check.action))
+            .map(|access| &*access.result.caller.principal.principal_arn)
+            .collect();
+        let mut account = account.clone();
+        account.members.retain(|m| m.arn.ends_with(":root") || detailed.contains(&*m.arn));
+        set_guardrails(&mut account, None, &check.action);
+        let rows = self.who_can(&account, check, should_continue);
+        let unguarded: BTreeMap<_, _> = rows.iter().map(|row| (&*row.caller.name, row)).collect();
+        for Access { result, is_limited, .. } in found {
+            let replacement = unguarded.get(&*result.caller.name);
+            *is_limited = depends_on_guardrail(&result.verdict);
+            if replacement.is_none() && !self.is_own(&result.caller) {
+                result.caller = outsider(CallerKind::AnyAccount, "*", Principal::anonymous());
+                *is_limited = true;
+            }
+            result.witness = replacement.and_then(|row| row.witness.clone());
+            if *is_limited {
+                result.verdict = replacement.map_or(Verdict::Always, |row| row.verdict.clone());
+            }
+        }
     }
 
     fn who_can(
@@ -122,17 +167,20 @@ impl Analysis {
         }
     }
 
-    fn matches(&self, name: &str) -> bool {
+    pub(super) fn is_own(&self, caller: &Caller) -> bool {
+        caller.principal.account == Some(self.snapshot.account.id())
+    }
+
+    pub(super) fn matches(&self, name: &str) -> bool {
         name.to_ascii_lowercase().contains(&self.name_filter)
     }
 
-    fn passes_filter(&self, caller: &Caller) -> bool {
-        let is_own = caller.principal.account == Some(self.account.id());
+    pub(super) fn passes_filter(&self, caller: &Caller) -> bool {
         match caller.kind {
             CallerKind::Anonymous | CallerKind::AnyAccount => true,
-            // The analysis takes a user or role that `members` omits for an outsider.
+            // The analysis takes a user or role that is not a member for an outsider.
             CallerKind::Root | CallerKind::User | CallerKind::Role | CallerKind::RoleSession
-                if is_own =>
+                if self.is_own(caller) =>
             {
                 self.matches(short_name(&caller.principal.principal_arn))
             }
@@ -140,56 +188,63 @@ impl Analysis {
         }
     }
 
-    /// Returns the root user, and the users and roles that pass the name filter.
-    fn members(&self, should_continue: &dyn Fn() -> bool) -> Vec<Member> {
-        let state = &self.account;
+    /// Prepares an account whose members are the root user and `callers`.
+    fn account(
+        &self,
+        callers: impl Iterator<Item = Arc<ResolvedCaller>>,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Account {
+        let state = &self.snapshot.account;
+        let organization = self.snapshot.membership().map(|m| Arc::clone(&m.organization));
         let member = |caller: &ResolvedCaller| Member {
             arn: Arc::clone(&caller.principal.principal_arn),
-            principal: Principal {
-                organization: self.organization.clone(),
-                ..caller.principal.clone()
-            },
+            principal: Principal { organization: organization.clone(), ..caller.principal.clone() },
             identity: caller.policies.identity.clone(),
             boundary: caller.policies.boundary.clone(),
         };
         let root = Principal::root(state.id()).in_partition(state.partition());
-        let users = state.users().filter(|user| self.matches(&user.value.name));
-        let users =
-            users.filter_map(|user| state.resolve_user(&user.value.name.to_ascii_lowercase()));
-        let roles = state.roles().filter(|role| self.matches(&role.value.name));
-        // The analysis reads the session name `*` as any session.
-        let roles = roles.filter_map(|role| state.resolve_role_session(&role.value.id, "*"));
         let mut members = vec![member(&ResolvedCaller::new(root, PolicySet::default()))];
-        members.extend(users.chain(roles).take_while(|_| should_continue()).map(|c| member(&c)));
-        members
+        members.extend(callers.take_while(|_| should_continue()).map(|caller| member(&caller)));
+        let trust = self.trust_policy().map(|policy| (self.question.resource.clone(), policy));
+        Account {
+            id: state.id(),
+            members,
+            trust: trust.into_iter().collect(),
+            organization,
+            service_control: Vec::new(),
+            resource_control: Vec::new(),
+            services: state.service_definitions().clone(),
+        }
     }
 
-    /// Returns the trust policy of the role in question, and the unique IDs of the deleted
-    /// principals in it. A trust policy is bound to unique IDs, so it follows a rename and does not
-    /// apply to a new principal with the same name.
-    fn trust_policy(&self) -> Option<(Arc<CompiledPolicy>, BTreeSet<String>)> {
+    /// Returns the role in question, if it is one of the account's.
+    fn role(&self) -> Option<&Role> {
         let name = self.question.role().filter(|_| matches!(self.ownership, Ownership::Iam))?;
-        let role = &self.account.role(name)?.value;
-        let (mut current, mut deleted) = (BTreeMap::new(), BTreeSet::new());
-        for trusted in &role.trusted {
-            if let Some(arn) = self.account.name_of_principal(&trusted.id) {
-                current.insert(&*trusted.name, arn);
-            } else if owner_in(&trusted.name) == Some(self.account.id()) {
-                current.insert(&*trusted.name, trusted.id.clone());
-                deleted.insert(trusted.id.clone());
-            }
-        }
-        let document = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust).ok()?;
-        let document =
-            document.with_renamed_principals(|name| current.get(name).map(String::as_str));
-        // The analysis parses a policy's text, which renaming leaves unchanged.
-        let year = if document.version() == Version::V2012 { 2012 } else { 2008 };
-        let statements: Vec<_> = document.statements().iter().map(Statement::to_json).collect();
-        let text =
-            format!(r#"{{"Version": "{year}-10-17", "Statement": [{}]}}"#, statements.join(","));
-        let source = PolicySource::Trust(role.name.as_str().into());
-        Some((compile(&text, PolicyKind::Trust, source)?, deleted))
+        Some(&self.snapshot.account.role(name)?.value)
     }
+
+    fn trust_policy(&self) -> Option<Arc<CompiledPolicy>> {
+        let role = self.role()?;
+        let document = PolicyDocument::parse(&self.snapshot.trust_policy(role), PolicyKind::Trust);
+        let source = PolicySource::Trust(role.name.as_str().into());
+        Some(Arc::new(CompiledPolicy::compile(source, &document.ok()?)))
+    }
+}
+
+/// Gives `account` the SCPs and RCPs that apply to `action`, which can be a pattern.
+fn set_guardrails(account: &mut Account, membership: Option<&Membership>, action: &str) {
+    let action = Action::parse(action).unwrap_or_else(|_| Action::placeholder());
+    let guardrails = guardrails(membership, membership, &action);
+    account.service_control = guardrails.service_control.to_vec();
+    account.resource_control = guardrails.resource_control.to_vec();
+}
+
+fn depends_on_guardrail(verdict: &Verdict) -> bool {
+    let Verdict::When(formula) = verdict else { return false };
+    formula.literals().iter().any(|literal| {
+        let source = literal.statement().policy.source();
+        matches!(source, PolicySource::ServiceControl(_) | PolicySource::ResourceControl(_))
+    })
 }
 
 /// Returns `false` if `action` belongs to another service than the resource, whose policy then does
@@ -208,33 +263,5 @@ fn can_send(kind: CallerKind, action: &str) -> bool {
             matches!(kind, CallerKind::Provider | CallerKind::AnyAccount)
         }
         _ => kind != CallerKind::Anonymous || applies_to(action, "arn::s3"),
-    }
-}
-
-impl Findings {
-    fn add(&mut self, after: &str, is_own: bool, check: &Check, row: PrincipalAccess) {
-        let rank = match row.caller.kind {
-            CallerKind::Anonymous => 0,
-            CallerKind::AnyAccount => 1,
-            _ if !is_own => 2,
-            CallerKind::Root => 3,
-            CallerKind::User | CallerKind::FederatedUser => 4,
-            _ => 5,
-        };
-        let name = &row.caller.name;
-        let key = format!("{rank} {} {name}", short_name(name).to_ascii_lowercase());
-        if row.outcome == Outcome::Refuted {
-            self.is_public |= rank <= 1 && row.verdict == Verdict::Always;
-            self.outside += usize::from(self.confirmed.insert(key.clone()) && !is_own);
-        } else {
-            self.unknown += 1;
-        }
-        if key.as_str() > after {
-            self.page.entry(key).or_default().push((check.clone(), row));
-        }
-        if self.page.len() > ROWS_MAX {
-            self.page.pop_last();
-            self.has_more = true;
-        }
     }
 }

@@ -5,11 +5,14 @@ use std::collections::BTreeSet;
 use tidegate_model::AccountState;
 use tidegate_policy::{PolicySource, StatementRef};
 use tidegate_policy_analysis::reachability::{
-    Caller, CallerKind, Outcome, PrincipalAccess, Verdict, Witness,
+    Caller, CallerKind, PrincipalAccess, Verdict, Witness,
 };
 use tidegate_service::ANONYMOUS;
 
-use super::question::{Check, is_pattern};
+use super::{
+    findings::{Access, Certainty},
+    question::{Check, is_pattern},
+};
 use crate::{
     access::link_if_open, context::PageContext, humanize::short_name, kind::Kind, pages::resources,
     request::link,
@@ -35,6 +38,8 @@ pub(super) struct PrincipalRow {
 pub(super) struct Grant {
     pub(super) status: &'static str,
     pub(super) actions: Vec<String>,
+    /// The names and URLs of the roles to assume first, in order.
+    pub(super) roles: Vec<(String, String)>,
     pub(super) conditions: Vec<String>,
     /// Pairs of description and URL. The URL is empty if there is no page to link to.
     pub(super) statements: Vec<(String, String)>,
@@ -52,16 +57,19 @@ pub(super) struct RowBuilder<'a> {
 }
 
 impl RowBuilder<'_> {
-    pub(super) fn row(&self, checks: &[(Check, PrincipalAccess)]) -> Option<PrincipalRow> {
-        let mut row = self.describe(&checks.first()?.1.caller);
-        for (check, access) in checks {
-            let grant = self.grant(check, access);
+    pub(super) fn row(&self, checks: &[Access]) -> Option<PrincipalRow> {
+        let mut row = self.describe(checks.first()?.caller());
+        for access in checks {
+            let grant = self.grant(access);
             let same = row.grants.iter_mut().find(|other| {
-                (other.status, &other.conditions, &other.statements)
-                    == (grant.status, &grant.conditions, &grant.statements)
+                (other.status, &other.roles, &other.conditions, &other.statements)
+                    == (grant.status, &grant.roles, &grant.conditions, &grant.statements)
             });
             match same {
-                Some(same) => same.actions.extend(grant.actions),
+                Some(same) => {
+                    same.actions.extend(grant.actions);
+                    same.actions.dedup();
+                }
                 None => row.grants.push(grant),
             }
         }
@@ -126,21 +134,41 @@ impl RowBuilder<'_> {
         row
     }
 
-    fn grant(&self, check: &Check, access: &PrincipalAccess) -> Grant {
-        let mut conditions = Vec::new();
-        if let Verdict::When(formula) = &access.verdict {
-            let text = formula.to_string().replace('`', "\"");
+    fn conditions(&self, access: &Access) -> Vec<String> {
+        let sentence = |start: &str, text: &str| {
+            let text = text.replace('`', "\"");
             let end = if text.chars().count() > CONDITION_CHARS_MAX { "…" } else { "." };
-            conditions.push(format!("Only when {text:.CONDITION_CHARS_MAX$}{end}"));
+            format!("{start} {text:.CONDITION_CHARS_MAX$}{end}")
+        };
+        let mut conditions = Vec::new();
+        if let Some(chain) = access.chain.as_ref().filter(|chain| !chain.conditions.is_empty()) {
+            conditions.push(sentence("That needs", &chain.conditions.join("; ")));
         }
-        if access.requires_caller_account_allow && !self.is_own(&access.caller) {
+        conditions.extend(access.session_name().map(|name| sentence("Only as the session", name)));
+        if let Verdict::When(formula) = &access.result.verdict {
+            conditions.push(sentence("Only when", &formula.to_string()));
+        }
+        if access.is_limited {
+            conditions.push("The organization’s policies limit this access.".to_owned());
+        }
+        if access.result.requires_caller_account_allow && !self.is_own(&access.result.caller) {
             conditions.push("If its own account also allows it.".to_owned());
         }
-        let status = match (access.outcome, &access.verdict) {
-            (Outcome::Unknown, _) => "Unknown",
+        conditions
+    }
+
+    fn grant(&self, found: &Access) -> Grant {
+        let Access { check, result: access, chain, .. } = found;
+        let conditions = self.conditions(found);
+        let roles = chain.iter().flat_map(|chain| &chain.roles).map(|arn| short_name(arn));
+        let roles = roles
+            .map(|name| (name.to_owned(), link_if_open(self.ctx, Kind::Role.page_url(name))))
+            .collect();
+        let status = match found.certainty() {
+            Certainty::Unknown => "Unknown",
             _ if !self.is_policy_known => "Possible",
-            (_, Verdict::Always) => "Allowed",
-            _ => "Conditional",
+            Certainty::Certain => "Allowed",
+            Certainty::Conditional => "Conditional",
         };
         let granting = access.grants.iter().take(STATEMENTS_MAX);
         let mut statements: Vec<_> =
@@ -161,7 +189,7 @@ impl RowBuilder<'_> {
         } else {
             check.action.clone()
         };
-        Grant { status, actions: vec![action], conditions, statements, why_url }
+        Grant { status, actions: vec![action], roles, conditions, statements, why_url }
     }
 
     /// Returns a statement's description, and the URL of its policy if the user may open it.

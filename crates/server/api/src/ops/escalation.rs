@@ -1,0 +1,139 @@
+//! `FindEscalationPaths`: searches the caller's account for privilege escalation paths.
+
+mod administrators;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use tidegate_account_analysis::search_input;
+use tidegate_base::{AccountId, Arn};
+use tidegate_escalation_replay::{Outcome, Replay, Sandbox};
+use tidegate_model::registered_resource::ResourceArn;
+use tidegate_policy::catalog::Catalog;
+use tidegate_policy_analysis::{
+    checks::validate_action,
+    escalation::{Goal, Options, Report, search},
+};
+use tidegate_proto::iam::v1 as pb;
+use tidegate_service::{Reason, ServiceError, View};
+
+pub(crate) use self::administrators::find_administrators;
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::wire::{self, MessageStream},
+};
+
+/// The search reports the remaining principals as unknown after this long. Replaying may take half
+/// as long again.
+const SEARCH_TIME_MAX: Duration = Duration::from_mins(1);
+/// Maximum length of the action, the resource and each principal.
+const PARAMETER_BYTES_MAX: usize = 2_048;
+/// Maximum size of each field of a response message. gRPC clients accept 4 MiB by default.
+const CHUNK_BYTES: usize = 256 << 10;
+
+pub(crate) async fn find_paths(
+    cx: &Context,
+    request: pb::FindEscalationPathsRequest,
+) -> Result<MessageStream<pb::FindEscalationPathsResponse>, ApiError> {
+    let action = "iam:GetAccountAuthorizationDetails";
+    let (view, account) = cx.read_as(cx.caller()?, action, ResourceRef::Account).await?;
+    let goal = parse_goal(&request, &Catalog::new(account.service_definitions()))?;
+    let options = Options {
+        principals: request.principals.into_iter().collect(),
+        hide_guardrails: !cx.revalidate(&view)?.can_read_guardrails(&view),
+        ..Options::new(goal, cx.now())
+    };
+    let started = cx.monotonic();
+    let limit = cx.head().timeout.map_or(SEARCH_TIME_MAX, |time| SEARCH_TIME_MAX.min(time / 2));
+    let is_within = |limit: Duration| !cx.is_cancelled() && cx.monotonic() < started + limit;
+    let input = search_input(&view, &account, options.now)
+        .map_err(|error| ServiceError::new(Reason::LimitExceeded, error.to_string()))?;
+    let report = search(&input.into(), &options, &|| is_within(limit));
+    if let Some(missing) = options.principals.iter().find(|arn| report.finding(arn).is_none()) {
+        return Err(wire::no_such("principal", missing));
+    }
+    let verification = if request.verify {
+        to_json(&verify(&view, account.id(), &report, &options, &|| is_within(limit * 3 / 2)))?
+    } else {
+        Bytes::new()
+    };
+    let mut metadata = wire::read_metadata(cx)?;
+    let messages = split(to_json(&report)?, verification).map(move |message| {
+        Ok(pb::FindEscalationPathsResponse { consistency_metadata: metadata.take(), ..message })
+    });
+    Ok(stream::iter(messages).boxed())
+}
+
+fn parse_goal(
+    request: &pb::FindEscalationPathsRequest,
+    catalog: &Catalog<'_>,
+) -> Result<Goal, ApiError> {
+    let pb::FindEscalationPathsRequest { action, resource, principals, .. } = request;
+    if principals.iter().chain([action, resource]).any(|text| text.len() > PARAMETER_BYTES_MAX) {
+        return Err(ApiError::invalid(format!(
+            "an action, resource or principal can have at most {PARAMETER_BYTES_MAX} bytes"
+        )));
+    }
+    if action.is_empty() && resource.is_empty() {
+        return Ok(Goal::Administrator);
+    }
+    validate_action(action, catalog).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let resource = if resource.is_empty() { "*" } else { resource };
+    if !resource.contains('*') && Arn::parse(resource).is_err() {
+        return Err(ApiError::invalid(format!("`{resource}` is not an ARN or a pattern")));
+    }
+    Ok(Goal::Access { action: action.clone(), resource: resource.to_owned() })
+}
+
+/// Replays each path, and returns the results by starting principal.
+fn verify<'a>(
+    view: &View,
+    account: AccountId,
+    report: &'a Report,
+    options: &Options,
+    should_continue: &dyn Fn() -> bool,
+) -> BTreeMap<&'a str, Replay> {
+    let sandbox = Sandbox::from_view(view, options.now);
+    let replays = report.findings.iter().filter_map(|finding| {
+        let path = finding.outcome.path()?;
+        let mut replay = if should_continue() {
+            sandbox.replay(&finding.principal, path, options)
+        } else {
+            let goal = Outcome::NotReplayed("the time limit was reached".to_owned());
+            Replay { steps: vec![goal.clone(); path.steps.len()], goal }
+        };
+        // The result would reveal the owner's policies, without a request in its audit log.
+        if owner(view, &path.end.resource).is_some_and(|owner| owner != account) {
+            replay.goal = Outcome::NotReplayed("another account owns the resource".to_owned());
+        }
+        Some((finding.principal.as_str(), replay))
+    });
+    replays.collect()
+}
+
+fn owner(view: &View, resource: &str) -> Option<AccountId> {
+    AccountId::in_arn(resource).or_else(|| {
+        let container = ResourceArn::containing(resource)?;
+        Some(view.directory.registered_resource(container.as_str())?.owner())
+    })
+}
+
+fn to_json(value: &impl serde::Serialize) -> Result<Bytes, ApiError> {
+    serde_json::to_vec(value).map(Bytes::from).map_err(ApiError::internal)
+}
+
+/// Splits a result into messages.
+fn split(
+    mut report: Bytes,
+    mut verification: Bytes,
+) -> impl Iterator<Item = pb::FindEscalationPathsResponse> {
+    let count = report.len().max(verification.len()).div_ceil(CHUNK_BYTES);
+    let take = |rest: &mut Bytes| rest.split_to(rest.len().min(CHUNK_BYTES));
+    (0..count).map(move |_| pb::FindEscalationPathsResponse {
+        report: take(&mut report),
+        verification: take(&mut verification),
+        consistency_metadata: None,
+    })
+}
