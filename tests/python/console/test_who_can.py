@@ -300,7 +300,7 @@ def chains(shared_cluster) -> tuple[Account, Browser]:
     account.user("denied", {"Effect": "Deny", "Action": "sts:*", "Resource": "*"})
     account.user("editor", {"Action": "iam:UpdateAssumeRolePolicy", "Resource": "*"})
     mfa = trust("user/careful", Bool={"aws:MultiFactorAuthPresent": "true"})
-    account.role("hop", trust("user/ada", "user/direct", "user/denied", OTHER), mfa, Path="/x/")
+    account.role("hop", trust("user/ada", "user/direct", "user/denied", ACCOUNT), mfa, Path="/x/")
     account.role("reader", trust("role/x/hop"))
     account.role("narrow", trust("user/ada", "user/intern"))
     for role, grant in (("reader", read), ("narrow", read | {"Resource": f"{LEDGER}/2020/*"})):
@@ -313,16 +313,16 @@ def test_lists_access_through_role_chains(chains):
     page = ask(chains[1], LEDGER)
     found = {name: plain(row).replace(" ,", ",") for name, row in rows(page).items()}
     users = ["ada", "careful", "direct", "intern", "mia"]
-    assert list(found) == [OTHER, "root", *users, "hop", "narrow", "reader"]
+    assert list(found) == [ACCOUNT, "root", *users, "hop", "narrow", "reader"]
     assert page.heading == "10 principals can read who-ledger"
     chain = "s3:GetObject by assuming hop, then reader"
     # The shorter chain through `narrow` gives only conditional access.
     assert f"Allowed {chain} reader (inline in role reader)" in found["ada"]
-    assert all(f"Conditional {chain} That needs" in found[name] for name in ("careful", OTHER))
+    assert all(f"Conditional {chain} That needs" in found[name] for name in ("careful", ACCOUNT))
     assert "by assuming narrow Only when" in found["intern"]
     assert "by assuming" not in found["direct"]
     assert list(rows(ask(chains[1], LEDGER, q="ada"))) == ["ada"]
-    assert list(rows(ask(chains[1], "role/reader"))) == [OTHER, "ada", "careful", "direct", "hop"]
+    assert list(rows(ask(chains[1], "role/reader"))) == [ACCOUNT, "ada", "careful", "direct", "hop"]
 
 
 def test_role_chains_in_a_browser(chains, chromium):

@@ -53,8 +53,8 @@ def admin_role(account: Account, name: str, *trusted: str, **options) -> str:
 
 
 @pytest.fixture(scope="module")
-def connection(shared_cluster) -> Connection:
-    return Connection(shared_cluster)
+def connection(cluster) -> Connection:
+    return Connection(cluster)
 
 
 @pytest.fixture
@@ -155,19 +155,21 @@ def test_scps_apply_and_only_their_readers_see_their_text(connection):
 
 
 def test_a_large_result_is_split_into_messages(account):
-    arn = account.user("ada", "s3:GetObject").arn
-    for number in range(20):
-        trust = trust_policy({"AWS": arn}, "sts:AssumeRole")
+    names = [f"user{number}" for number in range(10)]
+    trusted = [account.root.call_ok("iam CreateUser", UserName=n)["User"]["Arn"] for n in names]
+    for number in range(12):
+        trust = trust_policy({"AWS": trusted}, "sts:AssumeRole")
         role = {
             "RoleName": f"r{number}",
             "Path": f"/{'p' * 500}/",
             "AssumeRolePolicyDocument": trust,
         }
-        arn = account.root.call_ok("iam CreateRole", **role)["Role"]["Arn"]
-    admin_role(account, "last", arn)
+        trusted = [account.root.call_ok("iam CreateRole", **role)["Role"]["Arn"]]
+    admin_role(account, "last", *trusted)
     found = Search(account.root)
     assert len(found.messages) > 1
-    assert found.result("ada") == "confirmed" and len(found.outcomes["ada"]["steps"]) == 21
+    for name in names:
+        assert found.result(name) == "confirmed" and len(found.outcomes[name]["steps"]) == 13
 
 
 def test_rejects_invalid_requests(account):
