@@ -58,6 +58,7 @@ READS = {
     "policy compare": "{empty} {file}",
     "policy context-keys": "{file}",
     "policy entities": "{policy}",
+    "policy escalation": "--action s3:GetObject --resource {object} --verify --all",
     "policy explain": "s3:GetObject {object} --identity {file} --principal {user}",
     "policy external": "--account {details} --registry",
     "policy get": "{policy}",
@@ -257,6 +258,20 @@ def test_reports(cluster, hostile):
     assert "injected" in page and "<injected" not in page
     assert "\u202e" in json.dumps(json.loads(events), ensure_ascii=False)
     assert_safe_csv(table)
+
+
+def test_escalation_graph_and_baseline(cluster, values):
+    search = ("policy", "escalation", "--account", values["details"], "--action", "s3:GetObject")
+    graph = run(cluster, *search, "--format", "mermaid").stdout
+    assert "injected" in graph
+    label = r'"([A-Za-z0-9 /.,-]|#\d+;|<br>)+"'
+    node, edge = rf"[\[(]+{label}[\])]+", rf" -\.?->(\|{label}\|)? n\d+"
+    for line in graph.splitlines()[1:]:
+        assert re.fullmatch(rf"  n\d+({node}|{edge})", line), line
+    baseline = cluster.folder / "baseline.json"
+    run(cluster, *search, "--baseline", baseline, "--update-baseline")
+    assert_inert(baseline.read_text())
+    assert "baseline: nothing new" in run(cluster, *search, "--baseline", baseline).stdout
 
 
 def test_credential_report(cluster, hostile):

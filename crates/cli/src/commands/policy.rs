@@ -1,11 +1,13 @@
 //! The offline `tidegate policy` commands: `check`, `lint`, `explain`, `simulate`, `context-keys`,
-//! `compare`, `who-can`, `what-can`, `external`, `generate` and `test`. They work on local files
-//! and need no cluster or credentials, except with `--registry` or `--online`.
+//! `compare`, `who-can`, `what-can`, `external`, `escalation`, `generate` and `test`. They work on
+//! local files and need no cluster or credentials, except with `--registry` or `--online`, and for
+//! `escalation` on a live account.
 
 mod account;
 mod check;
 mod compare;
 mod decision;
+mod escalation;
 mod explain;
 mod external;
 mod files;
@@ -61,6 +63,12 @@ enum PolicyCommand {
     WhatCan(WithServices<what_can::WhatCanArgs>),
     /// Find access from outside an account or organization (offline)
     External(WithServices<external::ExternalArgs>),
+    /// Find privilege escalation paths in your account or in an export
+    ///
+    /// Prints a shortest path for each principal. Exits with 1 if a result is unknown, fails its
+    /// replay or is not in the baseline. Without a baseline, exits with 2 if nobody has a path. See
+    /// docs/guides/escalation.md.
+    Escalation(WithServices<escalation::EscalationArgs>),
     /// Print a read-only script that exports an AWS organization (offline)
     ///
     /// The script needs only bash and the AWS CLI. See docs/guides/organization-export.md.
@@ -94,6 +102,7 @@ impl PolicyCommand {
             | Self::Compare(WithServices { services, .. })
             | Self::WhoCan(WithServices { services, .. })
             | Self::WhatCan(WithServices { services, .. })
+            | Self::Escalation(WithServices { services, .. })
             | Self::External(WithServices { services, .. }) => Some(services),
             Self::Check(_)
             | Self::ExportScript
@@ -157,7 +166,9 @@ pub(crate) async fn run(
         PolicyCommand::External(c) => c.args.registry,
         _ => false,
     };
-    let is_online = uses_registry || command.service_args().is_some_and(|args| args.online);
+    let is_live = matches!(&command, PolicyCommand::Escalation(c) if c.args.account.is_none());
+    let is_online =
+        is_live || uses_registry || command.service_args().is_some_and(|args| args.online);
     for (is_set, option) in [
         (!globals.at.is_empty() && !is_online, "--at"),
         (globals.consistency.0.is_some() && !is_online, "--consistency"),
@@ -167,7 +178,8 @@ pub(crate) async fn run(
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
         if is_set {
-            let message = format!("this command runs offline and does not support {option}");
+            let mode = if is_live { "only reads" } else { "runs offline" };
+            let message = format!("this command {mode} and does not support {option}");
             return Err(UsageError(message).into());
         }
     }
@@ -191,6 +203,7 @@ pub(crate) async fn run(
         PolicyCommand::External(c) => {
             external::run(&c.args, services, registry, globals.output).await
         }
+        PolicyCommand::Escalation(c) => escalation::run(&c.args, services, globals).await,
         PolicyCommand::ExportScript => print(crate::export::SCRIPT).map(|()| ExitCode::SUCCESS),
         PolicyCommand::Generate(args) => generate::run(args, globals),
         PolicyCommand::Test(args) => test::run(&args, globals.output),

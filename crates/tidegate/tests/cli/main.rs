@@ -5,5 +5,6 @@
 mod analysis;
 mod client;
 mod common;
+mod escalation;
 mod organization;
 mod policy;

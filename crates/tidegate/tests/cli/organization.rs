@@ -20,7 +20,7 @@ const PERIMETER: &str = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "R
 type Edit<'a> = (&'a str, &'a str, &'a str);
 
 /// Copies the example to `old` and `new`, and edits `new`.
-fn edited(edits: &[Edit<'_>]) -> TempDir {
+pub(crate) fn edited(edits: &[Edit<'_>]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/organization");
     for name in ["old", "new"] {

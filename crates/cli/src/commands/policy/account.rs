@@ -75,14 +75,27 @@ impl AccountArgs {
 impl AccountContextArgs {
     /// Loads the account at `path`.
     pub(crate) fn read(&self, path: &Path) -> Result<Account, BoxError> {
-        let details = if path.is_dir() {
-            read_account_dir(path, self.account_id)?
-        } else {
-            AccountDetails::parse(&files::read(path)?).map_err(|e| {
-                format!("`{}` is not a valid account export: {e}", files::display_name(path))
-            })?
-        };
-        self.with_organization(Account::new(&details, self.account_id)?)
+        self.compile(&self.read_details(path)?.0)
+    }
+
+    /// Reads the account at `path`. Also returns its text, unless it is a policy directory.
+    pub(super) fn read_details(
+        &self,
+        path: &Path,
+    ) -> Result<(AccountDetails, Option<String>), BoxError> {
+        if path.is_dir() {
+            return Ok((read_account_dir(path, self.account_id)?, None));
+        }
+        let text = files::read(path)?;
+        let details = AccountDetails::parse(&text).map_err(|e| {
+            format!("`{}` is not a valid account export: {e}", files::display_name(path))
+        })?;
+        Ok((details, Some(text)))
+    }
+
+    /// Compiles an account, and places it in the organization that these arguments describe.
+    pub(super) fn compile(&self, details: &AccountDetails) -> Result<Account, BoxError> {
+        self.with_organization(Account::new(details, self.account_id)?)
     }
 
     /// Loads the organization export at `path`, which replaces all of these arguments.
@@ -220,7 +233,8 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
     let mut boundary = |name: &str, document: Option<Document>| {
         let arn = format!("arn:aws:iam::{id}:policy/{name}-boundary");
         document.map(|document| {
-            let version = VersionDetail { document, is_default_version: true };
+            let version =
+                VersionDetail { document, is_default_version: true, version_id: "v1".into() };
             details
                 .policies
                 .push(ManagedPolicyDetail { arn: arn.clone(), policy_version_list: vec![version] });

@@ -65,6 +65,11 @@ impl Gaps {
         self.0.as_ref().is_some_and(|unread| !unread.is_empty())
     }
 
+    /// Returns why the account in `arn` was not read, if it is an unread one.
+    pub(super) fn unread_reason(&self, arn: &str) -> Option<&String> {
+        self.0.as_ref()?.get(&account_in(arn)?)
+    }
+
     /// Returns the lines that end a text result.
     pub(super) fn to_text(&self) -> String {
         let Some(unread) = &self.0 else { return String::new() };

@@ -1,0 +1,156 @@
+//! `tidegate policy escalation`: finds the paths by which principals can become administrators, or
+//! gain a given access.
+
+mod baseline;
+mod mermaid;
+mod results;
+mod source;
+mod text;
+
+use std::{path::PathBuf, process::ExitCode};
+
+use tidegate_base::AccountId;
+use tidegate_policy::catalog::{Catalog, ServiceDefinitions};
+use tidegate_policy_analysis::{checks::validate_action, escalation::Goal};
+
+use self::{baseline::Baseline, results::Results};
+use super::account::AccountContextArgs;
+use crate::commands::{
+    BoxError, GlobalOptions,
+    output::{OutputFormat, notice, print, print_structured},
+    report::{UsageError, exit_code},
+};
+
+/// Arguments of `tidegate policy escalation`.
+#[derive(Debug, clap::Args)]
+#[command(group(
+    clap::ArgGroup::new("offline")
+        .args(["account_id", "org", "scp", "rcp", "in_account", "work_limit"])
+        .multiple(true)
+        .requires("account")
+))]
+pub(super) struct EscalationArgs {
+    /// Account export, organization export or policy directory (also named --export)
+    ///
+    /// An account export is the output of `aws iam get-account-authorization-details`. Defaults to
+    /// your live account.
+    #[arg(long, alias = "export", value_name = "PATH")]
+    pub(super) account: Option<PathBuf>,
+    /// Action or pattern to reach [default: administrator access]
+    #[arg(long)]
+    action: Option<String>,
+    /// Resource ARN or pattern for --action
+    #[arg(long, default_value = "*", requires = "action")]
+    resource: String,
+    /// Account of an export in which paths must end [default: any]
+    #[arg(long, alias = "resource-account", value_name = "ACCOUNT")]
+    in_account: Option<AccountId>,
+    /// Search only from this principal (repeatable)
+    #[arg(long, value_name = "ARN")]
+    principal: Vec<String>,
+    /// Replay each path's IAM and STS calls on an in-memory copy
+    #[arg(long)]
+    verify: bool,
+    /// Show only the results that this file does not accept, and exit with 1 if there are any
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
+    /// Write the current paths to the --baseline file
+    #[arg(long, requires = "baseline", conflicts_with = "principal")]
+    update_baseline: bool,
+    /// Print a graph instead of a list
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Also list principals without a path, and do not shorten any list
+    #[arg(long)]
+    all: bool,
+    /// Policy evaluations allowed for each phase of one principal's search, on an export
+    #[arg(long, value_name = "COUNT")]
+    work_limit: Option<usize>,
+    #[command(flatten)]
+    context: AccountContextArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    /// A Mermaid flowchart
+    Mermaid,
+}
+
+impl EscalationArgs {
+    fn goal(&self) -> Goal {
+        self.action.clone().map_or(Goal::Administrator, |action| Goal::Access {
+            action,
+            resource: self.resource.clone(),
+        })
+    }
+
+    /// Describes the goal as a noun phrase.
+    fn goal_name(&self) -> String {
+        let access = |action| format!("{action} on {}", self.resource);
+        self.action.as_ref().map_or_else(|| "administrator access".to_owned(), access)
+    }
+
+    fn validate(&self, services: &ServiceDefinitions) -> Result<(), UsageError> {
+        if let Some(action) = &self.action {
+            validate_action(action, &Catalog::new(services))
+                .map_err(|error| UsageError(error.to_string()))?;
+        }
+        if !self.resource.starts_with("arn:") && !self.resource.contains('*') {
+            return Err(UsageError(format!("`{}` is not an ARN or a pattern", self.resource)));
+        }
+        Ok(())
+    }
+}
+
+/// Runs the search, and prints its results.
+pub(super) async fn run(
+    args: &EscalationArgs,
+    services: &ServiceDefinitions,
+    globals: &GlobalOptions,
+) -> Result<ExitCode, BoxError> {
+    args.validate(services)?;
+    let baseline = args.baseline.as_ref().map(|path| Baseline::read(path, args)).transpose()?;
+    let mut results = match &args.account {
+        Some(path) => source::search_files(args, path)?,
+        None => source::search_live(args, globals).await?,
+    };
+    check_principals(args, &results)?;
+    if let Some((mut baseline, path)) = baseline.zip(args.baseline.as_ref()) {
+        if args.update_baseline {
+            baseline.update(&results, path)?;
+            notice!("wrote `{}`", path.display());
+        }
+        baseline.apply(&mut results, &args.principal);
+    }
+    match (args.format, globals.output) {
+        (Some(Format::Mermaid), _) => print(&mermaid::render(&results))?,
+        (None, OutputFormat::Table) => print(&text::render(&results, args.all))?,
+        (None, format) => drop(print_structured(format, &results.to_json())?),
+    }
+    Ok(exit_code_for(&results))
+}
+
+/// Fails if a `--principal` has no result, so that a typo does not look like "no path".
+fn check_principals(args: &EscalationArgs, results: &Results) -> Result<(), BoxError> {
+    let is_missing = |arn: &&String| results.rows.iter().all(|row| row.principal != **arn);
+    let Some(arn) = args.principal.iter().find(is_missing) else { return Ok(()) };
+    if let Some(reason) = results.gaps.unread_reason(arn) {
+        return Err(format!("`{arn}` is unknown because its account was not read: {reason}").into());
+    }
+    let expected = "the ARN of a user, a role or a principal that a role trusts";
+    Err(UsageError(format!("`{arn}` was not found; pass {expected}")).into())
+}
+
+fn exit_code_for(results: &Results) -> ExitCode {
+    let is_unreliable = results.gaps.has_unread_accounts()
+        || results.shown().any(|row| row.limit().is_some() || row.has_failed_replay());
+    match &results.baseline {
+        _ if is_unreliable => ExitCode::FAILURE,
+        Some(comparison) if comparison.new > 0 => ExitCode::FAILURE,
+        Some(_) => ExitCode::SUCCESS,
+        None if results.paths().next().is_some() => ExitCode::SUCCESS,
+        // A path may lead through an account that was not examined.
+        None if !results.not_examined.is_empty() => ExitCode::FAILURE,
+        None => ExitCode::from(exit_code::DENIED),
+    }
+}

@@ -1,0 +1,210 @@
+//! A search's results, with their replays and their comparison with a baseline.
+
+use core::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use tidegate_escalation_replay::Replay;
+use tidegate_policy_analysis::escalation::{
+    Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId,
+};
+
+use super::{
+    super::{
+        files::pluralize,
+        organization::{Gaps, account_in},
+    },
+    EscalationArgs,
+    baseline::Comparison,
+};
+
+const NO_PATH_NOTE: &str =
+    "\"no path\" means none among the documented steps; see docs/guides/escalation.md";
+
+/// Everything that the command prints.
+pub(super) struct Results {
+    /// The goal, as a noun phrase.
+    pub(super) goal: String,
+    /// Sorted by principal.
+    pub(super) rows: Vec<Row>,
+    pub(super) not_examined: Vec<Crossing>,
+    pub(super) notes: Vec<String>,
+    pub(super) gaps: Gaps,
+    pub(super) baseline: Option<Comparison>,
+}
+
+/// One outcome for one starting principal.
+#[derive(Serialize)]
+pub(super) struct Row {
+    pub(super) principal: String,
+    kind: StartKind,
+    /// Whether this is the principal's second row, for accounts other than its own.
+    pub(super) onward: bool,
+    #[serde(flatten)]
+    pub(super) outcome: Outcome,
+    /// The other accounts, by ID or `*`, in which the principal may be able to assume a role.
+    pub(super) unexamined_accounts: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replay: Option<Replay>,
+    pub(super) confirmed: bool,
+    /// Whether the baseline accepts the outcome.
+    pub(super) accepted: bool,
+}
+
+/// A step into or out of an account that was not examined.
+#[derive(Serialize)]
+pub(super) struct Crossing {
+    #[serde(flatten)]
+    pub(super) step: NotExamined,
+    pub(super) accepted: bool,
+}
+
+/// The number of principals with each result.
+#[derive(Default, Serialize)]
+pub(super) struct Summary {
+    pub(super) principals: usize,
+    pub(super) already: usize,
+    pub(super) certain: usize,
+    pub(super) conditional: usize,
+    pub(super) unknown: usize,
+    pub(super) no_path: usize,
+}
+
+impl Row {
+    /// Returns `true` if the principal meets the goal without any step or condition.
+    pub(super) fn has_goal_already(&self) -> bool {
+        matches!(&self.outcome, Outcome::Certain(path) if path.steps.is_empty())
+    }
+
+    /// Returns the reason for an unknown result.
+    pub(super) fn limit(&self) -> Option<&Limit> {
+        if let Outcome::Unknown { reason } = &self.outcome { Some(reason) } else { None }
+    }
+
+    pub(super) fn has_failed_replay(&self) -> bool {
+        self.replay.as_ref().is_some_and(Replay::has_failed)
+    }
+}
+
+impl Results {
+    /// Flattens a report. `replay` is called with each path and its starting principal.
+    pub(super) fn new(
+        args: &EscalationArgs,
+        report: Report,
+        mut replay: impl FnMut(&str, &Path) -> Option<Replay>,
+    ) -> Self {
+        let mut rows = Vec::new();
+        for Finding { principal, kind, outcome, onward, unexamined_accounts } in report.findings {
+            for (index, outcome) in [outcome].into_iter().chain(onward).enumerate() {
+                let replay = outcome.path().and_then(|path| replay(&principal, path));
+                rows.push(Row {
+                    principal: principal.clone(),
+                    kind,
+                    onward: index > 0,
+                    outcome,
+                    unexamined_accounts: unexamined_accounts.clone(),
+                    confirmed: replay.as_ref().is_some_and(Replay::is_confirmed),
+                    replay,
+                    accepted: false,
+                });
+            }
+        }
+        let mut notes = vec![NO_PATH_NOTE.to_owned()];
+        notes.extend(args.in_account.map(|id| format!("only paths that end in {id} were sought")));
+        if args.account.is_none() && args.action.is_some() {
+            notes.push("resource policies other than trust policies were not examined".to_owned());
+        }
+        let is_export = args.account.is_some() || !report.unread.is_empty();
+        let unread = report.unread.into_iter().filter_map(|(id, r)| Some((id.parse().ok()?, r)));
+        let crossing = |step| Crossing { step, accepted: false };
+        Self {
+            goal: args.goal_name(),
+            rows,
+            not_examined: report.not_examined.into_iter().map(crossing).collect(),
+            notes,
+            gaps: Gaps(is_export.then(|| unread.collect())),
+            baseline: None,
+        }
+    }
+
+    /// Replaces the unexamined steps into any account with one note. In an organization, a wildcard
+    /// for the account usually stands for its members, which were examined.
+    pub(super) fn summarize_wildcard_accounts(&mut self) {
+        let is_wildcard = |crossing: &mut Crossing| account_in(&crossing.step.to).is_none();
+        let removed = self.not_examined.extract_if(.., is_wildcard);
+        let callers: BTreeSet<_> = removed.map(|crossing| crossing.step.from).collect();
+        if !callers.is_empty() {
+            self.notes.push(format!(
+                "{} may also assume roles outside the organization, which were not examined",
+                pluralize(callers.len(), "principal", "principals")
+            ));
+            for row in &mut self.rows {
+                row.unexamined_accounts.remove("*");
+            }
+        }
+    }
+
+    /// Returns the rows that need the reader's attention.
+    pub(super) fn shown(&self) -> impl Iterator<Item = &Row> {
+        self.rows.iter().filter(|row| !row.accepted || row.has_failed_replay())
+    }
+
+    /// Returns the shown rows that have a path.
+    pub(super) fn paths(&self) -> impl Iterator<Item = (&Row, &Path)> {
+        self.shown().filter_map(|row| Some((row, row.outcome.path()?)))
+    }
+
+    /// Returns the unexamined steps that no baseline accepts.
+    pub(super) fn crossings(&self) -> impl Iterator<Item = &NotExamined> {
+        self.not_examined.iter().filter(|c| !c.accepted).map(|crossing| &crossing.step)
+    }
+
+    /// Returns the statements that allow steps, by the number of shown paths that use them.
+    pub(super) fn ranking(&self) -> Vec<(&StatementId, usize)> {
+        let mut counts = BTreeMap::new();
+        for (_, path) in self.paths() {
+            let used: BTreeSet<_> = path.steps.iter().flat_map(|step| &step.statements).collect();
+            for statement in used.into_iter().filter(|statement| !statement.is_new) {
+                *counts.entry(statement).or_default() += 1;
+            }
+        }
+        let mut ranking = Vec::from_iter(counts);
+        ranking.sort_by_key(|&(_, paths)| Reverse(paths));
+        ranking
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let mut summary = Summary::default();
+        for row in self.rows.iter().filter(|row| !row.onward) {
+            summary.principals += 1;
+            match row.outcome {
+                _ if row.has_goal_already() => summary.already += 1,
+                Outcome::Certain(_) => summary.certain += 1,
+                Outcome::Conditional(_) => summary.conditional += 1,
+                Outcome::Unknown { .. } => summary.unknown += 1,
+                Outcome::NoPath => summary.no_path += 1,
+            }
+        }
+        summary
+    }
+
+    /// Returns the lines that say what the results do not cover.
+    pub(super) fn caveats(&self) -> Vec<String> {
+        let notes = self.notes.iter().map(|note| format!("note: {note}"));
+        self.gaps.to_text().lines().map(str::to_owned).chain(notes).collect()
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let ranked = |(statement, paths)| json!({"statement": statement, "paths": paths});
+        self.gaps.add_to(json!({
+            "goal": self.goal,
+            "summary": self.summary(),
+            "findings": self.rows,
+            "not_examined": self.not_examined,
+            "ranking": self.ranking().into_iter().map(ranked).collect::<Value>(),
+            "baseline": self.baseline,
+            "scope": self.notes,
+        }))
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs the search on files, or asks a node to run it on the caller's account.
+
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+use tidegate_base::UnixMillis;
+use tidegate_client::CallError;
+use tidegate_escalation_replay::{Replay, Sandbox};
+use tidegate_policy_analysis::escalation::{AccountInput, Input, Options, search};
+use tidegate_proto::iam::v1::{
+    FindEscalationPathsRequest, analysis_service_client::AnalysisServiceClient,
+};
+
+use super::{EscalationArgs, results::Results};
+use crate::{
+    commands::{BoxError, GlobalOptions, connect, report::UsageError},
+    export, login,
+};
+
+const RPC: &str = "/tidegate.iam.v1.AnalysisService/FindEscalationPaths";
+/// The time that a node can spend on the search and the replay. It is added to `--timeout`.
+const NODE_WORK_MAX: Duration = Duration::from_mins(2);
+
+/// The accounts to search, and their copy for `--verify`.
+type Loaded = (Input, Option<Sandbox>);
+
+pub(super) fn search_files(args: &EscalationArgs, path: &Path) -> Result<Results, BoxError> {
+    let now = UnixMillis(login::now().as_millis().try_into()?);
+    let is_organization = export::is_export(path);
+    let load = if is_organization { load_organization } else { load_account };
+    let (input, sandbox) = load(args, path, now)?;
+    if let Some(id) = args.in_account
+        && !input.unread.contains_key(&id)
+        && input.accounts.iter().all(|account| account.id != id)
+    {
+        return Err(UsageError(format!("{id} is not an active account in the export")).into());
+    }
+    let mut options = Options::new(args.goal(), now);
+    options.account = args.in_account;
+    options.principals = args.principal.iter().cloned().collect();
+    options.work_limit = args.work_limit.unwrap_or(options.work_limit);
+    let report = search(&input, &options, &|| true);
+    let mut results = Results::new(args, report, |principal, path| {
+        Some(sandbox.as_ref()?.replay(principal, path, &options))
+    });
+    if is_organization && !results.gaps.has_unread_accounts() {
+        results.summarize_wildcard_accounts();
+    }
+    Ok(results)
+}
+
+fn load_organization(
+    args: &EscalationArgs,
+    path: &Path,
+    now: UnixMillis,
+) -> Result<Loaded, BoxError> {
+    // The search compiles the policies itself.
+    let export = args.context.read_organization(path, |_| false)?.export;
+    let input = export.escalation_input().map_err(|error| export::invalid(path, &error))?;
+    Ok((input, args.verify.then(|| Sandbox::from_export(&export, now)).transpose()?))
+}
+
+fn load_account(args: &EscalationArgs, path: &Path, now: UnixMillis) -> Result<Loaded, BoxError> {
+    let (details, text) = args.context.read_details(path)?;
+    let account = args.context.compile(&details)?;
+    let sandbox = match text {
+        _ if !args.verify => None,
+        Some(text) => Some(Sandbox::from_details(&text, &account, now)?),
+        None => {
+            let message = "--verify needs an export or a live account, not a policy directory";
+            return Err(UsageError(message.to_owned()).into());
+        }
+    };
+    let input = AccountInput {
+        organization: account.organization,
+        service_control: account.service_control,
+        resource_control: account.resource_control,
+        ..AccountInput::new(account.id, details)
+    };
+    Ok((input.into(), sandbox))
+}
+
+pub(super) async fn search_live(
+    args: &EscalationArgs,
+    globals: &GlobalOptions,
+) -> Result<Results, BoxError> {
+    let client = connect(globals).await?;
+    let message = FindEscalationPathsRequest {
+        action: args.action.clone().unwrap_or_default(),
+        resource: args.action.as_ref().map(|_| args.resource.clone()).unwrap_or_default(),
+        principals: args.principal.clone(),
+        verify: args.verify,
+        consistency: globals.consistency.0.clone(),
+    };
+    let timeout = NODE_WORK_MAX.saturating_add(*globals.timeout);
+    let mut request = client.sign(RPC, message)?;
+    request.set_timeout(timeout);
+    let (mut report, mut verification) = (Vec::new(), Vec::new());
+    let receive = async {
+        let mut service = AnalysisServiceClient::new(client.channel());
+        let mut stream = service.find_escalation_paths(request).await?.into_inner();
+        while let Some(part) = stream.message().await? {
+            report.extend_from_slice(&part.report);
+            verification.extend_from_slice(&part.verification);
+        }
+        Ok(())
+    };
+    tokio::time::timeout(timeout, receive)
+        .await
+        .map_err(|_| "the node did not finish the search in time; try another one with --at")?
+        .map_err(CallError::from_status)?;
+    let invalid = |error| format!("invalid response from the node: {error}");
+    let mut replays: BTreeMap<String, Replay> = BTreeMap::new();
+    if args.verify {
+        replays = serde_json::from_slice(&verification).map_err(invalid)?;
+    }
+    let report = serde_json::from_slice(&report).map_err(invalid)?;
+    Ok(Results::new(args, report, |principal, _| replays.remove(principal)))
+}
