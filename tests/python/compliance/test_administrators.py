@@ -128,7 +128,8 @@ def test_a_path_that_leaves_the_account_is_unknown(cluster, account):
     profile.write_text(text.replace(cluster.keys[0], key.id).replace(cluster.keys[1], key.secret))
     review = ["--profile", profile, "--at", "n1", "compliance", "review"]
     assert "administrator unknown" in cluster.tidegate(*review, "items", "1", "user/eve").stdout
-    kept = cluster.tidegate(*review, "keep", "1", "--all", "--administrator", "--reason", "needed")
+    filters = ["--all", "--changed", "--administrator"]
+    kept = cluster.tidegate(*review, "keep", "1", *filters, "--reason", "needed")
     assert "skipped 2: not known to be an administrator" in kept.stderr
 
     account.put({"Action": "tidegate:*"}, name="boss")
