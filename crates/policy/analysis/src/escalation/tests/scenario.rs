@@ -109,7 +109,7 @@ impl Account {
         for clause in clauses {
             match clause[..] {
                 ["allow" | "deny", ..] => append(&mut policy, statement(clause)),
-                ["trust" | "distrust", ..] => {
+                ["trust" | "deny-trust", ..] => {
                     append(&mut entity["AssumeRolePolicyDocument"], statement(clause));
                 }
                 ["attach", policy] => {

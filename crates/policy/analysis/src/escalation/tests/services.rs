@@ -88,7 +88,7 @@ fn golden_reference_table() {
             "| {} | `{}` | `{}` | {} |\n",
             step.id,
             actions(step).join("`, `"),
-            Vec::from_iter(trusted).join("` or `"),
+            trusted.into_iter().collect::<Vec<_>>().join("` or `"),
             needs.join("; "),
         )
     };
