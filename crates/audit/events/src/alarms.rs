@@ -385,10 +385,9 @@ impl AlarmDetector {
                 DENIALS_THRESHOLD,
             )
         {
-            triggered.push((
-                Rule::ManyAccessDenials,
-                format!("{caller} was denied {DENIALS_THRESHOLD} times within ten minutes"),
-            ));
+            let message =
+                format!("{caller} was denied {DENIALS_THRESHOLD} times within ten minutes");
+            triggered.push((Rule::ManyAccessDenials, message));
         }
         if (name == AuthenticationFailure::EVENT_NAME || name_hash.is_some())
             && should_raise(

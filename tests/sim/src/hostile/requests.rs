@@ -277,10 +277,8 @@ impl Adversary {
                     node,
                     ..self.draw(AdversaryState::forged_counters)
                 };
-                (
-                    "ReportStoreCounter",
-                    peer.report_store_counter(request).await.is_ok() && node != me,
-                )
+                let response = peer.report_store_counter(request).await;
+                ("ReportStoreCounter", response.is_ok() && node != me)
             }
             4 => {
                 let hello =

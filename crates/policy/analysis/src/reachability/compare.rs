@@ -321,16 +321,9 @@ impl Comparer<'_> {
                     comparison.limits.insert(SearchLimit::Pairs);
                     return;
                 }
-                let base = base(&action, &resource.text);
-                let pair = RequestClass {
-                    caller,
-                    base,
-                    pool: &pool,
-                    cell,
-                    texts,
-                    resource,
-                    is_applicable,
-                };
+                let (base, pool) = (base(&action, &resource.text), &pool);
+                let pair =
+                    RequestClass { caller, base, pool, cell, texts, resource, is_applicable };
                 self.compare_pair(&pair, comparison, groups);
             }
         }

@@ -236,18 +236,7 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         is_allowed,
         is_quarantined: explained.result.quarantine.is_some(),
         fixes: explanation.suggestion.iter().flat_map(|s| &s.changes).map(suggested_fix).collect(),
-        no_fix: if explanation
-            .checks
-            .iter()
-            .any(tidegate_policy::explain::Check::is_hidden_guardrail)
-        {
-            "A policy of the organization denies this request. Contact its administrator."
-        } else if explanation.has_hidden_policy() {
-            "The result also depends on a policy that you cannot view, so no change is suggested. \
-             Viewing a trust policy requires iam:GetRole on a role in this account."
-        } else {
-            "No simple policy change would allow this request."
-        },
+        no_fix: no_fix(explanation),
         principal_page: access::link_if_open(
             ctx,
             page_url_for_arn(&principal, ctx.viewer.account.as_str()),
@@ -263,6 +252,18 @@ async fn simulate<'a>(ctx: &'a PageContext<'a>) -> Result<SimulatorPage<'a>, Con
         );
     }
     Ok(SimulatorPage { ctx, heading, lead, result: Some(result) })
+}
+
+/// Returns the text to show if no change is suggested.
+fn no_fix(explanation: &tidegate_policy::Explanation) -> &'static str {
+    if explanation.checks.iter().any(tidegate_policy::explain::Check::is_hidden_guardrail) {
+        "A policy of the organization denies this request. Contact its administrator."
+    } else if explanation.has_hidden_policy() {
+        "The result also depends on a policy that you cannot view, so no change is suggested. \
+         Viewing a trust policy requires iam:GetRole on a role in this account."
+    } else {
+        "No simple policy change would allow this request."
+    }
 }
 
 /// Returns the commands that ask the same question.

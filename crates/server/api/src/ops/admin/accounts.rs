@@ -229,7 +229,7 @@ fn describe(view: &View, placement: &AccountPlacement) -> pb::Account {
     let mut account = to_account(placement);
     let id = AccountId::from_u64(placement.account).ok();
     if let Some(membership) = id.and_then(|id| view.directory.membership(id)) {
-        account.organization_id = membership.organization.id().to_owned();
+        membership.organization.id().clone_into(&mut account.organization_id);
         account.management_account_id = membership.management_account.to_string();
     }
     account

@@ -162,7 +162,7 @@ impl<'a> Editor<'a, '_> {
         });
         match target {
             Target::Root(old) => {
-                self.put_organization(&Organization { attachments, ..old.clone() })
+                self.put_organization(&Organization { attachments, ..old.clone() });
             }
             Target::Unit(old) => {
                 let key = Key::OrganizationalUnit(self.manager, old.id.clone());
