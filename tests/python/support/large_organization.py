@@ -1,7 +1,7 @@
 """Generates the export of an organization with 5,000 users and roles in 20 accounts.
 
 Most principals are ordinary: people in groups, roles for teams and workloads, pipelines, and a
-landing zone's roles. Each account also has planted escalation paths and near misses. To write an
+landing zone's roles. Each account also has injected escalation paths and near misses. To write an
 export, run `python -m support.large_organization DIRECTORY [SEED]`.
 """
 
@@ -40,7 +40,7 @@ BROAD_POLICIES = [
     "AmazonDynamoDBFullAccess",
     "AmazonEC2FullAccess",
     "AmazonS3FullAccess",
-    "AmazonSageMakerFullAccess",
+    "AWSGlueConsoleFullAccess",
     "PowerUserAccess",
 ]
 MFA = {"Bool": {"aws:MultiFactorAuthPresent": "true"}}
@@ -277,8 +277,8 @@ def organization_files() -> dict:
 
 
 def generate(directory: pathlib.Path, seed: int = 1) -> dict:
-    """Writes the export. Returns the expected result for each planted principal."""
-    rng, files, planted = random.Random(seed), organization_files(), {}
+    """Writes the export. Returns the expected result for each injected principal."""
+    rng, files, injected = random.Random(seed), organization_files(), {}
     for account_id in ACCOUNTS:
         a = Account(account_id, rng)
         limit = allow("s3:* dynamodb:* sqs:* logs:* xray:* ecr:* cloudwatch:* kms:Decrypt")
@@ -286,14 +286,14 @@ def generate(directory: pathlib.Path, seed: int = 1) -> dict:
         add_landing_zone(a)
         for team in TEAMS:
             add_team(a, team, boundary)
-        planted |= plant(a)
+        injected |= plant(a)
         for number in range(len(a.entities["User"] + a.entities["Role"]), PRINCIPALS_PER_ACCOUNT):
             add_ordinary_principal(a, number, boundary)
         files[f"accounts/{account_id}.json"] = a.details()
     for name, content in files.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(content if isinstance(content, str) else json.dumps(content))
-    return planted
+    return injected
 
 
 if __name__ == "__main__":

@@ -113,7 +113,14 @@ fn a_baseline_does_not_depend_on_the_order_of_the_input() {
     }
     // `build` can assume either of two administrator roles.
     let build = r#""AWS": "arn:aws:iam::111122223333:role/build", "Service":"#;
-    let mut account = serde_json::from_str(&example_with(r#""Service":"#, build)).unwrap();
+    let mut account: Value = serde_json::from_str(&example_with(r#""Service":"#, build)).unwrap();
+    // `bob` can call from either of two networks.
+    let networks = ["10.0.0.0/8", "192.0.2.0/24"].map(|network| {
+        let condition = json!({"IpAddress": {"aws:SourceIp": network}});
+        json!({"Effect": "Allow", "Action": "iam:Add*", "Resource": "*", "Condition": condition})
+    });
+    account["UserDetailList"][1]["UserPolicyList"][0]["PolicyDocument"]["Statement"] =
+        json!(networks);
     let dir = TempDir::new().unwrap();
     let [reversed, original] = [(); 2].map(|()| {
         reverse(&mut account);

@@ -62,17 +62,9 @@ impl Entry {
 
     /// Returns `true` if `found` takes the same steps, and needs at least as much.
     fn accepts(&self, found: &Self) -> bool {
-        let is_needed = |need: &String| found.needs.iter().any(|other| words(other) == words(need));
         (&self.account, &self.steps) == (&found.account, &found.steps)
-            && self.needs.iter().all(is_needed)
+            && self.needs.iter().all(|need| found.needs.contains(need))
     }
-}
-
-/// Sorts the words of a condition, whose terms are in the order of the statements.
-fn words(condition: &str) -> Vec<&str> {
-    let mut words: Vec<_> = condition.split([' ', ',', '(', ')', '[', ']']).collect();
-    words.sort_unstable();
-    words
 }
 
 impl Baseline {
