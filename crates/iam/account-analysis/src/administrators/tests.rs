@@ -11,13 +11,16 @@ use super::*;
 
 const ACCOUNT: &str = "111111111111";
 /// Each role's name, its only action and resource, and the expected result.
-const ROLES: [(&str, &str, &str, Basis); 7] = [
+const ROLES: [(&str, &str, &str, Basis); 10] = [
     ("admin", "*", "*", Basis::FullAccess),
     ("deputy", "sts:AssumeRole", "arn:aws:iam::111111111111:role/admin", Basis::CertainPath),
     ("limited", "iam:PutGroupPolicy", "*", Basis::GrantingPolicy),
     ("helper", "sts:AssumeRole", "arn:aws:iam::111111111111:role/limited", Basis::GrantingRole),
     ("exit", "sts:AssumeRole", "arn:aws:iam::222222222222:role/far", Basis::OtherAccount),
     ("visitor", "sts:AssumeRole", "arn:aws:iam::111111111111:role/exit", Basis::OtherAccount),
+    ("truster", "iam:UpdateAssumeRolePolicy", "arn:aws:iam::*:role/limited", Basis::CertainPath),
+    ("user-renamer", "iam:UpdateUser", "*", Basis::Incomplete),
+    ("group-renamer", "iam:UpdateGroup", "arn:aws:iam::*:group/*", Basis::Incomplete),
     ("reader", "s3:GetObject", "*", Basis::NoPath),
 ];
 
@@ -66,9 +69,11 @@ fn a_search_that_is_stopped_anywhere_is_unknown_and_can_be_resumed() {
 #[test]
 fn alarms_cover_the_iam_actions_of_every_step() {
     // Alarms follow trust policies instead of STS actions. A new device belongs to nobody until
-    // `iam:EnableMFADevice` is called.
-    let is_exempt =
-        |action: &str| action.starts_with("sts:") || action == "iam:CreateVirtualMFADevice";
+    // `iam:EnableMFADevice` is called, and a new group has no members or policies.
+    let is_exempt = |action: &str| {
+        action.starts_with("sts:")
+            || ["iam:CreateVirtualMFADevice", "iam:CreateGroup"].contains(&action)
+    };
     let missing: Vec<_> =
         STEP_ACTIONS.iter().filter(|a| !is_exempt(a) && !is_escalation_action(a)).collect();
     assert!(missing.is_empty(), "{missing:?}");

@@ -67,6 +67,8 @@ pub enum Call {
     SetDefaultPolicyVersion {
         version: String,
     },
+    /// Creates an empty group, which the next step joins.
+    CreateGroup,
     AddUserToGroup {
         user: String,
     },
@@ -124,6 +126,7 @@ impl Call {
                 | Self::EnableMfaDevice
                 | Self::DeactivateMfaDevice
                 | Self::DeletePolicyVersion { .. }
+                | Self::CreateGroup
                 | Self::Service { .. }
                 | Self::Request
         )
