@@ -1,6 +1,6 @@
 //! Determines whom access reviews and the PCI DSS report count as an administrator.
 //!
-//! This takes up to two searches, one per [`Phase`]. A large account may need more time than one
+//! This takes one search per [`Phase`]. A large account may need more time than one
 //! request has, so the work can be stopped and resumed.
 
 #[cfg(test)]
@@ -19,8 +19,11 @@ enum Phase {
     /// Every permission that the SCPs leave open.
     #[default]
     FullAccess,
-    /// A role that can grant permissions, although a deny or a boundary keeps it from full access.
-    GrantingRoles,
+    /// An identity that can grant permissions, but that a deny or a boundary limits.
+    Granting,
+    /// Renaming changes which policies match. No step covers that, so the result is unknown.
+    RenamingUsers,
+    RenamingGroups,
     Finished,
 }
 
@@ -61,14 +64,16 @@ impl Administrators {
         should_continue: &dyn Fn() -> bool,
     ) {
         while !self.is_finished() {
-            let roles_only = self.phase == Phase::GrantingRoles;
-            let goal = if roles_only {
-                Goal::Principals(self.granting_roles())
-            } else {
-                Goal::Administrator
+            let access =
+                |action: &str| Goal::Access { action: action.into(), resource: "*".into() };
+            let goal = match self.phase {
+                Phase::FullAccess | Phase::Finished => Goal::Administrator,
+                Phase::Granting => Goal::Principals(self.granting()),
+                Phase::RenamingUsers => access("iam:UpdateUser"),
+                Phase::RenamingGroups => access("iam:UpdateGroup"),
             };
             let principals = core::mem::take(&mut self.pending);
-            let options = Options { goal, principals, roles_only, ..options.clone() };
+            let options = Options { goal, principals, ..options.clone() };
             for finding in search(input, &options, should_continue).findings {
                 self.record(can_grant, finding);
             }
@@ -76,22 +81,27 @@ impl Administrators {
                 return;
             }
             self.mark_exits(input);
-            if !roles_only && !self.granting_roles().is_empty() {
+            let next = match self.phase {
+                Phase::FullAccess if !self.granting().is_empty() => Phase::Granting,
+                Phase::FullAccess | Phase::Granting => Phase::RenamingUsers,
+                Phase::RenamingUsers => Phase::RenamingGroups,
+                Phase::RenamingGroups | Phase::Finished => Phase::Finished,
+            };
+            if next != Phase::Finished {
                 let others = self
                     .by_arn
                     .iter()
                     .filter(|(_, found)| found.status() != AdministratorStatus::Yes);
                 self.pending = others.map(|(arn, _)| arn.clone()).collect();
             }
-            self.phase =
-                if self.pending.is_empty() { Phase::Finished } else { Phase::GrantingRoles };
+            self.phase = if self.pending.is_empty() { Phase::Finished } else { next };
         }
     }
 
-    fn granting_roles(&self) -> BTreeSet<String> {
+    fn granting(&self) -> BTreeSet<String> {
         let granting =
             self.by_arn.iter().filter(|(_, found)| found.basis() == Basis::GrantingPolicy);
-        granting.map(|(arn, _)| arn).filter(|arn| arn.contains(":role/")).cloned().collect()
+        granting.map(|(arn, _)| arn.clone()).collect()
     }
 
     /// Marks the identities that may leave the account as unknown. A wildcard for the account
@@ -118,8 +128,12 @@ impl Administrators {
             (Outcome::Unknown { reason: Limit::Changes }, Phase::FullAccess) => {
                 Basis::LongerPath.into()
             }
-            (Outcome::Unknown { .. }, _) => Basis::Incomplete.into(),
-            (_, Phase::GrantingRoles) => Basis::GrantingRole.into(),
+            (Outcome::Unknown { .. }, _) | (_, Phase::RenamingUsers | Phase::RenamingGroups) => {
+                Basis::Incomplete.into()
+            }
+            (_, Phase::Granting) if outcome.path().is_some_and(only_assumes_roles) => {
+                Basis::GrantingRole.into()
+            }
             (Outcome::Certain(path), _) if path.steps.is_empty() => Basis::FullAccess.into(),
             (Outcome::Certain(path), _) => through(Basis::CertainPath, path),
             (Outcome::Conditional(path), _) => through(Basis::ConditionalPath, path),
@@ -140,6 +154,10 @@ impl Administrators {
             self.has_outside_path |= outcome != Outcome::NoPath;
         }
     }
+}
+
+fn only_assumes_roles(path: &Path) -> bool {
+    path.steps.iter().all(|step| matches!(step.call, Call::AssumeRole { .. }))
 }
 
 fn raise(known: &mut Administrator, found: Administrator) {

@@ -336,3 +336,9 @@
     - id: stepfunctions-002
       actions: [states:UpdateStateMachine, states:StartExecution]
       needs: a state machine that has the role
+
+- trusts: [ec2.amazonaws.com]
+  pass_role:
+    - id: tidegate-register-instance
+      actions: [tidegate:RegisterInstance]
+      needs: an account on Tidegate

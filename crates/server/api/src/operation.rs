@@ -72,8 +72,10 @@ pub enum Queue {
     Simulations,
     /// Large authorization requests and batches.
     Decisions,
-    /// Policy analysis, for the console, the Access Analyzer API and escalation searches.
+    /// Policy analysis, for the console, the Access Analyzer API and reviews.
     Analysis,
+    /// Escalation searches, which can take longer than other requests can wait.
+    Searches,
     /// The changes for followers.
     FollowerUpdates,
     /// The chunks of followers' snapshots.

@@ -4,11 +4,11 @@ use core::cell::{Cell, RefCell};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 use tidegate_base::AccountId;
-use tidegate_policy::{Context, PolicyKind, Principal};
+use tidegate_policy::{Budget, Context, PolicyKind, Principal, WorkLimit, wildcard_matches};
 
 use super::{
     ALLOW_ALL, Input, Limit, Options,
-    steps::{Hop, PolicyClasses},
+    steps::{Hop, HopKind, PolicyClasses},
     world::{Account, Accounts, Entity, Grant, Identity, IdentityKey, Kind, Policy, Session},
 };
 
@@ -16,6 +16,10 @@ use super::{
 const CACHE_ITEMS_MAX: usize = 100_000;
 /// The work that keeping one more step, identity or entity is charged, which bounds memory.
 pub(super) const STORAGE_WORK: usize = 4;
+/// The evaluator's steps, of about a nanosecond each, that count as one unit of work.
+const STEPS_PER_WORK: usize = 16_384;
+/// The steps that one evaluation can take.
+const EVALUATION_STEPS_MAX: u64 = 100_000_000;
 /// The work between two calls of `should_continue`.
 const POLL_INTERVAL: usize = 256;
 
@@ -30,7 +34,7 @@ pub(super) struct Engine<'a> {
     /// [`ALLOW_ALL`].
     pub(super) allow_all: Rc<Policy>,
     identities: Cache<IdentityKey, Rc<Identity>>,
-    pub(super) hops: Cache<IdentityKey, Rc<[Hop]>>,
+    pub(super) hops: Cache<(IdentityKey, HopKind), Rc<[Hop]>>,
     pub(super) samples: Cache<(String, Vec<String>), Rc<[String]>>,
     pub(super) policy_classes: Cache<(AccountId, Vec<String>), PolicyClasses>,
     /// AWS managed policies by ARN.
@@ -92,7 +96,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Returns a user of an account that no trust policy names.
-    pub(super) fn stranger(&self) -> Option<Rc<Identity>> {
+    pub(super) fn any_outsider(&self) -> Option<Rc<Identity>> {
         let mut ids = (987_654_321_987..).map_while(|id| AccountId::from_u64(id).ok());
         let is_unknown = |id: &AccountId| {
             self.account(*id).is_none() && self.accounts.trusting(id.as_str()).is_empty()
@@ -117,9 +121,14 @@ impl Meter<'_> {
         !self.is_stopped.get()
     }
 
+    /// Returns `true` if an earlier [`Self::poll`] returned `false`.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped.get()
+    }
+
     /// Runs one phase of a search with `work` to spend. Returns the first limit that it met.
     pub(super) fn phase<T>(&self, work: usize, run: impl FnOnce() -> T) -> (T, Option<Limit>) {
-        self.remaining.set(work);
+        self.remaining.set(if self.is_stopped.get() { 0 } else { work });
         let (result, limit) = self.observe(run);
         (result, if self.is_stopped.get() { Some(Limit::Stopped) } else { limit })
     }
@@ -138,6 +147,21 @@ impl Meter<'_> {
         let is_stopped = before / POLL_INTERVAL != after / POLL_INTERVAL && !self.poll();
         self.remaining.set(if is_stopped { 0 } else { after });
         !self.is_spent()
+    }
+
+    /// Matches a pattern, and charges for a long one. Nothing matches once the work is used up.
+    pub(super) fn matches(&self, pattern: &str, text: &str) -> bool {
+        self.spend(pattern.len().saturating_mul(text.len()) / STEPS_PER_WORK)
+            && wildcard_matches(pattern, text)
+    }
+
+    /// Runs the evaluator under a limit, and charges its steps. Returns `None` if it is cut off.
+    pub(super) fn evaluate<T>(&self, run: impl FnOnce(Budget<'_>) -> T) -> Option<T> {
+        let limit = WorkLimit::new(EVALUATION_STEPS_MAX);
+        let result = run(limit.budget());
+        self.spend(usize::try_from(limit.spent()).map_or(usize::MAX, |n| n / STEPS_PER_WORK))
+            .then_some(())?;
+        limit.budget().check().map_err(|_| self.record(Limit::Work)).ok().map(|()| result)
     }
 
     pub(super) fn is_spent(&self) -> bool {

@@ -19,17 +19,19 @@ use super::{
     world::{Account, Identity, Origin, Policy, PolicyStatement},
 };
 
-mod ask;
+mod attempt;
 mod keys;
 mod samples;
 
-pub(super) use ask::{Ask, REQUEST_TAG, Target, Values, tag_key};
-pub(super) use keys::is_environment;
+pub(super) use attempt::{Attempt, REQUEST_TAG, Target, Values, tag_key};
 use keys::{Freedom, OpenKey, Test};
+pub(super) use keys::{is_claim, is_environment};
 pub(super) use samples::{example, is_name, is_valid, resolve};
 
 /// The most keys that one request is solved for. It bounds the depth of the recursion.
 const OPEN_KEYS_MAX: usize = 64;
+/// The most statements that a step lists. Thousands can allow one call, and steps are cached.
+const STEP_STATEMENTS_MAX: usize = 16;
 
 /// An allowed request.
 pub(super) struct Permit {
@@ -43,11 +45,11 @@ pub(super) struct Permit {
 
 impl Engine<'_> {
     /// Finds a way for `actor` to make the request, without conditions if there is one.
-    pub(super) fn permit(&self, actor: &Identity, ask: &Ask<'_>) -> Option<Permit> {
-        let entity = ask.entity();
-        let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| ask.is_assume());
+    pub(super) fn permit(&self, actor: &Identity, attempt: &Attempt<'_>) -> Option<Permit> {
+        let entity = attempt.entity();
+        let trust = entity.and_then(|role| role.trust.as_ref()).filter(|_| attempt.is_assume());
         let is_foreign = entity.is_some_and(|entity| entity.account != actor.entity.account);
-        if trust.is_none() && (is_foreign || actor.actions.contains(&ask.action) == Some(false))
+        if trust.is_none() && (is_foreign || actor.actions.contains(&attempt.action) == Some(false))
             || actor.problem().is_some()
         {
             return None;
@@ -59,14 +61,14 @@ impl Engine<'_> {
         let owner = self.account(entity.unwrap_or(&actor.entity).account)?;
         let bytes: usize = actor.binding_policies().chain(trust).map(|p| p.text().len()).sum();
         let cost = 1 + bytes / 32_768;
-        Solver { engine: self, actor, ask, owner, trust, policies, cost }.solve()
+        Solver { engine: self, actor, attempt, owner, trust, policies, cost }.solve()
     }
 }
 
 struct Solver<'a> {
     engine: &'a Engine<'a>,
     actor: &'a Identity,
-    ask: &'a Ask<'a>,
+    attempt: &'a Attempt<'a>,
     /// The account of the resource.
     owner: &'a Account,
     trust: Option<&'a Rc<Policy>>,
@@ -77,9 +79,12 @@ struct Solver<'a> {
 
 impl Solver<'_> {
     fn solve(&self) -> Option<Permit> {
-        let (principal, mut values) = (&self.actor.principal, self.ask.values.clone());
+        let (principal, mut values) = (&self.actor.principal, self.attempt.values.clone());
         if let Some(statements) = self.evaluate(principal, &values, &[]) {
             return Some(Permit { step: self.step(&statements), values, session: None });
+        }
+        if self.engine.meter.is_spent() {
+            return None;
         }
         let tests = self.tests();
         let all = self.open_keys(&tests);
@@ -96,7 +101,9 @@ impl Solver<'_> {
                 let Some(statements) = self.assign(principal, &mut values, keys) else { continue };
                 let mut step = self.step(&statements);
                 step.conditions.extend(needs.cloned());
-                keys.iter().for_each(|key| self.describe(key, &values, &mut step));
+                for key in keys {
+                    self.describe(key, &values, &mut step);
+                }
                 return Some(Permit { step, values, session: principal.session.clone() });
             }
         }
@@ -137,7 +144,7 @@ impl Solver<'_> {
         unassigned: &[OpenKey<'_>],
     ) -> Option<Vec<StatementRef>> {
         self.engine.meter.spend(self.cost).then_some(())?;
-        let mut context = self.ask.context(&self.engine.context, values);
+        let mut context = self.attempt.context(&self.engine.context, values);
         if !unassigned.is_empty() {
             let mut undetermined: Vec<_> = unassigned.iter().map(|k| k.name.to_string()).collect();
             if undetermined.iter().any(|name| tag_key(name, REQUEST_TAG).is_some()) {
@@ -158,17 +165,24 @@ impl Solver<'_> {
         let request = self.request(principal, &context);
         let has_tags = !values.tags().is_empty()
             || self.trust.is_some() && !self.actor.session.transitive_tags.is_empty();
-        let implied = self.ask.implied(has_tags, values.get("sts:SourceIdentity").is_some());
+        let implied = self.attempt.implied(has_tags, values.get("sts:SourceIdentity").is_some());
         let mut statements = Vec::new();
-        for action in [&self.ask.action].into_iter().chain(&implied) {
-            let request = Request { action: &action.action, ..request };
-            let decision = guardrails.authorize(&self.policies, &request);
+        for action in [&self.attempt.action].into_iter().chain(&implied) {
+            let decision = self.engine.meter.evaluate(|budget| {
+                let request = Request { action: &action.action, budget, ..request };
+                guardrails.authorize(&self.policies, &request)
+            })?;
             statements.extend(decision.is_allowed().then_some(decision.statements)?);
         }
-        let mut probes = self.ask.probes().iter();
+        let mut probes = self.attempt.probes().iter();
         let is_allowed = probes.all(|(action, resource)| {
             let request = Request { action: &action.action, resource, ..request };
-            self.engine.meter.spend(self.cost) && authorize(&self.policies, &request).is_allowed()
+            self.engine.meter.spend(self.cost)
+                && self
+                    .engine
+                    .meter
+                    .evaluate(|budget| authorize(&self.policies, &Request { budget, ..request }))
+                    .is_some_and(|decision| decision.is_allowed())
         });
         is_allowed.then_some(statements)
     }
@@ -176,18 +190,18 @@ impl Solver<'_> {
     fn request<'r>(&'r self, principal: &'r Principal, context: &'r Context) -> Request<'r> {
         Request {
             resource_account: Some(self.owner.id),
-            ..Request::new(principal, &self.ask.action.action, self.ask.resource(), context)
+            ..Request::new(principal, &self.attempt.action.action, self.attempt.resource(), context)
         }
     }
 
     /// Returns the conditions of the statements that can apply to the call.
     fn tests(&self) -> Vec<Test<'_>> {
         let request = self.request(&self.actor.principal, &self.engine.context);
-        let implied = self.ask.implied(true, true);
+        let implied = self.attempt.implied(true, true);
         let applies = |statement: &PolicyStatement<'_>| {
             let (compiled, has_boundary) = (statement.compiled, self.policies.boundary.is_some());
-            let mut actions = [&self.ask.action].into_iter().chain(&implied);
-            !statement.is_guardrail && !self.ask.probes().is_empty()
+            let mut actions = [&self.attempt.action].into_iter().chain(&implied);
+            !statement.is_guardrail && !self.attempt.probes().is_empty()
                 || actions.any(|action| statement.covers(action))
                     && compiled.match_principal(request.principal, has_boundary).is_some()
                     && compiled.covers_resource(&request)
@@ -236,15 +250,16 @@ impl Solver<'_> {
     fn step(&self, allowing: &[StatementRef]) -> Step {
         self.engine.meter.spend(STORAGE_WORK);
         let mut statements = Vec::new();
-        for statement in allowing.iter().filter_map(|statement| self.locate(statement)) {
+        let located = allowing.iter().filter_map(|statement| self.locate(statement));
+        for statement in located.take(STEP_STATEMENTS_MAX) {
             if !statements.contains(&statement) {
                 statements.push(statement);
             }
         }
         Step {
             actor: self.actor.entity.arn.to_string(),
-            action: self.ask.action.action.as_str().to_owned(),
-            resource: self.ask.resource().to_owned(),
+            action: self.attempt.action.action.as_str().to_owned(),
+            resource: self.attempt.resource().to_owned(),
             statements,
             ..Step::default()
         }
@@ -261,7 +276,7 @@ impl Solver<'_> {
             is_new: policy.is_new,
         };
         if let Some(trust) = self.trust.filter(|trust| has(trust)) {
-            return Some(id(self.ask.resource(), None, trust));
+            return Some(id(self.attempt.resource(), None, trust));
         }
         let mut grants = self.actor.entity.grants.iter().filter(|_| self.actor.home.is_some());
         let grant = grants.find(|grant| has(&grant.policy))?;

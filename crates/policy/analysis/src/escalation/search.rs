@@ -6,12 +6,15 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::Principal;
+use tidegate_policy::{
+    Operator, Principal,
+    internals::{Key, Qualifier},
+};
 
 use super::{
     Finding, Goal, Input, Limit, NotExamined, Options, Outcome, Report, StartKind, Step,
     engine::Engine,
-    world::{Entity, Identity, Kind, Origin},
+    world::{Entity, Identity, Kind, Origin, PolicyStatement},
 };
 use crate::reachability::{Caller, CallerKind};
 
@@ -28,6 +31,13 @@ use shortest::{Pass, Shortest};
 /// can share one long chain of roles, so a report can be far larger than its input.
 const REPORT_BYTES_MAX: usize = 128 << 20;
 
+/// The work beyond which a bound is worth sharing between principals.
+const SMALL_BOUND_WORK: usize = 1_000;
+/// The work for finding a certain path from one account's administrator to another's.
+const CERTAIN_ONWARD_WORK: usize = 100_000;
+/// The multiple of the work limit that a shared bound can use.
+const SHARED_WORK_FACTOR: usize = 4;
+
 /// Finds a shortest path to the goal from each principal. A certain path is preferred to a shorter
 /// conditional one.
 ///
@@ -39,6 +49,7 @@ pub fn search(input: &Input, options: &Options, should_continue: &dyn Fn() -> bo
         engine,
         secrets: Secrets::new(engine),
         confined_accounts: BTreeMap::new(),
+        shared: None,
         not_examined: BTreeSet::new(),
         report_bytes: 0,
     };
@@ -68,22 +79,35 @@ fn start(engine: &Engine<'_>, entity: &Rc<Entity>) -> Option<Rc<Identity>> {
     }
 }
 
-/// Which credentials count if they meet the goal.
-#[derive(Clone, Copy, Default)]
-struct Destination<'a> {
-    account: Option<AccountId>,
-    except_account: Option<AccountId>,
-    except_principal: Option<&'a str>,
+/// Returns `true` if a trust statement admits only an organization that was read completely.
+fn is_internal(engine: &Engine<'_>, role: &Entity, statement: PolicyStatement<'_>) -> bool {
+    let own = engine.account(role.account).and_then(|home| home.organization.as_ref());
+    let is_complete = engine.input.accounts.len() > 1 && engine.input.unread.is_empty();
+    let Some(own) = own.filter(|_| is_complete) else { return false };
+    statement.conditions().any(|(condition, entry)| {
+        let Operator { negated, if_exists, qualifier, .. } = entry.operator;
+        matches!(condition.key, Key::PrincipalOrgId | Key::PrincipalOrgPaths)
+            && !(negated || if_exists || qualifier == Qualifier::ForAllValues)
+            && entry.values.iter().all(|value| value.split('/').next() == Some(own.id()))
+    })
 }
 
-impl Destination<'_> {
-    fn includes(self, account: AccountId) -> bool {
+/// Which credentials count if they meet the goal.
+#[derive(Clone, PartialEq, Eq)]
+struct Destination {
+    account: Option<AccountId>,
+    except_account: Option<AccountId>,
+    except_principal: Option<Rc<str>>,
+}
+
+impl Destination {
+    fn includes(&self, account: AccountId) -> bool {
         self.account.is_none_or(|only| only == account) && self.except_account != Some(account)
     }
 
-    fn end<'i>(self, engine: &Engine<'_>, holder: &'i Identity) -> Option<&'i Step> {
+    fn end<'i>(&self, engine: &Engine<'_>, holder: &'i Identity) -> Option<&'i Step> {
         let Entity { account, arn, .. } = &*holder.entity;
-        (self.includes(*account) && self.except_principal != Some(arn))
+        (self.includes(*account) && self.except_principal.as_ref() != Some(arn))
             .then(|| engine.end(holder))?
     }
 }
@@ -93,11 +117,13 @@ struct Search<'a> {
     secrets: Secrets,
     /// Whether all principals of an account together cannot reach the goal in another account.
     confined_accounts: BTreeMap<AccountId, bool>,
+    /// The joint bound of earlier principals of one account that have no path.
+    shared: Option<(AccountId, Destination, Bound<'a>)>,
     not_examined: BTreeSet<NotExamined>,
     report_bytes: usize,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
     /// Returns the providers and outside principals that roles trust, and records the latter.
     fn external_starts(&mut self) -> Vec<(StartKind, Rc<Identity>)> {
         let (engine, mut starts) = (self.engine, BTreeMap::new());
@@ -113,7 +139,8 @@ impl Search<'_> {
         for role in engine.accounts.entities() {
             let trust = role.trust.iter().filter(|trust| trust.problem.is_none());
             let allows = trust.flat_map(|trust| trust.statements()).filter(|s| s.is_allow());
-            for name in allows.flat_map(|statement| statement.aws_principals()) {
+            let open = allows.filter(|statement| !is_internal(engine, role, *statement));
+            for name in open.flat_map(PolicyStatement::aws_principals) {
                 let Some(outsider) = self.outsider(name, role) else { continue };
                 let from = outsider.entity.arn.to_string();
                 if !engine.options.includes(&from) {
@@ -131,7 +158,7 @@ impl Search<'_> {
     /// Returns the caller for a principal that `role` trusts, if its account is not in the input.
     fn outsider(&self, name: &str, role: &Entity) -> Option<Rc<Identity>> {
         if name == "*" {
-            return self.engine.stranger();
+            return self.engine.any_outsider();
         }
         let Caller { kind, principal, .. } = Caller::from_arn(name)?;
         let account = principal.account.filter(|id| self.engine.account(*id).is_none())?;
@@ -147,18 +174,24 @@ impl Search<'_> {
         let destination = Destination {
             account: options.account,
             except_account: None,
-            except_principal: matches!(options.goal, Goal::Principals(_)).then_some(arn),
+            except_principal:
+                matches!(&options.goal, Goal::Principals(all) if all.contains(&**arn))
+                    .then(|| Rc::clone(arn)),
         };
-        let (outcome, mut held) = self.outcome(start, destination);
+        let (mut outcome, mut held) = self.outcome(start, &destination);
         let can_go_on = options.goal == Goal::Administrator
             && options.account.is_none()
             && start.home.is_some()
             && outcome.path().is_some_and(|path| path.account == account.as_str());
         let elsewhere = Destination { except_account: Some(*account), ..destination };
-        let onward = can_go_on.then(|| self.outcome(start, elsewhere).0);
+        let onward = can_go_on.then(|| self.outcome(start, &elsewhere).0);
         let mut unexamined_accounts = BTreeSet::new();
         held.extend((self.report_bytes <= REPORT_BYTES_MAX).then(|| Rc::clone(start)));
         for holder in held {
+            if self.report_bytes > REPORT_BYTES_MAX && outcome.path().is_none() {
+                outcome = Outcome::Unknown { reason: Limit::Work };
+                break;
+            }
             for to in engine.unexamined_roles(&holder) {
                 unexamined_accounts.insert(AccountId::digits_in_arn(&to).unwrap_or("*").to_owned());
                 if holder.entity.is_original {
@@ -167,6 +200,10 @@ impl Search<'_> {
                     self.report_bytes += bytes * usize::from(self.not_examined.insert(step));
                 }
             }
+        }
+        if outcome == Outcome::NoPath && engine.meter.is_stopped() {
+            // The list of unexamined accounts may be incomplete.
+            outcome = Outcome::Unknown { reason: Limit::Stopped };
         }
         let onward = onward.filter(|onward| *onward != Outcome::NoPath);
         let finding =
@@ -179,7 +216,7 @@ impl Search<'_> {
     fn outcome(
         &mut self,
         start: &Rc<Identity>,
-        destination: Destination<'_>,
+        destination: &Destination,
     ) -> (Outcome, Vec<Rc<Identity>>) {
         let engine = self.engine;
         let (meter, work) = (&engine.meter, engine.options.work_limit);
@@ -195,16 +232,21 @@ impl Search<'_> {
         let mut reason = None;
         for pass in [Pass::Direct, Pass::Certain, Pass::Conditional, Pass::Exhaustive] {
             if pass == Pass::Certain {
-                let starts = core::slice::from_ref(start);
-                match meter.phase(work, || Bound::confine(engine, destination, starts)) {
-                    (Some(held), None) => return (Outcome::NoPath, held),
-                    (Some(held), Some(reason)) => return (Outcome::Unknown { reason }, held),
-                    (None, limit) => reason = limit,
+                let (bound, is_confined, limit) = self.bound(start, destination);
+                if is_confined {
+                    let outcome =
+                        limit.map_or(Outcome::NoPath, |reason| Outcome::Unknown { reason });
+                    return (outcome, bound.held().cloned().collect());
                 }
+                reason = limit;
             }
+            // An administrator has countless moves, and the next pass accepts certain paths too.
+            let is_brief = pass == Pass::Certain && destination.except_account.is_some();
+            let work = if is_brief { work.min(CERTAIN_ONWARD_WORK) } else { work };
             let (path, limit) =
                 meter.phase(work, || Shortest::find(engine, destination, start, pass));
             if let Some(mut path) = path {
+                path.steps.first_mut().unwrap_or(&mut *path.end).require_enabled(&start.entity);
                 self.secrets.conceal(&mut path);
                 let is_certain = path.conditions().is_empty();
                 let outcome = if is_certain { Outcome::Certain } else { Outcome::Conditional };
@@ -218,9 +260,49 @@ impl Search<'_> {
         (Outcome::Unknown { reason: reason.unwrap_or(Limit::Changes) }, Vec::new())
     }
 
+    /// Returns a bound with credentials that `start` can obtain, whether the goal is out of its
+    /// reach, and the first limit that was met.
+    ///
+    /// Many principals often reach the same large set of roles. Adding one to the bound of the
+    /// earlier ones costs little, and if they have no path together, it has none alone.
+    fn bound(
+        &mut self,
+        start: &Rc<Identity>,
+        destination: &Destination,
+    ) -> (Bound<'a>, bool, Option<Limit>) {
+        let (engine, account) = (self.engine, start.entity.account);
+        let work = engine.options.work_limit.saturating_mul(SHARED_WORK_FACTOR);
+        let extend = |mut bound: Bound<'a>, work| {
+            let (is_confined, limit) = bound.confine(core::slice::from_ref(start), work);
+            (bound, is_confined, limit)
+        };
+        let empty = || Bound::new(engine, destination.clone());
+        let small = match extend(empty(), work.min(SMALL_BOUND_WORK)) {
+            (small, false, Some(_)) => small,
+            finished => return finished,
+        };
+        // The finding must not list accounts that only the other principals lead to.
+        let exits = |bound: &Bound<'_>| -> BTreeSet<_> {
+            bound.held().flat_map(|holder| engine.unexamined_roles(holder)).collect()
+        };
+        if let Some((home, goal, shared)) = &mut self.shared
+            && (*home, &*goal) == (account, destination)
+            && let (joint, true, None) = extend(shared.clone(), work)
+            && exits(&joint) == exits(&small)
+        {
+            *shared = joint;
+            return (small, true, None);
+        }
+        let result = extend(empty(), work);
+        if let (bound, true, None) = &result {
+            self.shared = Some((account, destination.clone(), bound.clone()));
+        }
+        result
+    }
+
     /// Returns `true` if the destination is in other accounts, and nobody in the account of `start`
     /// can reach it. This spares each of its administrators a search of the whole account.
-    fn is_confined(&mut self, start: &Identity, destination: Destination<'_>) -> bool {
+    fn is_confined(&mut self, start: &Identity, destination: &Destination) -> bool {
         let engine = self.engine;
         let Some(home) = start.home.as_ref().filter(|home| !destination.includes(home.id)) else {
             return false;
@@ -232,8 +314,11 @@ impl Search<'_> {
             }
             let all: Vec<_> =
                 home.entities.values().filter_map(|e| self::start(engine, e)).collect();
-            let confine = || Bound::confine(engine, destination, &all);
-            matches!(engine.meter.phase(4 * engine.options.work_limit, confine), (Some(_), None))
+            let work = engine.options.work_limit.saturating_mul(SHARED_WORK_FACTOR);
+            Bound::new(engine, destination.clone()).confine(&all, work) == (true, None)
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,35 +4,45 @@
 //! an entity accept a later call (a *preparation*). Credentials stay usable, so improving a user or
 //! role can wait until it is held. Changes to all other entities are never generated.
 
-use std::{collections::BTreeMap, rc::Rc};
-
-use tidegate_policy::wildcard_matches;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use super::{
     Call, Step,
     engine::Engine,
-    permit::Ask,
+    permit::Attempt,
     world::{Change, Entity, Identity, Kind, World},
 };
 
 mod assume;
 mod create;
 mod credentials;
+mod equivalence;
 mod improve;
 mod managed;
 mod prepare;
 mod run_code;
 mod tags;
 
+pub(super) use equivalence::Calls;
 pub(super) use managed::PolicyClasses;
 pub(super) use prepare::Demands;
-pub(super) use tags::Wishes;
+pub(super) use tags::Hints;
 
 /// Calls by one actor that yield other credentials, and change no permissions.
 #[derive(Clone)]
 pub(super) struct Hop {
     pub(super) steps: Vec<Rc<Step>>,
     pub(super) to: Rc<Identity>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum HopKind {
+    Assume,
+    /// Obtaining a user's credentials, or running code as a role.
+    Other,
 }
 
 /// Held credentials, with the number by which the search knows them.
@@ -91,6 +101,14 @@ impl Step {
         self.conditions.is_empty()
     }
 
+    /// Makes the step conditional if the credentials of `entity` do not work at present.
+    pub(super) fn require_enabled(&mut self, entity: &Entity) {
+        if entity.is_disabled {
+            let text = format!("{} to be enabled or released from quarantine", entity.arn);
+            self.conditions.push(super::ConditionKind::Data.needs(text));
+        }
+    }
+
     /// Sets the call, and the ID that pathfinding.cloud has for the action.
     fn calling(self, call: Call) -> Self {
         let technique = match self.action.as_str() {
@@ -117,32 +135,43 @@ impl Step {
 }
 
 impl Engine<'_> {
-    /// Returns the hops from `actor`. They lead to the entities as `scope` has them.
-    pub(super) fn hops(&self, actor: &Identity, scope: Scope<'_>) -> Rc<[Hop]> {
-        let compute = || {
-            let mut hops = self.role_hops(actor, scope);
-            if !self.options.roles_only && actor.home.is_some() && !actor.actions.is_empty() {
-                hops.extend(self.user_hops(actor, scope));
-                hops.extend(self.service_hops(actor, scope));
-            }
-            hops.into()
+    /// Returns the hops of one kind from `actor`. They lead to the entities as `scope` has them.
+    pub(super) fn hops(&self, actor: &Identity, kind: HopKind, scope: Scope<'_>) -> Rc<[Hop]> {
+        let compute = || match kind {
+            HopKind::Assume => self.role_hops(actor, scope).into(),
+            HopKind::Other => self
+                .user_hops(actor, scope)
+                .into_iter()
+                .chain(self.service_hops(actor, scope))
+                .collect(),
         };
+
         match scope {
             Scope::Altered([]) => Rc::default(),
             Scope::Input if actor.entity.is_original => {
-                self.hops.get(actor.key(), &self.meter, compute)
+                self.hops.get((actor.key(), kind), &self.meter, compute)
             }
             _ => compute(),
         }
     }
 
+    /// Returns the kinds of hop to try from `actor`, given the classes of earlier callers.
+    pub(super) fn hop_kinds(
+        &self,
+        actor: &Identity,
+        seen: &mut BTreeSet<Rc<str>>,
+    ) -> &'static [HopKind] {
+        let is_first = !self.options.roles_only
+            && actor.home.is_some()
+            && !actor.actions.is_empty()
+            && seen.insert(Rc::clone(self.class(actor, Calls::All)));
+        if is_first { &[HopKind::Assume, HopKind::Other] } else { &[HopKind::Assume] }
+    }
+
     /// Creates a hop, unless it has no steps or no credentials.
     fn hop(mut steps: Vec<Step>, to: Option<Rc<Identity>>) -> Option<Hop> {
         let (last, to) = (steps.last_mut()?, to?);
-        if to.entity.is_disabled {
-            let text = format!("{} to be enabled or released from quarantine", to.entity.arn);
-            last.conditions.push(super::ConditionKind::Data.needs(text));
-        }
+        last.require_enabled(&to.entity);
         Some(Hop { steps: steps.into_iter().map(Rc::new).collect(), to })
     }
 
@@ -162,14 +191,14 @@ impl Engine<'_> {
         if let Scope::Altered(entities) = scope {
             self.meter.spend(entities.len() * patterns.len() / 16);
             let own = entities.iter().filter(|e| e.kind == kind && e.account == home.id);
-            let matches = |e: &&Rc<Entity>| patterns.iter().any(|p| wildcard_matches(p, &e.arn));
+            let matches = |e: &&Rc<Entity>| patterns.iter().any(|p| self.meter.matches(p, &e.arn));
             return own.filter(matches).cloned().collect();
         }
         let mut found = BTreeMap::new();
         for pattern in patterns.iter().take_while(|_| !self.meter.is_spent()) {
             let candidates = home.candidates(kind, pattern);
             self.meter.spend(candidates.len() / 16);
-            let matching = candidates.into_iter().filter(|e| wildcard_matches(pattern, &e.arn));
+            let matching = candidates.into_iter().filter(|e| self.meter.matches(pattern, &e.arn));
             found.extend(matching.map(|entity| (&entity.arn, entity)));
         }
         found.into_values().cloned().collect()
@@ -182,14 +211,15 @@ impl Engine<'_> {
         Some(world.current(entity))
     }
 
-    fn call(&self, actor: &Identity, ask: &Ask<'_>, call: Call) -> Option<Step> {
-        Some(self.permit(actor, ask)?.step.calling(call))
+    fn call(&self, actor: &Identity, attempt: &Attempt<'_>, call: Call) -> Option<Step> {
+        Some(self.permit(actor, attempt)?.step.calling(call))
     }
 
     /// Finds an actor that can make the call.
-    fn call_by_any(&self, actors: &[Actor], ask: &Ask<'_>, call: Call) -> Option<Act> {
+    fn call_by_any(&self, actors: &[Actor], attempt: &Attempt<'_>, call: Call) -> Option<Act> {
         self.meter.spend(actors.len() / 32);
-        let acts = actors.iter().filter_map(|(n, actor)| Some((*n, self.permit(actor, ask)?.step)));
+        let acts =
+            actors.iter().filter_map(|(n, actor)| Some((*n, self.permit(actor, attempt)?.step)));
         let (actor, step) = most_certain(acts, |(_, step)| step.is_certain())?;
         Some((actor, step.calling(call)))
     }

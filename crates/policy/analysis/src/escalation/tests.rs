@@ -148,3 +148,21 @@ fn the_reference_lists_the_iam_and_sts_actions() {
     let different: Vec<_> = listed.symmetric_difference(&actions).collect();
     assert!(different.is_empty(), "{different:?}");
 }
+
+#[test]
+fn a_step_lists_a_bounded_number_of_statements() {
+    let allows = ["allow iam:PutUserPolicy"; 40].join("; ");
+    let outcome = Scenario::parse(&format!("user/eve: {allows}")).search();
+    assert_eq!(outcome.path().unwrap().steps[0].statements.len(), 16);
+}
+
+#[test]
+fn long_patterns_count_as_work() {
+    let result = |length| {
+        let (tag, name) = ("a".repeat(length), "${aws:PrincipalTag/a}".repeat(length));
+        let allows = vec![format!("allow sts:AssumeRole on role/{name}"); 20].join("; ");
+        let text = format!("user/eve: tag a {tag}; {allows}\nsearch: work 100");
+        summarize(&Scenario::parse(&text).search())
+    };
+    assert_eq!([result(1), result(250)], ["none", "unknown Work"]);
+}

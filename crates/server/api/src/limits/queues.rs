@@ -33,6 +33,7 @@ pub struct WorkQueues {
     simulations: FairQueue,
     decisions: FairQueue,
     analysis: FairQueue,
+    searches: FairQueue,
     follower_updates: FairQueue,
     follower_snapshots: FairQueue,
 }
@@ -51,6 +52,7 @@ impl WorkQueues {
             simulations: FairQueue::default(),
             decisions: FairQueue::default(),
             analysis: FairQueue::default(),
+            searches: FairQueue::default(),
             follower_updates: FairQueue::default(),
             follower_snapshots: FairQueue::default(),
         }
@@ -94,6 +96,7 @@ impl WorkQueues {
             Queue::Simulations => &self.simulations,
             Queue::Decisions => &self.decisions,
             Queue::Analysis => &self.analysis,
+            Queue::Searches => &self.searches,
             Queue::FollowerUpdates => &self.follower_updates,
             Queue::FollowerSnapshots => &self.follower_snapshots,
         };

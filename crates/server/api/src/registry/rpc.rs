@@ -129,7 +129,7 @@ operations! {
         Tidegate ImportAccessKey => unary access_keys::import, Write;
     }
     iam.AnalysisService {
-        Tidegate FindEscalationPaths => streaming escalation::find_paths, Read, Expensive(Analysis);
+        Tidegate FindEscalationPaths => streaming escalation::find_paths, Read, Expensive(Searches);
     }
     iam.IamService {
         Tidegate ImportHardwareToken => unary hardware_tokens::import, Write;

@@ -9,13 +9,13 @@ use tidegate_policy::{
     wildcard_matches,
 };
 
-use super::{Ask, REQUEST_TAG, Target, tag_key};
+use super::{Attempt, REQUEST_TAG, Target, tag_key};
 use crate::{
     escalation::{
         Limit, NEW_NAME, Step,
         engine::Engine,
         steps::most_certain,
-        world::{Identity, PolicyStatement, StepAction},
+        world::{Grant, Identity, PolicyStatement, StepAction},
     },
     reachability::{
         Unknowns,
@@ -111,33 +111,48 @@ impl Engine<'_> {
     ) -> Vec<Cow<'t, str>> {
         let action = StepAction::new("sts:AssumeRole");
         let request = Request::new(&actor.principal, &action.action, "*", &self.context);
-        templates.into_iter().filter_map(|template| resolve(template, &request)).collect()
+        let patterns: Vec<_> = templates.into_iter().filter_map(|t| resolve(t, &request)).collect();
+        // Variables can make the patterns far longer than the policies.
+        let work = patterns.iter().map(|pattern| pattern.len()).sum::<usize>() / 1_024;
+        self.meter.observe(|| self.meter.spend(work));
+        patterns
     }
 
-    /// Returns patterns for all resources on which the identity policies may allow `action`.
+    /// Returns patterns for all resources on which the actor's policies may allow `action`.
     pub(crate) fn allowed_patterns<'i>(
         &self,
         actor: &'i Identity,
         action: &str,
     ) -> Vec<Cow<'i, str>> {
         let action = StepAction::new(action);
-        if actor.actions.contains(&action) == Some(false) {
+        if actor.actions.contains(&action) == Some(false) || self.meter.is_stopped() {
             return Vec::new();
         }
-        let statements = actor.entity.grants.iter().flat_map(|grant| grant.policy.statements());
-        let allows: Vec<_> = statements.filter(|s| s.is_allow() && s.covers(&action)).collect();
-        let mut patterns = self.patterns(actor, allows.iter().flat_map(|s| s.resources()));
-        patterns.extend(allows.iter().any(|s| s.has_not_resource()).then_some("*".into()));
-        patterns
+        let allowed_by = |grants: &'i [Grant]| {
+            let statements = grants.iter().flat_map(|grant| grant.policy.statements());
+            let allows: Vec<_> = statements.filter(|s| s.is_allow() && s.covers(&action)).collect();
+            let patterns = self.patterns(actor, allows.iter().flat_map(|s| s.resources()));
+            let is_any =
+                allows.iter().any(|s| s.has_not_resource()) || patterns.iter().any(|p| p == "*");
+            (!is_any && !grants.is_empty()).then_some(patterns)
+        };
+        let limited = allowed_by(&actor.entity.grants)
+            .or_else(|| allowed_by(actor.entity.boundary.as_slice()));
+        limited.unwrap_or_else(|| vec!["*".into()])
     }
 
     /// Returns the patterns that the policies for a call compare the condition key `key` with.
-    pub(crate) fn listed_values(&self, actor: &Identity, ask: &Ask<'_>, key: &str) -> Vec<String> {
-        let trust = ask.entity().and_then(|role| role.trust.as_ref());
-        let implied = ask.implied(true, true);
+    pub(crate) fn listed_values(
+        &self,
+        actor: &Identity,
+        attempt: &Attempt<'_>,
+        key: &str,
+    ) -> Vec<String> {
+        let trust = attempt.entity().and_then(|role| role.trust.as_ref());
+        let implied = attempt.implied(true, true);
         let statements = actor.binding_policies().chain(trust).flat_map(|p| p.statements());
         let conditions = statements
-            .filter(|s| s.covers(&ask.action) || implied.iter().any(|action| s.covers(action)))
+            .filter(|s| s.covers(&attempt.action) || implied.iter().any(|action| s.covers(action)))
             .flat_map(PolicyStatement::conditions)
             .filter(|(_, entry)| entry.key.eq_ignore_ascii_case(key));
         let templates = conditions.flat_map(|(condition, _)| condition.templates());
@@ -146,11 +161,11 @@ impl Engine<'_> {
 
     /// Finds an allowed request for `action` on a resource that matches `within`.
     pub(crate) fn permit_any(&self, actor: &Identity, action: &str, within: &str) -> Option<Step> {
-        let attempt = |resource: &String| {
-            Some(self.permit(actor, &Ask::new(action, Target::Resource(resource)))?.step)
+        let on = |resource: &String| {
+            Some(self.permit(actor, &Attempt::new(action, Target::Resource(resource)))?.step)
         };
         let plain = if within == "*" { within.to_owned() } else { example(within) };
-        let first = attempt(&plain);
+        let first = on(&plain);
         let others = core::iter::once_with(|| {
             let action = StepAction::new(action);
             let statements = actor.binding_policies().flat_map(|policy| policy.statements());
@@ -162,7 +177,7 @@ impl Engine<'_> {
             patterns.retain(|p| account.zip(AccountId::in_arn(p)).is_none_or(|(a, b)| a == b));
             self.samples(patterns, within).to_vec()
         });
-        let others = others.flatten().filter(|arn| *arn != plain).filter_map(|arn| attempt(&arn));
+        let others = others.flatten().filter(|arn| *arn != plain).filter_map(|arn| on(&arn));
         most_certain(first.into_iter().chain(others), Step::is_certain)
     }
 }

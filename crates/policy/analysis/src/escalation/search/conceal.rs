@@ -48,7 +48,7 @@ impl Secrets {
         // Samples fill wildcards with `NEW_NAME` and `x`, and can join several patterns.
         let text = text.to_lowercase().replace(NEW_NAME, " ");
         words(&text).any(|word| self.0.contains(&word) || self.0.contains(word.trim_matches('x')))
-            || self.0.iter().any(|secret| secret.len() > 5 && text.contains(secret))
+            || self.0.iter().any(|secret| secret.len() > 2 && text.contains(secret))
     }
 
     /// Hides the arguments that contain a secret, and makes their steps conditional.
@@ -63,6 +63,7 @@ impl Secrets {
                 step.call,
                 Call::CreateRole { .. }
                     | Call::CreateUser { .. }
+                    | Call::CreateGroup
                     | Call::CreatePolicy { .. }
                     | Call::CreateVirtualMfaDevice
                     | Call::Request
@@ -110,7 +111,7 @@ impl Secrets {
             | Call::CreatePolicy { tags }
             | Call::Tag { tags } => hide_tags(tags),
             Call::Request if !super::goal::PROBES.contains(&&*step.action) => {
-                hide(&mut step.action)
+                hide(&mut step.action);
             }
             _ => {}
         }

@@ -6,14 +6,14 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::{PrincipalKind, wildcard_matches};
+use tidegate_policy::PrincipalKind;
 
 use super::{Hop, Scope};
 use crate::{
     escalation::{
         Call, ConditionKind, NEW_NAME,
         engine::Engine,
-        permit::{Ask, Permit, REQUEST_TAG},
+        permit::{Attempt, Permit, REQUEST_TAG},
         world::{Entity, Identity, Origin, Session, StepAction},
     },
     reachability::glob::Glob,
@@ -40,7 +40,8 @@ impl Engine<'_> {
         let patterns = self.allowed_patterns(actor, "sts:AssumeRole");
         if !patterns.is_empty() {
             let trusting = self.accounts.trusting(actor.entity.account.as_str());
-            let is_allowed = |r: &&Rc<Entity>| patterns.iter().any(|p| wildcard_matches(p, &r.arn));
+            let is_allowed =
+                |r: &&Rc<Entity>| patterns.iter().any(|p| self.meter.matches(p, &r.arn));
             if self.meter.spend(trusting.len() * patterns.len() / 16) {
                 roles.extend(trusting.iter().filter(is_allowed));
             }
@@ -55,7 +56,7 @@ impl Engine<'_> {
     }
 
     /// Returns the request to assume `role`, with the attributes that the new session inherits.
-    pub(crate) fn assume_request<'r>(actor: &Identity, role: &'r Entity) -> Ask<'r> {
+    pub(crate) fn assume_request<'r>(actor: &Identity, role: &'r Entity) -> Attempt<'r> {
         let action = match actor.principal.kind {
             PrincipalKind::Federated if actor.entity.arn.contains(":saml-provider/") => {
                 "sts:AssumeRoleWithSAML"
@@ -63,25 +64,25 @@ impl Engine<'_> {
             PrincipalKind::Federated => "sts:AssumeRoleWithWebIdentity",
             _ => "sts:AssumeRole",
         };
-        let mut ask = Ask::on(action, role);
+        let mut attempt = Attempt::on(action, role);
         if let Some(inherited) = &actor.session.source_identity {
-            ask = ask.with("sts:SourceIdentity", Some(inherited));
+            attempt = attempt.with("sts:SourceIdentity", Some(inherited));
         }
         let inherited = actor.session.transitive_tags.keys();
-        inherited.fold(ask, |ask, key| ask.with(&format!("{REQUEST_TAG}{key}"), None))
+        inherited.fold(attempt, |attempt, key| attempt.with(&format!("{REQUEST_TAG}{key}"), None))
     }
 
     fn assume(&self, actor: &Identity, role: &Rc<Entity>) -> Vec<Hop> {
-        let ask = Self::assume_request(actor, role);
-        let Some(plain) = self.permit(actor, &ask) else { return Vec::new() };
+        let attempt = Self::assume_request(actor, role);
+        let Some(plain) = self.permit(actor, &attempt) else { return Vec::new() };
         let Some(session) = self.identity(role, Origin::Assumed.into()) else { return Vec::new() };
-        let mut wishes = self.principal_wishes(&session).clone();
+        let mut hints = self.principal_hints(&session).clone();
         let tagging = StepAction::new("sts:TagSession");
         if role.trust.iter().all(|trust| trust.allowed.contains(&tagging) == Some(false)) {
-            wishes.retain_tags(false);
+            hints.retain_tags(false);
         }
-        let permits = [plain].into_iter().chain(self.grant_wishes(actor, &ask, &wishes));
-        let has_name = wishes.has_session_name();
+        let permits = [plain].into_iter().chain(self.follow_hints(actor, &attempt, &hints));
+        let has_name = hints.has_session_name();
         permits.filter_map(|permit| self.session_hop(actor, role, permit, has_name)).collect()
     }
 
@@ -123,8 +124,11 @@ impl Engine<'_> {
         Self::hop(vec![step.calling(call)], self.identity(role, session))
     }
 
-    /// Returns patterns for the roles outside the input that the actor's policies may let it assume.
+    /// Returns patterns for the roles outside the input that the actor may be able to assume.
     pub(crate) fn unexamined_roles(&self, actor: &Identity) -> BTreeSet<String> {
+        if !actor.may("sts:AssumeRole") || !self.meter.poll() {
+            return BTreeSet::new();
+        }
         let is_outside = |pattern: &str| match AccountId::in_arn(pattern) {
             _ if actor.home.is_none() => false,
             Some(account) if self.account(account).is_some() => false,
