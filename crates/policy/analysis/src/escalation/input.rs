@@ -69,11 +69,16 @@ pub struct Facts {
 
 /// A user's credentials.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct UserFacts {
     /// The number of access keys, including inactive ones.
     pub access_keys: usize,
     pub has_password: bool,
     pub has_mfa: bool,
+    /// Whether signing in requires MFA. A user without a device then enrolls one.
+    pub requires_mfa: bool,
+    /// Whether it is a service user that needs an exception to get a password.
+    pub is_barred_from_sign_in: bool,
 }
 
 /// Where a path ends.

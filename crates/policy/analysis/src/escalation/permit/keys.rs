@@ -33,7 +33,7 @@ pub(super) enum Freedom {
     Attribute,
     /// It needs a service to make the call.
     Forwarded,
-    /// It depends on the circumstances.
+    /// It depends on something that the caller may not have.
     Needs(ConditionKind),
     /// Any client can choose it.
     Client,
@@ -58,12 +58,12 @@ pub(super) struct OpenKey<'a> {
 
 /// Returns the freedom of a lowercase key that describes when, from where or how a call is made.
 fn environment(name: &str) -> Option<Freedom> {
-    let circumstance = Freedom::Needs(ConditionKind::Context);
+    let conditional = Freedom::Needs(ConditionKind::Context);
     match name.strip_prefix("aws:")? {
         "useragent" | "referer" | "requestedregion" => Some(Freedom::Client),
         "calledvia" | "viaawsservice" => Some(Freedom::Forwarded),
-        "sourceip" | "currenttime" | "epochtime" => Some(circumstance),
-        name => (name.starts_with("sourcevpc") || name.starts_with("vpc")).then_some(circumstance),
+        "sourceip" | "currenttime" | "epochtime" => Some(conditional),
+        name => (name.starts_with("sourcevpc") || name.starts_with("vpc")).then_some(conditional),
     }
 }
 
@@ -75,7 +75,11 @@ pub(crate) fn is_environment(key: &Key) -> bool {
     }
 }
 
-fn is_claim(name: &str) -> bool {
+/// Returns `true` if an identity provider can assert the lowercase key.
+pub(crate) fn is_claim(name: &str) -> bool {
+    if name.starts_with("iam:") || name.starts_with("sts:") {
+        return false;
+    }
     let mut context = Context::default();
     context.insert_claim(name, "");
     context.get(name).is_some()
@@ -88,12 +92,15 @@ impl Solver<'_> {
         let mut add = |name: Cow<'t, str>, freedom: Freedom, test: Option<Test<'t>>| {
             if let Some(key) = keys.iter_mut().find(|key| key.name.eq_ignore_ascii_case(&name)) {
                 key.tests.extend(test);
-            } else if self.ask.values.entry(&name).is_none() {
+            } else if self.attempt.values.entry(&name).is_none() {
                 let tests = test.into_iter().collect();
                 keys.push(OpenKey { name, freedom, tests, candidates: OnceCell::new() });
             }
         };
-        for test in tests {
+        // Baselines record the chosen values, which must not depend on the order of statements.
+        let mut tests = tests.to_vec();
+        tests.sort_by_key(|&Test { entry, .. }| (&entry.key, &entry.values));
+        for test in &tests {
             let ConditionEntry { key, values, operator } = test.entry;
             if key.eq_ignore_ascii_case("aws:TagKeys") && self.takes_tags() {
                 // Further tags help only if the condition requires some key.
@@ -111,7 +118,8 @@ impl Solver<'_> {
     }
 
     fn takes_tags(&self) -> bool {
-        self.ask.tagging_action().is_some() || matches!(self.ask.target, Target::Resource(_))
+        self.attempt.tagging_action().is_some()
+            || matches!(self.attempt.target, Target::Resource(_))
     }
 
     /// Returns `None` if the key's value, or its absence, is certain.
@@ -120,7 +128,7 @@ impl Solver<'_> {
         let is_outsider = actor.home.is_none() && actor.principal.account.is_some();
         let is_unknown = match &test.compiled.key {
             Key::Context(name) | Key::ResourceTag(name) => return self.context_freedom(name, test),
-            Key::CalledViaFirst(_) | Key::CalledViaLast(_) => !self.ask.is_assume(),
+            Key::CalledViaFirst(_) | Key::CalledViaLast(_) => !self.attempt.is_assume(),
             Key::Session(name) if name.starts_with("aws:multifactor") => false,
             Key::Session(name) if &**name == "aws:tokenissuetime" => {
                 actor.principal.session.is_some()
@@ -143,15 +151,15 @@ impl Solver<'_> {
     }
 
     fn context_freedom(&self, name: &str, test: &Test<'_>) -> Option<Freedom> {
-        let (action, target) = (&self.ask.action.action, self.ask.target);
-        let circumstance = Freedom::Needs(ConditionKind::Context);
+        let (action, target) = (&self.attempt.action.action, self.attempt.target);
+        let conditional = Freedom::Needs(ConditionKind::Context);
         match (name, target) {
             ("aws:requestedregion", Target::Everything(_)) if !test.is_guardrail => {
-                Some(circumstance)
+                Some(conditional)
             }
             // AWS serves IAM from one region, but Tidegate serves it from all.
             ("aws:requestedregion", _) if action.service() == "iam" => {
-                self.owner.is_live.then_some(circumstance)
+                self.owner.is_live.then_some(conditional)
             }
             (
                 "sts:externalid"
@@ -159,12 +167,12 @@ impl Solver<'_> {
                 | "sts:sourceidentity"
                 | "sts:transitivetagkeys",
                 _,
-            ) => self.ask.is_assume().then_some(Freedom::Argument),
+            ) => self.attempt.is_assume().then_some(Freedom::Argument),
             ("iam:associatedresourcearn" | "iam:passedtoservice", _) => {
                 (action.lower() == "iam:passrole").then_some(Freedom::Client)
             }
             ("aws:sourcearn" | "aws:sourceorgpaths", _) => {
-                (self.actor.principal.kind == PrincipalKind::Service).then_some(circumstance)
+                (self.actor.principal.kind == PrincipalKind::Service).then_some(conditional)
             }
             (_, Target::Resource(_)) if name.starts_with("aws:requesttag/") => {
                 Some(Freedom::Client)
@@ -192,7 +200,7 @@ impl Solver<'_> {
     /// Returns the values to try besides the key's default.
     pub(super) fn candidates<'k>(&self, key: &'k OpenKey<'_>) -> &'k [Option<String>] {
         key.candidates.get_or_init(|| {
-            let context = self.ask.context(&self.engine.context, &self.ask.values);
+            let context = self.attempt.context(&self.engine.context, &self.attempt.values);
             let request = self.request(&self.actor.principal, &context);
             let (mut values, mut patterns) = (Vec::new(), Vec::new());
             for Test { compiled, entry, .. } in &key.tests {
@@ -218,7 +226,7 @@ impl Solver<'_> {
     pub(super) fn describe(&self, key: &OpenKey<'_>, values: &Values, step: &mut Step) {
         let Some((name, value)) = values.entry(&key.name) else { return };
         let kind = match key.freedom {
-            Freedom::Argument if self.ask.entity().is_some() => return,
+            Freedom::Argument if self.attempt.entity().is_some() => return,
             Freedom::Argument | Freedom::Client => None,
             Freedom::Needs(kind) => Some(kind),
             Freedom::Attribute | Freedom::Forwarded => Some(ConditionKind::Context),

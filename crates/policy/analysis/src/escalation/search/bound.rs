@@ -5,20 +5,24 @@
 //! of them meets the goal, no path does.
 
 use core::ops::ControlFlow;
-use std::{collections::BTreeMap, rc::Rc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 use super::Destination;
 use crate::escalation::{
     Limit,
     engine::{Engine, STORAGE_WORK},
-    steps::{Actor, Demands, Move, Scope},
+    steps::{Actor, Calls, Demands, Move, Scope},
     world::{Entity, Identity, Kind, World},
 };
 
 /// A fixed point in progress. `Break` means that the goal was met or the work is used up.
+#[derive(Clone)]
 pub(super) struct Bound<'a> {
     engine: &'a Engine<'a>,
-    destination: Destination<'a>,
+    destination: Destination,
     /// All credentials in the order of discovery. A dominated form is replaced with `None`.
     held: Vec<Option<Rc<Identity>>>,
     /// The positions in `held`, by ARN.
@@ -27,33 +31,35 @@ pub(super) struct Bound<'a> {
     /// The world's altered entities in the order of discovery.
     altered: Vec<Rc<Entity>>,
     demands: Demands,
+    /// The number of positions in `held` that `demands` covers.
+    demanding: usize,
 }
 
 impl<'a> Bound<'a> {
-    /// Returns all credentials that `starts` may obtain together, or `None` if they may reach the
-    /// goal.
+    pub(super) fn new(engine: &'a Engine<'a>, destination: Destination) -> Self {
+        let (held, by_arn, world, altered, demands, demanding) = Default::default();
+        Self { engine, destination, held, by_arn, world, altered, demands, demanding }
+    }
+
+    /// Adds `starts`. Returns whether the goal is still out of reach, and the first limit that was
+    /// met. Unless it is out of reach, the bound is left incomplete.
     pub(super) fn confine(
-        engine: &'a Engine<'a>,
-        destination: Destination<'a>,
+        &mut self,
         starts: &[Rc<Identity>],
-    ) -> Option<Vec<Rc<Identity>>> {
-        let mut bound = Self {
-            engine,
-            destination,
-            held: Vec::new(),
-            by_arn: BTreeMap::new(),
-            world: World::default(),
-            altered: Vec::new(),
-            demands: Demands::default(),
-        };
-        bound.run(starts).is_continue().then(|| bound.held.into_iter().flatten().collect())
+        work: usize,
+    ) -> (bool, Option<Limit>) {
+        self.engine.meter.phase(work, || self.run(starts).is_continue())
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = &Rc<Identity>> {
+        self.held.iter().flatten()
     }
 
     /// Alternates between hops and changes. Each round examines only the pairs of an actor and a
     /// target in which one is new.
     fn run(&mut self, starts: &[Rc<Identity>]) -> ControlFlow<()> {
+        let (mut old_held, mut old_altered) = (self.held.len(), self.altered.len());
         starts.iter().try_for_each(|start| self.hold(start))?;
-        let (mut old_held, mut old_altered) = (0, 0);
         while old_held < self.held.len() || old_altered < self.altered.len() {
             self.follow_hops(old_held, old_altered)?;
             let examined = (self.held.len(), self.altered.len());
@@ -67,11 +73,17 @@ impl<'a> Bound<'a> {
 
     fn follow_hops(&mut self, old_held: usize, old_altered: usize) -> ControlFlow<()> {
         let (engine, altered) = (self.engine, self.altered.clone());
+        let mut classes = BTreeSet::new();
         for position in 0.. {
             let Some(slot) = self.held.get(position) else { break };
             let Some(actor) = slot.clone() else { continue };
-            for scope in scopes(&altered, old_altered, position >= old_held) {
-                engine.hops(&actor, scope).iter().try_for_each(|hop| self.hold(&hop.to))?;
+            for &kind in engine.hop_kinds(&actor, &mut classes) {
+                for scope in scopes(&altered, old_altered, position >= old_held) {
+                    engine
+                        .hops(&actor, kind, scope)
+                        .iter()
+                        .try_for_each(|hop| self.hold(&hop.to))?;
+                }
             }
             self.spend(1)?;
         }
@@ -83,18 +95,21 @@ impl<'a> Bound<'a> {
         let held = self.held.iter().enumerate().filter_map(|(n, slot)| Some((n, slot.clone()?)));
         let held: Vec<Actor> = held.collect();
         self.prepare(engine.joint_service_steps(&self.world, &held))?;
-        let actors: Vec<Actor> = held.iter().filter(|(_, a)| a.may_write()).cloned().collect();
-        let Some((newest_actor, _)) = actors.last() else { return ControlFlow::Continue(()) };
+        let writers: Vec<Actor> = held.iter().filter(|(_, a)| a.may_write()).cloned().collect();
+        let actors = engine.representatives(&writers, Calls::PermissionChanges);
         let mut has_new_demands = false;
-        for (_, holder) in held.iter().filter(|(position, _)| *position >= old_held) {
-            has_new_demands |= engine.add_demands(&mut self.demands, holder);
+        if !actors.is_empty() {
+            for (_, holder) in held.iter().filter(|(position, _)| *position >= self.demanding) {
+                has_new_demands |= engine.add_demands(&mut self.demands, holder);
+            }
+            self.demanding = held.last().map_or(0, |(position, _)| position + 1);
         }
-        let has_new_means = *newest_actor >= old_held
+        let has_new_means = actors.last().is_some_and(|(newest, _)| *newest >= old_held)
             || altered.iter().skip(old_altered).any(|entity| entity.kind == Kind::Policy);
         for (_, subject) in held.iter().filter(|(n, _)| has_new_means || *n >= old_held) {
             self.improve(subject, &engine.improvements(&self.world, subject, &actors))?;
         }
-        for actor in &actors {
+        for actor in &engine.representatives(&writers, Calls::All) {
             for scope in scopes(&altered, old_altered, has_new_demands || actor.0 >= old_held) {
                 self.prepare(engine.preparations(&self.world, actor, &self.demands, scope))?;
             }
@@ -161,7 +176,7 @@ impl<'a> Bound<'a> {
         }
         self.by_arn.entry(Rc::clone(&new.entity.arn)).or_default().push(self.held.len());
         self.held.push(Some(Rc::clone(new)));
-        self.spend(STORAGE_WORK)
+        self.spend(STORAGE_WORK * (1 + new.entity.grants.len()))
     }
 
     fn spend(&self, work: usize) -> ControlFlow<()> {

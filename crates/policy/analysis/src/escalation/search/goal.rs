@@ -13,7 +13,7 @@ use crate::{
     escalation::{
         ConditionKind, Goal, Limit, Step,
         engine::Engine,
-        permit::{Ask, Permit, Target, example, is_environment},
+        permit::{Attempt, Permit, Target, example, is_environment},
         steps::most_certain,
         world::{Account, Identity, Kind, Policy, PolicyStatement, StepAction},
     },
@@ -87,7 +87,8 @@ impl Engine<'_> {
     fn permit_action(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
         let home = holder.home.as_ref()?;
         let on = |entity| {
-            let Permit { mut step, values, .. } = self.permit(holder, &Ask::on(action, entity))?;
+            let Permit { mut step, values, .. } =
+                self.permit(holder, &Attempt::on(action, entity))?;
             // The last request has no call that could carry its arguments.
             if !step.conditions.contains(&crate::escalation::Condition::hidden()) {
                 step.context.extend(values.0.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v)));
@@ -126,9 +127,9 @@ impl Engine<'_> {
         })
     }
 
-    /// Finds circumstances in which `holder` is allowed everything that the SCPs leave open.
+    /// Finds a context in which `holder` is allowed everything that the SCPs leave open.
     ///
-    /// Sample requests dismiss most principals and determine the circumstances, such as MFA. A
+    /// Sample requests dismiss most principals and determine the context, such as MFA. A
     /// proof then covers all other requests.
     fn has_everything(&self, holder: &Identity, home: &Account) -> Option<Step> {
         let open = home.open_actions.get_or_init(|| open_actions(home));
@@ -137,8 +138,8 @@ impl Engine<'_> {
             open.iter().map(|a| (StepAction::new(a), "*".to_owned())).collect();
         let statements = holder.entity.policies().flat_map(|policy| policy.statements());
         probes.extend(statements.filter_map(|statement| self.excluded(holder, home, statement)));
-        let ask = |action: &str| Ask::new(action, Target::Everything(&probes));
-        let permits = open.iter().filter_map(|action| self.permit(holder, &ask(action)));
+        let attempt = |action: &str| Attempt::new(action, Target::Everything(&probes));
+        let permits = open.iter().filter_map(|action| self.permit(holder, &attempt(action)));
         let permit = most_certain(permits, |permit| permit.step.is_certain())?;
         (is_unrestricted(&holder.policies) || self.lacks_nothing(holder, home, &permit))
             .then_some(permit.step)
@@ -161,13 +162,13 @@ impl Engine<'_> {
             .then_some((action, resource))
     }
 
-    /// Proves that `AdministratorAccess` would allow no more, in the circumstances of `permit`.
+    /// Proves that `AdministratorAccess` would allow no more, in the context of `permit`.
     fn lacks_nothing(&self, holder: &Identity, home: &Account, permit: &Permit) -> bool {
         let mut principal = holder.principal.clone();
         principal.session = permit.session.clone().or(principal.session);
-        let ask = Ask::new(&permit.step.action, Target::Resource("*"));
-        let context = simulated_context(ask.context(&self.context, &permit.values));
-        let request = Request::new(&principal, &ask.action.action, "*", &context);
+        let attempt = Attempt::new(&permit.step.action, Target::Resource("*"));
+        let context = simulated_context(attempt.context(&self.context, &permit.values));
+        let request = Request::new(&principal, &attempt.action.action, "*", &context);
         let mut own = Simplifier::default().resolve(&holder.policies, &request, is_environment);
         if is_unrestricted(&own) {
             return true;

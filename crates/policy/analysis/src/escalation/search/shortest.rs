@@ -14,7 +14,7 @@ use super::Destination;
 use crate::escalation::{
     Call, Goal, Limit, Path, Step,
     engine::Engine,
-    steps::{Actor, Demands, Move, Scope},
+    steps::{Actor, Calls, Demands, HopKind, Move, Scope},
     world::{Change, Entity, Identity, IdentityKey, Kind, World},
 };
 
@@ -88,7 +88,7 @@ impl State {
 
 pub(super) struct Shortest<'a> {
     engine: &'a Engine<'a>,
-    destination: Destination<'a>,
+    destination: &'a Destination,
     pass: Pass,
     log: Vec<Entry>,
     best: Option<Path>,
@@ -101,7 +101,7 @@ pub(super) struct Shortest<'a> {
 impl<'a> Shortest<'a> {
     pub(super) fn find(
         engine: &'a Engine<'a>,
-        destination: Destination<'a>,
+        destination: &'a Destination,
         start: &Rc<Identity>,
         pass: Pass,
     ) -> Option<Path> {
@@ -167,14 +167,20 @@ impl<'a> Shortest<'a> {
             chosen.map(|(position, held)| (*position, Rc::clone(&held.identity))).collect()
         };
         let (all, fresh) = (select(true), select(is_broad));
+        let [editors, fresh_editors] =
+            [&all, &fresh].map(|actors| engine.representatives(actors, Calls::PermissionChanges));
+        let [all, fresh] = [all, fresh].map(|actors| engine.representatives(&actors, Calls::All));
         let (mut moves, mut demands) = (Vec::new(), Demands::default());
         for &(position, Held { identity, is_fresh, .. }) in held.iter().filter(|_| !all.is_empty())
         {
-            let actors = if *is_fresh { &all } else { &fresh };
+            let (actors, others) =
+                if *is_fresh { (&all, &editors) } else { (&fresh, &fresh_editors) };
             // The subject comes first, because using it adds no steps.
-            let (mut ordered, others): (Vec<_>, Vec<_>) =
-                actors.iter().cloned().partition(|(actor, _)| *actor == position);
-            ordered.extend(others.into_iter().filter(|_| state.changes < CHANGES_MAX));
+            let own = ((*is_fresh || is_broad) && identity.actions.has_permission_changes())
+                .then(|| (position, Rc::clone(identity)));
+            let others =
+                others.iter().filter(|(n, _)| *n != position && state.changes < CHANGES_MAX);
+            let ordered: Vec<Actor> = own.into_iter().chain(others.cloned()).collect();
             let mut found = engine.improvements(world, identity, &ordered);
             // Other passes assume MFA as a condition instead.
             if self.pass == Pass::Certain {
@@ -192,14 +198,30 @@ impl<'a> Shortest<'a> {
             let team: Vec<_> = held.iter().map(|(n, h)| (*n, Rc::clone(&h.identity))).collect();
             moves.extend(engine.joint_service_steps(world, &team).into_iter().map(|m| (None, m)));
         }
-        if state.changes >= CHANGES_MAX || state.entries.len() + 2 >= self.limit {
-            return moves;
+        if state.changes < CHANGES_MAX && state.entries.len() + 2 < self.limit {
+            moves.extend(
+                self.preparations(world, &fresh, &all, &demands)
+                    .into_iter()
+                    .map(|next| (None, next)),
+            );
         }
+        moves
+    }
+
+    /// Returns the distinct moves that create or prepare an entity, each by the nearest actor.
+    fn preparations(
+        &self,
+        world: &World,
+        fresh: &[Actor],
+        all: &[Actor],
+        demands: &Demands,
+    ) -> Vec<Move> {
+        let engine = self.engine;
         let altered: Vec<_> = world.altered().cloned().collect();
         let scopes = (fresh.iter().map(|actor| (actor, Scope::Input)))
             .chain(all.iter().map(|actor| (actor, Scope::Altered(&altered))));
-        let prepared = scopes.flat_map(|(a, scope)| engine.preparations(world, a, &demands, scope));
-        let mut created = engine.creations(world, &fresh, &all, &demands);
+        let prepared = scopes.flat_map(|(a, scope)| engine.preparations(world, a, demands, scope));
+        let mut created = engine.creations(world, fresh, all, demands);
         created
             .retain(|new| new.target.iter().all(|t| altered.iter().all(|e| e.name() != t.name())));
         let mut seen = BTreeSet::new();
@@ -207,8 +229,7 @@ impl<'a> Shortest<'a> {
             let calls: Vec<_> = next.acts.iter().map(|(_, step)| step.to_string()).collect();
             seen.insert((calls, next.is_certain(), next.obtains.is_some()))
         });
-        moves.extend(distinct.map(|next| (None, next)));
-        moves
+        distinct.collect()
     }
 
     /// Returns the state after a move, unless no acceptable path can include the move.
@@ -280,6 +301,7 @@ impl<'a> Shortest<'a> {
         if self.pass == Pass::Direct || state.changes > CHANGES_MAX {
             return;
         }
+        let (mut fresh_classes, mut classes) = (BTreeSet::new(), BTreeSet::new());
         while let Some(Reverse((length, position))) = queue.pop() {
             if length + 1 >= self.limit || !engine.meter.spend(1) {
                 return;
@@ -288,21 +310,31 @@ impl<'a> Shortest<'a> {
             else {
                 continue;
             };
-            let mut reach = |scope| {
-                for position in self.take_hops(state, &from, scope) {
-                    queue.extend(state.held.get(position).map(|h| Reverse((h.length, position))));
-                }
+            let (classes, scopes): (_, &[_]) = if from.is_fresh {
+                (&mut fresh_classes, &[Scope::Input, Scope::Altered(&altered)])
+            } else {
+                (&mut classes, &[Scope::Altered(target.as_slice())])
             };
-            if from.is_fresh {
-                reach(Scope::Input);
+            for &kind in engine.hop_kinds(&from.identity, classes) {
+                for &scope in scopes {
+                    let reached = self.take_hops(state, &from, kind, scope).into_iter();
+                    queue.extend(
+                        reached.filter_map(|n| Some(Reverse((state.held.get(n)?.length, n)))),
+                    );
+                }
             }
-            reach(Scope::Altered(if from.is_fresh { &altered } else { target.as_slice() }));
         }
     }
 
     /// Returns the positions of the credentials to which a hop from `from` is the shortest way.
-    fn take_hops(&mut self, state: &mut State, from: &Held, scope: Scope<'_>) -> Vec<usize> {
-        let (hops, mut reached) = (self.engine.hops(&from.identity, scope), Vec::new());
+    fn take_hops(
+        &mut self,
+        state: &mut State,
+        from: &Held,
+        kind: HopKind,
+        scope: Scope<'_>,
+    ) -> Vec<usize> {
+        let (hops, mut reached) = (self.engine.hops(&from.identity, kind, scope), Vec::new());
         self.engine.meter.spend(hops.len() / 2);
         for hop in hops.iter() {
             let (length, entity) = (from.length + hop.steps.len(), &hop.to.entity);

@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_base::AccountId;
-use tidegate_policy::internals::Key;
+use tidegate_policy::internals::{Condition, Key};
 
 use super::{Act, Actor, Demands, Move, most_certain};
 use crate::escalation::{
     Call,
     engine::Engine,
-    permit::{Ask, Permit, is_name},
+    permit::{Attempt, Permit, is_name},
     world::{Account, Entity, Grant, Kind, World},
 };
 
@@ -35,7 +35,7 @@ impl Engine<'_> {
                     let conditions = statement.compiled.conditions.iter();
                     let on_arns =
                         conditions.filter(|c| kind == Kind::Policy || c.key == Key::PrincipalArn);
-                    on_arns.flat_map(|condition| condition.templates()).chain(statement.resources())
+                    on_arns.flat_map(Condition::templates).chain(statement.resources())
                 });
             self.patterns(actor, templates).iter().for_each(|pattern| add(pattern));
         }
@@ -58,7 +58,7 @@ impl Engine<'_> {
     pub(super) fn create_policy(&self, actors: &[Actor], policy: &Entity) -> Option<Act> {
         let acts = actors.iter().filter_map(|(number, actor)| {
             let Permit { step, values, .. } =
-                self.permit(actor, &Ask::on("iam:CreatePolicy", policy))?;
+                self.permit(actor, &Attempt::on("iam:CreatePolicy", policy))?;
             Some((*number, step.calling(Call::CreatePolicy { tags: values.tags() })))
         });
         most_certain(acts, |(_, step)| step.is_certain())
@@ -84,8 +84,8 @@ impl Engine<'_> {
                     continue;
                 }
                 for blank in self.new_entities(home, kind, actors) {
-                    let ask = Ask::on(action, &blank);
-                    for boundary in self.boundary_options(world, &creators, &ask, demands) {
+                    let attempt = Attempt::on(action, &blank);
+                    for boundary in self.boundary_options(world, &creators, &attempt, demands) {
                         let entity = Entity { boundary, ..blank.clone() };
                         moves.extend(self.create(&creators, action, &entity, demands));
                     }
@@ -100,15 +100,16 @@ impl Engine<'_> {
         &self,
         world: &World,
         creators: &[Actor],
-        ask: &Ask<'_>,
+        attempt: &Attempt<'_>,
         demands: &Demands,
     ) -> Vec<Option<Grant>> {
         let mut grants = Vec::new();
-        if !self.call_by_any(creators, ask, Call::Request).is_some_and(|(_, s)| s.is_certain()) {
-            let choices = self.choose_policies(world, creators, ask, BOUNDARY);
+        if !self.call_by_any(creators, attempt, Call::Request).is_some_and(|(_, s)| s.is_certain())
+        {
+            let choices = self.choose_policies(world, creators, attempt, BOUNDARY);
             grants.extend(choices.into_iter().map(|(_, grant)| grant));
         }
-        if let Some(blank) = ask.entity()
+        if let Some(blank) = attempt.entity()
             && let Some(home) = self.account(blank.account)
         {
             let demanded = self.demanded_boundaries(home, demands);
@@ -127,14 +128,14 @@ impl Engine<'_> {
         blank: &Entity,
         demands: &Demands,
     ) -> Vec<Move> {
-        let ask = Ask::with_boundary(action, blank);
-        let options = creators.iter().filter_map(|c| Some((c, self.permit(&c.1, &ask)?)));
+        let attempt = Attempt::with_boundary(action, blank);
+        let options = creators.iter().filter_map(|c| Some((c, self.permit(&c.1, &attempt)?)));
         let Some(((number, actor), plain)) = most_certain(options, |(_, p)| p.step.is_certain())
         else {
             return Vec::new();
         };
-        let wishes = demands.tags.unmet_by(blank);
-        let permits = [plain].into_iter().chain(self.grant_wishes(actor, &ask, &wishes));
+        let hints = demands.tags.unmet_by(blank);
+        let permits = [plain].into_iter().chain(self.follow_hints(actor, &attempt, &hints));
         let create = |Permit { step, values, .. }| {
             let (boundary, tags) = (blank.boundary_arn().map(str::to_owned), values.tags());
             let mut entity = Entity { tags: tags.clone(), ..blank.clone() };

@@ -6,7 +6,7 @@ use super::{Actor, Hop, Move, Scope, most_certain};
 use crate::escalation::{
     Call, ConditionKind, Step, UserFacts,
     engine::Engine,
-    permit::Ask,
+    permit::Attempt,
     world::{Change, Entity, Identity, Kind, Origin},
 };
 
@@ -23,15 +23,17 @@ impl Engine<'_> {
             if is_new(Origin::AccessKey) {
                 hops.extend(self.access_key(actor, &user).and_then(|s| hop(s, Origin::AccessKey)));
             }
-            if is_new(Origin::Console) {
-                hops.extend(self.password(actor, &user).and_then(|s| hop(s, Origin::Console)));
+            let requires_mfa = user.credentials.is_some_and(|facts| facts.requires_mfa);
+            let console = if requires_mfa { Origin::Mfa } else { Origin::Console };
+            if is_new(console) {
+                hops.extend(self.password(actor, &user).and_then(|s| hop(s, console)));
             }
         }
         hops
     }
 
     fn access_key(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
-        let call = |action, call| self.call(actor, &Ask::on(action, user), call);
+        let call = |action, call| self.call(actor, &Attempt::on(action, user), call);
         let mut create = call("iam:CreateAccessKey", Call::CreateAccessKey)?;
         let delete = || call("iam:DeleteAccessKey", Call::DeleteAccessKey);
         match user.credentials {
@@ -48,7 +50,7 @@ impl Engine<'_> {
     }
 
     fn password(&self, actor: &Identity, user: &Entity) -> Option<Vec<Step>> {
-        let call = |action, call| self.call(actor, &Ask::on(action, user), call);
+        let call = |action, call| self.call(actor, &Attempt::on(action, user), call);
         let create = || call("iam:CreateLoginProfile", Call::CreateLoginProfile);
         let update = || call("iam:UpdateLoginProfile", Call::UpdateLoginProfile);
         let Some(facts) = user.credentials else {
@@ -66,8 +68,17 @@ impl Engine<'_> {
         } else {
             vec![create()?]
         };
+        if facts.is_barred_from_sign_in {
+            let text = format!("an exception that lets the service user {} sign in", user.arn);
+            steps.last_mut()?.conditions.push(ConditionKind::Data.needs(text));
+        }
         if facts.has_mfa {
-            if let Some(step) = call("iam:DeactivateMFADevice", Call::DeactivateMfaDevice) {
+            if let Some(mut step) = call("iam:DeactivateMFADevice", Call::DeactivateMfaDevice) {
+                // Tidegate lets only an independent user remove the last required device.
+                if facts.requires_mfa && facts.has_password {
+                    let text = format!("credentials from a user independent of {}", user.arn);
+                    step.conditions.push(ConditionKind::Data.needs(text));
+                }
                 steps.insert(0, step);
             } else {
                 let needs = ConditionKind::Mfa.needs(format!("MFA as {}", user.arn));
@@ -81,7 +92,7 @@ impl Engine<'_> {
     pub(super) fn make_room(&self, (number, actor): &Actor, user: &Entity) -> Vec<Move> {
         let Some(facts) = user.credentials else { return Vec::new() };
         let delete = |action, call, facts| {
-            let step = self.call(actor, &Ask::on(action, user), call)?;
+            let step = self.call(actor, &Attempt::on(action, user), call)?;
             let change = Change::Credentials(Rc::clone(&user.arn), facts);
             Some(Move::new(vec![(*number, step)], change).preparing(user))
         };
@@ -100,12 +111,12 @@ impl Engine<'_> {
     /// Returns the calls that give a held user an MFA device that the attacker controls.
     pub(crate) fn enroll_mfa(&self, subject: &Identity, actors: &[Actor]) -> Option<Move> {
         matches!(subject.session.origin, Origin::AccessKey | Origin::Console).then_some(())?;
-        let ask = Ask::on("iam:EnableMFADevice", &subject.entity);
-        let enable = self.call_by_any(actors, &ask, Call::EnableMfaDevice)?;
+        let attempt = Attempt::on("iam:EnableMFADevice", &subject.entity);
+        let enable = self.call_by_any(actors, &attempt, Call::EnableMfaDevice)?;
         let devices = self.new_entities(subject.home.as_ref()?, Kind::Other, actors);
         let options = devices.iter().filter_map(|device| {
-            let ask = Ask::on("iam:CreateVirtualMFADevice", device);
-            self.call_by_any(actors, &ask, Call::CreateVirtualMfaDevice)
+            let attempt = Attempt::on("iam:CreateVirtualMFADevice", device);
+            self.call_by_any(actors, &attempt, Call::CreateVirtualMfaDevice)
         });
         let create = most_certain(options, |(_, step)| step.is_certain())?;
         let obtains = self.identity(&subject.entity, Origin::Mfa.into());

@@ -8,7 +8,7 @@ use super::{Act, Actor, Move, Scope, most_certain};
 use crate::escalation::{
     ALLOW_ALL, Call, ConditionKind, NEW_NAME,
     engine::Engine,
-    permit::Ask,
+    permit::Attempt,
     world::{Change, Entity, Grant, Identity, Kind, World},
 };
 
@@ -64,7 +64,7 @@ impl Engine<'_> {
         }
         let actions = [entity.kind.action("Tag", ""), entity.kind.action("Untag", "")];
         for actor in actors.iter().filter(|(_, actor)| actions.iter().any(|a| actor.may(a))) {
-            improver.moves.extend(self.retag(actor, entity, self.principal_wishes(subject)));
+            improver.moves.extend(self.retag(actor, entity, self.principal_hints(subject)));
         }
         improver.moves
     }
@@ -81,8 +81,8 @@ struct Improver<'a> {
 }
 
 impl Improver<'_> {
-    fn attempt(&mut self, ask: &Ask<'_>, call: Call, change: Change) {
-        let act = self.engine.call_by_any(self.actors, ask, call);
+    fn propose(&mut self, attempt: &Attempt<'_>, call: Call, change: Change) {
+        let act = self.engine.call_by_any(self.actors, attempt, call);
         self.moves.extend(act.map(|act| Move::new(vec![act], change)));
     }
 
@@ -95,7 +95,7 @@ impl Improver<'_> {
 
     /// Adds, overwrites and removes the policies of the subject or of a group.
     fn edit_policies(&mut self, holder: &Entity) {
-        let ask = |verb| Ask::with_boundary(&holder.kind.action(verb, "Policy"), holder);
+        let attempt = |verb| Attempt::with_boundary(&holder.kind.action(verb, "Policy"), holder);
         let is_member = self.subject.groups.contains(&holder.arn);
         let owner = if is_member { self.subject } else { holder };
         let grants = owner.grants.iter().filter(|grant| grant.holder == holder.arn);
@@ -112,23 +112,27 @@ impl Improver<'_> {
         }
         for name in names {
             let grant = Grant::new(holder, name, Rc::clone(&self.engine.allow_all));
-            self.attempt(&ask("Put"), Call::PutPolicy { name: name.into() }, Change::Grant(grant));
+            self.propose(
+                &attempt("Put"),
+                Call::PutPolicy { name: name.into() },
+                Change::Grant(grant),
+            );
         }
         for &grant in denying {
             let call = Call::DeletePolicy { name: grant.name.to_string() };
-            self.attempt(&ask("Delete"), call, Change::Revoke(grant.clone()));
+            self.propose(&attempt("Delete"), call, Change::Revoke(grant.clone()));
         }
         for &grant in attached.iter().filter(|grant| grant.policy.has_deny) {
-            let ask = ask("Detach").with("iam:PolicyARN", Some(&grant.name));
+            let attempt = attempt("Detach").with("iam:PolicyARN", Some(&grant.name));
             let call = Call::DetachPolicy { policy: grant.name.to_string() };
-            self.attempt(&ask, call, Change::Revoke(grant.clone()));
+            self.propose(&attempt, call, Change::Revoke(grant.clone()));
         }
         if !self.needs_allows {
             return;
         }
         let first = self.moves.len();
         let call = |policy| Call::AttachPolicy { policy };
-        for (acts, grant) in self.policy_choices(&ask("Attach"), "iam:PolicyARN", call) {
+        for (acts, grant) in self.policy_choices(&attempt("Attach"), "iam:PolicyARN", call) {
             if attached.iter().all(|own| own.name != grant.name) {
                 if grant.policy.has_deny {
                     // Its Deny may prevent editing it later.
@@ -142,16 +146,16 @@ impl Improver<'_> {
         }
     }
 
-    /// Returns the useful policies that `ask` can name in `key`, including one that is created.
+    /// Returns the useful policies that `attempt` can name in `key`, including one that is created.
     fn policy_choices(
         &self,
-        ask: &Ask<'_>,
+        attempt: &Attempt<'_>,
         key: &str,
         call: fn(String) -> Call,
     ) -> Vec<(Vec<Act>, Grant)> {
         let Self { engine, actors, .. } = *self;
         let mut choices = Vec::new();
-        for ((actor, step), grant) in engine.choose_policies(self.world, actors, ask, key) {
+        for ((actor, step), grant) in engine.choose_policies(self.world, actors, attempt, key) {
             let is_best = grant.policy.is_unrestricted && step.is_certain();
             // A customer managed policy can be edited afterward.
             if !grant.name.contains(":aws:policy/")
@@ -167,9 +171,9 @@ impl Improver<'_> {
         let home = engine.account(self.subject.account).filter(|_| may_create);
         let names = home.map(|home| engine.new_entities(home, Kind::Policy, actors));
         let created = names.iter().flatten().filter_map(|policy| {
-            let naming = ask.clone().with(key, Some(&policy.arn));
+            let naming = attempt.clone().with(key, Some(&policy.arn));
             let naming = engine.call_by_any(actors, &naming, call(policy.arn.to_string()))?;
-            let grant = Grant::new(ask.entity()?, &policy.arn, Rc::clone(&engine.allow_all));
+            let grant = Grant::new(attempt.entity()?, &policy.arn, Rc::clone(&engine.allow_all));
             Some((vec![engine.create_policy(actors, policy)?, naming], grant))
         });
         choices.extend(most_certain(created, |(acts, _)| acts.iter().all(|(_, s)| s.is_certain())));
@@ -184,10 +188,11 @@ impl Improver<'_> {
         }
         let action = |verb| subject.kind.action(verb, "PermissionsBoundary");
         let change = |boundary| Change::Boundary(Rc::clone(&subject.arn), boundary);
-        let ask = Ask::with_boundary(&action("Delete"), subject);
-        self.attempt(&ask, Call::DeleteBoundary, change(None));
-        let (ask, call) = (Ask::on(&action("Put"), subject), |policy| Call::PutBoundary { policy });
-        for (acts, grant) in self.policy_choices(&ask, "iam:PermissionsBoundary", call) {
+        let attempt = Attempt::with_boundary(&action("Delete"), subject);
+        self.propose(&attempt, Call::DeleteBoundary, change(None));
+        let (attempt, call) =
+            (Attempt::on(&action("Put"), subject), |policy| Call::PutBoundary { policy });
+        for (acts, grant) in self.policy_choices(&attempt, "iam:PermissionsBoundary", call) {
             if grant.name != current.name {
                 self.moves.push(Move::new(acts, change(Some(grant))));
             }
@@ -197,12 +202,14 @@ impl Improver<'_> {
     fn edit_groups(&mut self) {
         let Self { engine, subject, world, .. } = *self;
         let user = || subject.arn.to_string();
-        for group in subject.groups.iter().filter_map(|arn| engine.related(world, subject, arn)) {
+        for arn in &subject.groups {
+            let created = || Rc::new(Entity::new(Kind::Group, subject.account, arn));
+            let group = engine.related(world, subject, arn).unwrap_or_else(created);
             self.edit_policies(&group);
             if subject.grants.iter().any(|g| g.holder == group.arn && g.policy.has_deny) {
                 let change = Change::Leave(Rc::clone(&subject.arn), Rc::clone(&group.arn));
                 let call = Call::RemoveUserFromGroup { user: user() };
-                self.attempt(&Ask::on("iam:RemoveUserFromGroup", &group), call, change);
+                self.propose(&Attempt::on("iam:RemoveUserFromGroup", &group), call, change);
             }
         }
         let (action, first) = ("iam:AddUserToGroup", self.moves.len());
@@ -217,10 +224,36 @@ impl Improver<'_> {
                 self.edit_policies(group);
             }
             let change = Change::Join(Rc::clone(&subject.arn), Rc::clone(group));
-            self.attempt(&Ask::on(action, group), Call::AddUserToGroup { user: user() }, change);
+            self.propose(
+                &Attempt::on(action, group),
+                Call::AddUserToGroup { user: user() },
+                change,
+            );
         }
+        self.join_new_groups();
         if subject.groups.len() >= GROUPS_MAX {
             self.require_room(first, &format!("room for another group of {}", subject.arn));
+        }
+    }
+
+    /// Creates and joins empty groups, to which later changes can add policies.
+    fn join_new_groups(&mut self) {
+        let Self { engine, actors, subject, .. } = *self;
+        let (create, join) = ("iam:CreateGroup", "iam:AddUserToGroup");
+        let may = |action| actors.iter().any(|(_, actor)| actor.may(action));
+        let is_useful = self.needs_allows && may(create) && may(join);
+        let Some(home) = engine.account(subject.account).filter(|_| is_useful) else { return };
+        for group in engine.new_entities(home, Kind::Group, actors) {
+            let call =
+                |action, call| engine.call_by_any(actors, &Attempt::on(action, &group), call);
+            let user = subject.arn.to_string();
+            if !subject.groups.contains(&group.arn)
+                && let Some(created) = call(create, Call::CreateGroup)
+                && let Some(joined) = call(join, Call::AddUserToGroup { user })
+            {
+                let change = Change::Join(Rc::clone(&subject.arn), Rc::new(group));
+                self.moves.push(Move::new(vec![created, joined], change));
+            }
         }
     }
 
@@ -233,7 +266,8 @@ impl Improver<'_> {
         let current = engine.related(world, self.subject, &grant.name);
         for policy in current.iter().chain(world.variants(&grant.name)) {
             let change = |version| Change::Version(Rc::clone(&policy.arn), version);
-            let call = |action, call| engine.call_by_any(actors, &Ask::on(action, policy), call);
+            let call =
+                |action, call| engine.call_by_any(actors, &Attempt::on(action, policy), call);
             let create = call("iam:CreatePolicyVersion", Call::CreatePolicyVersion);
             let acts = create.and_then(|create| match policy.versions.get(VERSIONS_MAX - 1) {
                 Some((version, _)) => {
@@ -245,9 +279,9 @@ impl Improver<'_> {
             let new = (NEW_NAME.to_owned(), Rc::clone(&engine.allow_all));
             self.moves.extend(acts.map(|acts| Move::new(acts, change(new))));
             for version in policy.versions.iter().filter(|v| !Rc::ptr_eq(&v.1, &grant.policy)) {
-                let ask = Ask::on("iam:SetDefaultPolicyVersion", policy);
+                let attempt = Attempt::on("iam:SetDefaultPolicyVersion", policy);
                 let call = Call::SetDefaultPolicyVersion { version: version.0.clone() };
-                self.attempt(&ask, call, change(version.clone()));
+                self.propose(&attempt, call, change(version.clone()));
             }
         }
     }

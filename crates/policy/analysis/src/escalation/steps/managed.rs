@@ -11,7 +11,7 @@ use super::{Act, Actor};
 use crate::escalation::{
     Call,
     engine::Engine,
-    permit::Ask,
+    permit::Attempt,
     world::{Account, Entity, Grant, Kind, Policy, World},
 };
 
@@ -19,22 +19,24 @@ use crate::escalation::{
 pub(crate) type PolicyClasses = Rc<[Vec<String>]>;
 
 impl Engine<'_> {
-    /// Returns the policies that one of `actors` can name in `ask` as the value of `key`.
+    /// Returns the policies that one of `actors` can name in `attempt` as the value of `key`.
     /// `AdministratorAccess` is the only one if it is allowed, because no other can be better.
     pub(super) fn choose_policies(
         &self,
         world: &World,
         actors: &[Actor],
-        ask: &Ask<'_>,
+        attempt: &Attempt<'_>,
         key: &str,
     ) -> Vec<(Act, Grant)> {
-        let may = |(_, actor): &&Actor| actor.actions.contains(&ask.action) == Some(true);
+        let may = |(_, actor): &&Actor| actor.actions.contains(&attempt.action) == Some(true);
         let actors: Vec<Actor> = actors.iter().filter(may).cloned().collect();
-        let Some(holder) = ask.entity().filter(|_| !actors.is_empty()) else { return Vec::new() };
+        let Some(holder) = attempt.entity().filter(|_| !actors.is_empty()) else {
+            return Vec::new();
+        };
         let Some(home) = self.account(holder.account) else { return Vec::new() };
         let choose = |class: &[String]| {
-            let ask = ask.clone().with(key, class.first().map(String::as_str));
-            let Some(act) = self.call_by_any(&actors, &ask, Call::Request) else {
+            let attempt = attempt.clone().with(key, class.first().map(String::as_str));
+            let Some(act) = self.call_by_any(&actors, &attempt, Call::Request) else {
                 return Vec::new();
             };
             let class = class.iter().take_while(|_| self.meter.spend(1));
@@ -46,7 +48,7 @@ impl Engine<'_> {
         if choices.iter().any(|((_, step), _)| step.is_certain()) {
             return choices;
         }
-        let listed = actors.iter().flat_map(|(_, actor)| self.listed_values(actor, ask, key));
+        let listed = actors.iter().flat_map(|(_, actor)| self.listed_values(actor, attempt, key));
         let listed: BTreeSet<String> = listed.collect();
         if !listed.is_empty() {
             let has_best = !choices.is_empty();

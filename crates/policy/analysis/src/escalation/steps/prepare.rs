@@ -10,14 +10,14 @@ use super::{Actor, Move, Scope};
 use crate::escalation::{
     Call, ConditionKind,
     engine::Engine,
-    permit::Ask,
+    permit::Attempt,
     world::{Account, Change, Entity, Identity, Kind, Policy, World},
 };
 
 /// The attributes of a target that the policies of held credentials ask for.
 #[derive(Clone, Default)]
 pub(crate) struct Demands {
-    pub(super) tags: super::Wishes,
+    pub(super) tags: super::Hints,
     /// Patterns for the ARNs of permissions boundaries.
     pub(super) boundaries: BTreeSet<String>,
 }
@@ -29,7 +29,7 @@ impl Engine<'_> {
         let before = size(demands);
         let statements = holder.binding_policies().flat_map(|policy| policy.statements());
         for statement in statements.filter(|s| s.actions.has_iam_or_sts()) {
-            self.add_resource_wishes(&mut demands.tags, holder, statement);
+            self.add_resource_hints(&mut demands.tags, holder, statement);
             for (condition, entry) in statement.conditions() {
                 if entry.key.eq_ignore_ascii_case("iam:PermissionsBoundary") {
                     let patterns = self.patterns(holder, condition.templates());
@@ -68,11 +68,11 @@ impl Engine<'_> {
         }
         for kind in [Kind::Role, Kind::User, Kind::Policy] {
             for target in targets(&[&kind.action("Tag", ""), &kind.action("Untag", "")], kind) {
-                let mut wishes = demands.tags.clone();
+                let mut hints = demands.tags.clone();
                 for statement in target.trust.iter().flat_map(|trust| trust.statements()) {
-                    self.add_resource_wishes(&mut wishes, &actor.1, statement);
+                    self.add_resource_hints(&mut hints, &actor.1, statement);
                 }
-                let changes = self.retag(actor, &target, &wishes).into_iter();
+                let changes = self.retag(actor, &target, &hints).into_iter();
                 moves.extend(changes.map(|change| change.preparing(&target)));
             }
         }
@@ -84,7 +84,12 @@ impl Engine<'_> {
             for target in targets(&[&action], kind) {
                 for arn in boundaries.get_or_insert_with(|| self.demanded_boundaries(home, demands))
                 {
-                    moves.extend(self.set_boundary(world, actor, &Ask::on(&action, &target), arn));
+                    moves.extend(self.set_boundary(
+                        world,
+                        actor,
+                        &Attempt::on(&action, &target),
+                        arn,
+                    ));
                 }
             }
         }
@@ -112,17 +117,24 @@ impl Engine<'_> {
             .collect()
     }
 
-    fn set_boundary(&self, world: &World, actor: &Actor, ask: &Ask<'_>, arn: &str) -> Option<Move> {
-        let target = ask.entity().filter(|target| target.boundary_arn() != Some(arn))?;
-        let ask = ask.clone().with("iam:PermissionsBoundary", Some(arn));
-        let step = self.call(&actor.1, &ask, Call::PutBoundary { policy: arn.to_owned() })?;
+    fn set_boundary(
+        &self,
+        world: &World,
+        actor: &Actor,
+        attempt: &Attempt<'_>,
+        arn: &str,
+    ) -> Option<Move> {
+        let target = attempt.entity().filter(|target| target.boundary_arn() != Some(arn))?;
+        let attempt = attempt.clone().with("iam:PermissionsBoundary", Some(arn));
+        let step = self.call(&actor.1, &attempt, Call::PutBoundary { policy: arn.to_owned() })?;
         let grant = self.managed_grant(world, target, arn)?;
         let change = Change::Boundary(Rc::clone(&target.arn), Some(grant));
         Some(Move::new(vec![(actor.0, step)], change).preparing(target))
     }
 
     fn rewrite_trust(&self, (number, actor): &Actor, role: &Entity) -> Option<Move> {
-        let permit = self.permit(actor, &Ask::with_boundary("iam:UpdateAssumeRolePolicy", role))?;
+        let permit =
+            self.permit(actor, &Attempt::with_boundary("iam:UpdateAssumeRolePolicy", role))?;
         let (trust, obtains) = self.new_trust(actor, role);
         let step =
             permit.step.calling(Call::UpdateAssumeRolePolicy { document: trust.text().into() });
@@ -131,7 +143,7 @@ impl Engine<'_> {
     }
 
     /// Returns the trust policy that `actor` writes for `role`. If naming itself is not enough, it
-    /// names everyone, which includes an account of the attacker's own. That caller is returned too.
+    /// names everyone, which includes an account of the attacker's own. It is returned too.
     pub(super) fn new_trust(
         &self,
         actor: &Identity,
@@ -144,7 +156,7 @@ impl Engine<'_> {
         let role = Entity { trust: Some(Rc::clone(&own)), ..role.clone() };
         match self.permit(actor, &Self::assume_request(actor, &role)) {
             Some(_) => (own, None),
-            None => (trusting(&"*".into()), self.stranger()),
+            None => (trusting(&"*".into()), self.any_outsider()),
         }
     }
 
@@ -163,8 +175,9 @@ impl Engine<'_> {
             )
         };
         let (existing, blank) = (home.entities.get(arn), Entity::new(Kind::Other, home.id, arn));
-        let call =
-            |action, provider| self.call(actor, &Ask::on(action, provider), Call::ChangeProvider);
+        let call = |action, provider| {
+            self.call(actor, &Attempt::on(action, provider), Call::ChangeProvider)
+        };
         let edit = |provider| {
             let update = updates.iter().find_map(|action| call(*action, provider));
             let replace = || Some(vec![call(delete, provider)?, call(create, &blank)?]);

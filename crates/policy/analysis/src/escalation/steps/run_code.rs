@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_policy::{Organization, Principal, catalog};
 
-use super::{Actor, Hop, Move, Scope, most_certain};
+use super::{Actor, Calls, Hop, Move, Scope, most_certain};
 use crate::escalation::{
     Call, ConditionKind, ServiceStep, Step,
     engine::Engine,
-    permit::{Ask, Target},
+    permit::{Attempt, Target},
     service_steps,
     world::{Account, ActionSet, Entity, Identity, Kind, Origin, StepAction, World},
 };
@@ -53,8 +53,7 @@ impl Engine<'_> {
     /// Returns the steps in which one identity makes a row's first call and passes the role, and
     /// others make the remaining calls, such as invoking the function.
     pub(crate) fn joint_service_steps(&self, world: &World, held: &[Actor]) -> Vec<Move> {
-        let mut active: Vec<_> =
-            held.iter().filter(|(_, a)| a.home.is_some() && !a.actions.is_empty()).collect();
+        let mut active = self.representatives(held, Calls::All);
         active.sort_by_key(|(_, actor)| actor.entity.account);
         let teams = active.chunk_by(|a, b| a.1.entity.account == b.1.entity.account);
         // The roles that need no further hop.
@@ -80,7 +79,7 @@ impl Engine<'_> {
     fn joint_steps(
         &self,
         world: &World,
-        team: &[&Actor],
+        team: &[Actor],
         row: &ServiceStep,
         reached: &mut BTreeSet<Rc<str>>,
     ) -> Option<Vec<Move>> {
@@ -122,7 +121,7 @@ impl Engine<'_> {
     /// Finds an allowed request for `action` on a resource of a type that the action supports.
     fn permit_somewhere(&self, actor: &Identity, action: &str) -> Option<Step> {
         let home = actor.home.as_ref().filter(|_| actor.may(action))?;
-        let everywhere = self.permit(actor, &Ask::new(action, Target::Resource("*")));
+        let everywhere = self.permit(actor, &Attempt::new(action, Target::Resource("*")));
         let known = catalog::action(action).into_iter();
         let types = known.flat_map(|known| {
             let service = catalog::service(known.service);
@@ -136,9 +135,9 @@ impl Engine<'_> {
     fn role_calls(&self, actor: &Identity, row: &ServiceStep, role: &Entity) -> Option<Vec<Step>> {
         let (home, mut calls) = (actor.home.as_ref()?, Vec::new());
         if row.pass_role {
-            let ask =
-                Ask::on("iam:PassRole", role).with("iam:PassedToService", Some(row.passed_to()));
-            calls.push(self.permit(actor, &ask)?.step);
+            let attempt = Attempt::on("iam:PassRole", role)
+                .with("iam:PassedToService", Some(row.passed_to()));
+            calls.push(self.permit(actor, &attempt)?.step);
         }
         if row.instance_profile && !role.has_instance_profile {
             let action = "iam:AddRoleToInstanceProfile";
@@ -151,10 +150,10 @@ impl Engine<'_> {
         let principal = if row.is_federated() { Principal::federated } else { Principal::service };
         let entity = Entity::new(Kind::Other, home.id, &row.service);
         let service = Identity::external(entity, principal(&row.service));
-        let ask = Self::assume_request(&service, role)
+        let attempt = Self::assume_request(&service, role)
             .with("aws:SourceAccount", Some(home.id.as_str()))
             .with("aws:SourceOrgID", home.organization.as_deref().map(Organization::id));
-        calls.push(self.permit(&service, &ask)?.step);
+        calls.push(self.permit(&service, &attempt)?.step);
         Some(calls)
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tidegate_policy::{
-    ConditionEntry,
+    ConditionEntry, PolicyDocument,
     internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart},
     wildcard_matches,
 };
@@ -17,7 +17,7 @@ use crate::{
         Call, Goal, Limit,
         call::set_tag,
         engine::Engine,
-        permit::{Ask, Permit, REQUEST_TAG, Values, is_valid, tag_key},
+        permit::{Attempt, Permit, REQUEST_TAG, Values, is_valid, tag_key},
         world::{Change, Entity, Identity, Kind, PolicyStatement},
     },
     reachability::{simplify::variables, values::boundary_values},
@@ -29,13 +29,13 @@ const COMBINATIONS_MAX: usize = 512;
 
 /// What a condition asks of a value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Wish {
+enum Hint {
     Matching(String),
     /// Absent, or not matching the pattern.
     Avoiding(String),
 }
 
-impl Wish {
+impl Hint {
     fn is_met(&self, value: Option<&String>) -> bool {
         let matches = value.is_some_and(|value| wildcard_matches(self.pattern(), value));
         matches == matches!(self, Self::Matching(_))
@@ -49,23 +49,23 @@ impl Wish {
 
 /// Values that may get a request allowed, by the condition key of the argument that sets them.
 #[derive(Clone, Default)]
-pub(crate) struct Wishes(BTreeMap<String, BTreeSet<Wish>>);
+pub(crate) struct Hints(BTreeMap<String, BTreeSet<Hint>>);
 
-impl Wishes {
-    fn add(&mut self, key: &str, wishes: impl IntoIterator<Item = Wish>) {
+impl Hints {
+    fn add(&mut self, key: &str, hints: impl IntoIterator<Item = Hint>) {
         let known = self.0.keys().find(|known| known.eq_ignore_ascii_case(key));
-        self.0.entry(known.map_or(key, String::as_str).to_owned()).or_default().extend(wishes);
+        self.0.entry(known.map_or(key, String::as_str).to_owned()).or_default().extend(hints);
     }
 
     fn add_tag(&mut self, tag: &str, values: impl IntoIterator<Item = String>) {
-        self.add(&format!("{REQUEST_TAG}{tag}"), values.into_iter().map(Wish::Matching));
+        self.add(&format!("{REQUEST_TAG}{tag}"), values.into_iter().map(Hint::Matching));
     }
 
     pub(super) fn len(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
     }
 
-    /// Keeps only the wishes for tags, or only the others.
+    /// Keeps only the hints for tags, or only the others.
     pub(super) fn retain_tags(&mut self, is_tag: bool) {
         self.0.retain(|key, _| key.starts_with(REQUEST_TAG) == is_tag);
     }
@@ -73,19 +73,19 @@ impl Wishes {
     fn prefers_absent(&self, tag: &str) -> bool {
         let key = format!("{REQUEST_TAG}{tag}");
         let own = self.0.iter().filter(|(own, _)| own.eq_ignore_ascii_case(&key));
-        own.flat_map(|(_, wishes)| wishes).any(|wish| wish.is_met(None))
+        own.flat_map(|(_, hints)| hints).any(|hint| hint.is_met(None))
     }
 
     pub(super) fn has_session_name(&self) -> bool {
         self.0.contains_key(SESSION_NAME)
     }
 
-    /// Returns the wishes that the entity's tags do not meet already.
+    /// Returns the hints that the entity's tags do not meet already.
     pub(super) fn unmet_by(&self, entity: &Entity) -> Self {
         let mut unmet = self.clone();
-        for (key, wishes) in &mut unmet.0 {
+        for (key, hints) in &mut unmet.0 {
             let value = tag_key(key, REQUEST_TAG).and_then(|tag| entity.tag(tag));
-            wishes.retain(|wish| !wish.is_met(value));
+            hints.retain(|hint| !hint.is_met(value));
         }
         unmet
     }
@@ -97,12 +97,12 @@ fn resource_tag(key: &str) -> Option<&str> {
 
 impl Engine<'_> {
     /// Returns what makes a condition hold in an `Allow`, or fail in a `Deny`.
-    fn wishes_of(
+    fn hints_of(
         &self,
         holder: &Identity,
         statement: PolicyStatement<'_>,
         (condition, entry): (&Condition, &ConditionEntry),
-    ) -> Vec<Wish> {
+    ) -> Vec<Hint> {
         let ConditionEntry { operator, values, .. } = entry;
         let mut patterns = boundary_values(operator.comparison, values);
         if operator.comparison == Comparison::Null {
@@ -111,36 +111,36 @@ impl Engine<'_> {
         let is_typed = !patterns.is_empty();
         patterns.extend(self.patterns(holder, condition.templates()).into_iter().map(Into::into));
         let is_wanted = is_typed || statement.is_allow() != operator.negated;
-        let wish = if is_wanted { Wish::Matching } else { Wish::Avoiding };
+        let hint = if is_wanted { Hint::Matching } else { Hint::Avoiding };
         let is_plain = !operator.if_exists && operator.qualifier == Qualifier::None;
-        let absent = (is_typed || !is_plain).then(|| Wish::Avoiding("*".to_owned()));
-        patterns.into_iter().map(wish).chain(absent).collect()
+        let absent = (is_typed || !is_plain).then(|| Hint::Avoiding("*".to_owned()));
+        patterns.into_iter().map(hint).chain(absent).collect()
     }
 
     /// Adds the resource tags that `statement` asks for when `holder` is the caller.
-    pub(super) fn add_resource_wishes(
+    pub(super) fn add_resource_hints(
         &self,
-        wishes: &mut Wishes,
+        hints: &mut Hints,
         holder: &Identity,
         statement: PolicyStatement<'_>,
     ) {
         for test @ (condition, entry) in statement.conditions() {
             if let Some(tag) = resource_tag(&entry.key) {
-                wishes.add(&format!("{REQUEST_TAG}{tag}"), self.wishes_of(holder, statement, test));
+                hints.add(&format!("{REQUEST_TAG}{tag}"), self.hints_of(holder, statement, test));
             }
             for variable in variables(condition.templates()) {
                 if let Some(tag) = resource_tag(&variable.to_string()) {
                     let own = Template::new(&format!("${{{}}}", entry.key), true);
-                    wishes.add_tag(tag, self.patterns(holder, [&own]).into_iter().map(Into::into));
+                    hints.add_tag(tag, self.patterns(holder, [&own]).into_iter().map(Into::into));
                 }
             }
         }
     }
 
     /// Returns the tags, session names and source identities that may give `holder` more access.
-    pub(super) fn principal_wishes<'i>(&self, holder: &'i Identity) -> &'i Wishes {
-        holder.wishes.get_or_init(|| {
-            let (mut wishes, principal) = (Wishes::default(), &holder.principal);
+    pub(super) fn principal_hints<'i>(&self, holder: &'i Identity) -> &'i Hints {
+        holder.hints.get_or_init(|| {
+            let (mut hints, principal) = (Hints::default(), &holder.principal);
             let trusts = self.accounts.selective_roles.iter().flat_map(|role| &role.trust);
             let rcps = self.accounts.by_id.values().flat_map(|account| &account.rcps);
             let policies = holder.binding_policies().chain(trusts).chain(rcps);
@@ -150,24 +150,26 @@ impl Engine<'_> {
                 if statement.compiled.match_principal(principal, false).is_some()
                     && (is_own_deny || self.is_relevant(statement))
                 {
-                    self.add_principal_wishes(&mut wishes, holder, statement);
+                    self.add_principal_hints(&mut hints, holder, statement);
                 }
             }
             let naming = self.accounts.naming(principal).flat_map(|role| &role.trust);
-            for name in naming.flat_map(|trust| &trust.document).flat_map(|d| d.aws_principals()) {
+            for name in
+                naming.flat_map(|trust| &trust.document).flat_map(PolicyDocument::aws_principals)
+            {
                 if let Some((role, session)) = name.rsplit_once(['/', ':'])
                     && (role.contains(":assumed-role/") || *role == *principal.entity_id)
                 {
-                    wishes.add(SESSION_NAME, [Wish::Matching(session.to_owned())]);
+                    hints.add(SESSION_NAME, [Hint::Matching(session.to_owned())]);
                 }
             }
-            wishes.unmet_by(&holder.entity)
+            hints.unmet_by(&holder.entity)
         })
     }
 
-    fn add_principal_wishes(
+    fn add_principal_hints(
         &self,
-        wishes: &mut Wishes,
+        hints: &mut Hints,
         holder: &Identity,
         statement: PolicyStatement<'_>,
     ) {
@@ -182,21 +184,21 @@ impl Engine<'_> {
             values
         };
         for test @ (condition, entry) in statement.conditions() {
-            let asked = || self.wishes_of(holder, statement, test);
+            let asked = || self.hints_of(holder, statement, test);
             if let Some(tag) = tag_key(&entry.key, "aws:PrincipalTag/") {
-                wishes.add(&format!("{REQUEST_TAG}{tag}"), asked());
+                hints.add(&format!("{REQUEST_TAG}{tag}"), asked());
                 let others = variables(condition.templates());
-                wishes.add_tag(tag, others.flat_map(|key| values_of(&key.to_string())));
+                hints.add_tag(tag, others.flat_map(|key| values_of(&key.to_string())));
             } else if entry.key.eq_ignore_ascii_case("aws:SourceIdentity") {
-                wishes.add("sts:SourceIdentity", asked());
+                hints.add("sts:SourceIdentity", asked());
             } else if condition.key == Key::UserId {
                 let ids = entry.values.iter().map(|id| id.split_once(':').unwrap_or((id, id)));
                 let own = ids.filter(|(role, _)| wildcard_matches(role, &holder.entity.unique_id));
-                wishes.add(SESSION_NAME, own.map(|(_, name)| Wish::Matching(name.to_owned())));
+                hints.add(SESSION_NAME, own.map(|(_, name)| Hint::Matching(name.to_owned())));
             }
             for variable in variables(condition.templates()) {
                 if let Key::PrincipalTag(tag) = variable {
-                    wishes.add_tag(tag, values_of(&entry.key));
+                    hints.add_tag(tag, values_of(&entry.key));
                 }
             }
         }
@@ -204,7 +206,7 @@ impl Engine<'_> {
             let Template::Parts(parts) = template else { continue };
             for (index, part) in parts.iter().enumerate() {
                 if let TemplatePart::Variable { key: Some(Key::PrincipalTag(tag)), .. } = part {
-                    wishes.add_tag(tag, self.values_in_arns(parts, index));
+                    hints.add_tag(tag, self.values_in_arns(parts, index));
                 }
             }
         }
@@ -240,20 +242,19 @@ impl Engine<'_> {
         matching.filter_map(value).chain(["*".to_owned()]).collect()
     }
 
-    /// Returns the allowed forms of `ask` that meet some combination of `wishes`.
-    pub(super) fn grant_wishes(
+    /// Returns the allowed forms of `attempt` that meet some combination of `hints`.
+    pub(super) fn follow_hints(
         &self,
         actor: &Identity,
-        ask: &Ask<'_>,
-        wishes: &Wishes,
+        attempt: &Attempt<'_>,
+        hints: &Hints,
     ) -> Vec<Permit> {
         let (mut allowed, mut permits) = (vec![Values::default()], Vec::new());
-        for (key, wishes) in wishes.0.iter().filter(|(_, wishes)| !wishes.is_empty()) {
-            let listed = self.listed_values(actor, ask, key);
-            let patterns =
-                wishes.iter().map(Wish::pattern).chain(listed.iter().map(String::as_str));
+        for (key, hints) in hints.0.iter().filter(|(_, hints)| !hints.is_empty()) {
+            let listed = self.listed_values(actor, attempt, key);
+            let patterns = hints.iter().map(Hint::pattern).chain(listed.iter().map(String::as_str));
             let mut values = self.samples(patterns, "*").to_vec();
-            values.retain(|v| is_valid(key, v) && wishes.iter().any(|wish| wish.is_met(Some(v))));
+            values.retain(|v| is_valid(key, v) && hints.iter().any(|hint| hint.is_met(Some(v))));
             for earlier in allowed.clone() {
                 for value in &values {
                     if allowed.len() > COMBINATIONS_MAX || self.meter.is_spent() {
@@ -262,7 +263,7 @@ impl Engine<'_> {
                     }
                     let mut extended = earlier.clone();
                     extended.0.push((key.clone(), Some(value.clone())));
-                    if let Some(permit) = self.permit(actor, &ask.with_all(&extended)) {
+                    if let Some(permit) = self.permit(actor, &attempt.with_all(&extended)) {
                         allowed.push(extended);
                         permits.push(permit);
                     }
@@ -272,21 +273,21 @@ impl Engine<'_> {
         permits
     }
 
-    /// Returns the calls that set or remove the tags of `target` according to `wishes`.
+    /// Returns the calls that set or remove the tags of `target` according to `hints`.
     pub(super) fn retag(
         &self,
         (number, actor): &Actor,
         target: &Entity,
-        wishes: &Wishes,
+        hints: &Hints,
     ) -> Vec<Move> {
-        let (mut wishes, mut moves) = (wishes.unmet_by(target), Vec::new());
-        wishes.retain_tags(true);
-        if wishes.len() == 0 || target.is_protected() && !target.is_service_linked() {
+        let (mut hints, mut moves) = (hints.unmet_by(target), Vec::new());
+        hints.retain_tags(true);
+        if hints.len() == 0 || target.is_protected() && !target.is_service_linked() {
             return moves;
         }
         let change = |tags| Change::Tags(Rc::clone(&target.arn), tags);
-        let ask = Ask::on(&target.kind.action("Tag", ""), target);
-        for Permit { step, values, .. } in self.grant_wishes(actor, &ask, &wishes) {
+        let attempt = Attempt::on(&target.kind.action("Tag", ""), target);
+        for Permit { step, values, .. } in self.follow_hints(actor, &attempt, &hints) {
             let (mut all, tags) = (target.tags.clone(), values.tags());
             for (key, value) in &tags {
                 set_tag(&mut all, key, Some(value));
@@ -294,15 +295,15 @@ impl Engine<'_> {
             moves.push(Move::new(vec![(*number, step.calling(Call::Tag { tags }))], change(all)));
         }
         let untag = |keys: &[String]| {
-            let ask = Ask::on(&target.kind.action("Untag", ""), target);
-            let ask = ask.with("aws:TagKeys", Some(&keys.join("\n")));
-            let step = self.call(actor, &ask, Call::Untag { keys: keys.to_vec() })?;
+            let attempt = Attempt::on(&target.kind.action("Untag", ""), target);
+            let attempt = attempt.with("aws:TagKeys", Some(&keys.join("\n")));
+            let step = self.call(actor, &attempt, Call::Untag { keys: keys.to_vec() })?;
             let mut rest = target.tags.clone();
             rest.retain(|key, _| !keys.contains(key));
             Some(Move::new(vec![(*number, step)], change(rest)))
         };
         let mut removable = Vec::new();
-        for key in target.tags.keys().filter(|key| wishes.prefers_absent(key)) {
+        for key in target.tags.keys().filter(|key| hints.prefers_absent(key)) {
             if let Some(removal) = untag(core::slice::from_ref(key)) {
                 moves.push(removal);
                 removable.push(key.clone());

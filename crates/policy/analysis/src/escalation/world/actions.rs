@@ -18,6 +18,7 @@ pub const STEP_ACTIONS: &[&str] = &[
     "iam:AttachRolePolicy",
     "iam:AttachUserPolicy",
     "iam:CreateAccessKey",
+    "iam:CreateGroup",
     "iam:CreateLoginProfile",
     "iam:CreateOpenIDConnectProvider",
     "iam:CreatePolicy",
@@ -161,6 +162,19 @@ impl ActionSet {
         STEP_ACTIONS.iter().enumerate().any(|(index, name)| {
             self.has_bit(index) && name.starts_with("iam:") && *name != "iam:PassRole"
         })
+    }
+
+    /// Returns `true` if one of the actions modifies IAM, other than a user's credentials.
+    pub(crate) fn has_permission_changes(&self) -> bool {
+        static INDEXES: LazyLock<Vec<usize>> = LazyLock::new(|| {
+            let others = ["sts:", "PassRole", "AccessKey", "Profile", "MFADevice"];
+            let names = STEP_ACTIONS.iter().enumerate();
+            names
+                .filter(|(_, name)| !others.iter().any(|o| name.contains(o)))
+                .map(|(index, _)| index)
+                .collect()
+        });
+        INDEXES.iter().any(|index| self.has_bit(*index))
     }
 
     pub(crate) fn add(&mut self, other: &Self) {

@@ -7,7 +7,7 @@ use tidegate_base::UnixMillis;
 use tidegate_policy::{PolicySet, Principal, SessionContext};
 
 use super::{Account, ActionSet, Entity, Kind, Policy, StepAction};
-use crate::escalation::{Limit, NEW_NAME, Step, Tags, call::set_tag, steps::Wishes};
+use crate::escalation::{Limit, NEW_NAME, Step, Tags, call::set_tag, steps::Hints};
 
 /// How credentials were obtained, which determines their condition keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +60,9 @@ pub(crate) struct Identity {
     /// The cached test of the goal, with the limit that the test ran into.
     pub(crate) end: OnceCell<(Option<Box<Step>>, Option<Limit>)>,
     /// The cached attributes that would help the caller.
-    pub(crate) wishes: OnceCell<Wishes>,
+    pub(crate) hints: OnceCell<Hints>,
+    /// The cached equivalence classes: for all calls, and for changes to permissions.
+    pub(crate) classes: (OnceCell<Rc<str>>, OnceCell<Rc<str>>),
 }
 
 impl Identity {
@@ -124,8 +126,8 @@ impl Identity {
         }
         let guardrails = home.iter().filter(|_| !principal.service_linked).flat_map(|h| &h.scps);
         entity.policies().chain(guardrails).for_each(|policy| actions.remove(&policy.denied));
-        let (end, wishes) = (OnceCell::new(), OnceCell::new());
-        Self { entity, session, principal, policies, home, actions, end, wishes }
+        let (end, hints, classes) = Default::default();
+        Self { entity, session, principal, policies, home, actions, end, hints, classes }
     }
 
     pub(crate) fn key(&self) -> IdentityKey {

@@ -52,14 +52,14 @@ pub(crate) enum Target<'a> {
 
 /// A request without its caller.
 #[derive(Clone)]
-pub(crate) struct Ask<'a> {
+pub(crate) struct Attempt<'a> {
     pub(crate) action: Cow<'static, StepAction>,
     pub(crate) target: Target<'a>,
     /// The values that are given.
     pub(crate) values: Values,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> Attempt<'a> {
     pub(crate) fn new(action: &str, target: Target<'a>) -> Self {
         Self { action: StepAction::new(action), target, values: Values::default() }
     }
@@ -82,7 +82,10 @@ impl<'a> Ask<'a> {
     }
 
     pub(crate) fn with_all(&self, values: &Values) -> Self {
-        values.0.iter().fold(self.clone(), |ask, (key, value)| ask.with(key, value.as_deref()))
+        values
+            .0
+            .iter()
+            .fold(self.clone(), |attempt, (key, value)| attempt.with(key, value.as_deref()))
     }
 
     pub(crate) fn entity(&self) -> Option<&'a Entity> {

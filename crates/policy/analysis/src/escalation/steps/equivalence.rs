@@ -1,0 +1,95 @@
+//! Classes of callers that can make the same calls. Trying one caller of each class keeps the work
+//! linear when many users and roles can all modify each other.
+
+use std::{collections::BTreeSet, rc::Rc};
+
+use tidegate_policy::{Request, internals::Key};
+
+use super::Actor;
+use crate::{
+    escalation::{
+        engine::Engine,
+        permit::is_claim,
+        world::{ActionSet, Identity, PolicyStatement, StepAction},
+    },
+    reachability::simplify::variables,
+};
+
+/// The calls for which callers are compared. Trust policies name callers, so assuming a role is
+/// never among them.
+#[derive(Clone, Copy)]
+pub(crate) enum Calls {
+    All,
+    /// Improvements and creations.
+    PermissionChanges,
+}
+
+impl Calls {
+    fn overlap(self, actions: &ActionSet) -> bool {
+        match self {
+            Self::All => !actions.is_empty(),
+            Self::PermissionChanges => actions.has_permission_changes(),
+        }
+    }
+}
+
+impl Engine<'_> {
+    /// Returns the first actor of each class that may make one of `calls`.
+    pub(crate) fn representatives(&self, actors: &[Actor], calls: Calls) -> Vec<Actor> {
+        let mut seen = BTreeSet::new();
+        let able = actors.iter().filter(|(_, a)| a.home.is_some() && calls.overlap(&a.actions));
+        let first = able.filter(|(_, a)| actors.len() == 1 || seen.insert(self.class(a, calls)));
+        first.cloned().collect()
+    }
+
+    /// Returns a key that consists of the caller's relevant policies and of everything that they
+    /// read from the caller. It is valid while the caller exists.
+    pub(crate) fn class<'i>(&self, actor: &'i Identity, calls: Calls) -> &'i Rc<str> {
+        let cached = match calls {
+            Calls::All => &actor.classes.0,
+            Calls::PermissionChanges => &actor.classes.1,
+        };
+        cached.get_or_init(|| {
+            let Identity { entity, principal, .. } = actor;
+            let is_relevant = |statement: &PolicyStatement<'_>| calls.overlap(statement.actions);
+            let has_all = entity.has_every_allow();
+            let mut own: Vec<_> = entity.grants.iter().map(|grant| &grant.policy).collect();
+            own.retain(|p| p.has_deny || !has_all && calls.overlap(&p.allowed));
+            let boundary = entity.boundary.as_ref().map(|boundary| &boundary.policy);
+            let addresses: Vec<_> = own.iter().copied().map(Rc::as_ptr).collect();
+            let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));
+            let mut parts = vec![format!("{fixed:?}{has_all}{addresses:?}")];
+            let guardrails = actor.home.iter().flat_map(|home| home.scps.iter().chain(&home.rcps));
+            for policy in own.into_iter().chain(boundary).chain(guardrails) {
+                for statement in policy.statements().filter(is_relevant) {
+                    self.add_observations(&mut parts, actor, statement);
+                }
+            }
+            self.meter.spend(1 + parts.len() / 8);
+            parts.concat().into()
+        })
+    }
+
+    /// Adds what the conditions and variables of `statement` read from `actor`.
+    fn add_observations(
+        &self,
+        parts: &mut Vec<String>,
+        actor: &Identity,
+        statement: PolicyStatement<'_>,
+    ) {
+        let action = StepAction::new("iam:PassRole");
+        let request = Request::new(&actor.principal, &action.action, "*", &self.context);
+        let mut keys: Vec<&Key> = variables(statement.resources()).collect();
+        for (condition, _) in statement.conditions() {
+            let count = keys.len();
+            keys.extend(variables(condition.templates()));
+            match &condition.key {
+                Key::Context(name) if !is_claim(name) => {}
+                Key::Context(_) | Key::Session(_) => parts.push(format!("{:?}", actor.session)),
+                key if keys.len() > count => keys.push(key),
+                _ => parts.push(format!("{:?}", condition.evaluate(&request))),
+            }
+        }
+        parts.extend(keys.into_iter().map(|key| format!("{:?}", key.values(&request))));
+    }
+}
