@@ -20,7 +20,14 @@ const LOOP_DEVICES: Requirement = Requirement {
 /// Where the steps below look for Rust tests with each `#[ignore]` reason. Building all test
 /// targets with optimization would take longer than the checks. Tidy reports such a test elsewhere.
 pub(crate) const TEST_FOLDERS: [(&str, &[&str]); 2] = [
-    ("release check", &["crates/tidegate/tests/cluster", "crates/policy/analysis/src"]),
+    (
+        "release check",
+        &[
+            "crates/tidegate/tests/cluster",
+            "crates/policy/analysis/src",
+            "crates/iam/escalation-replay/src",
+        ],
+    ),
     (
         "soak test",
         &[
@@ -127,6 +134,11 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "policy-analysis",
         script: "cargo test --release -p tidegate-policy-analysis --lib -- --ignored --nocapture",
+        requires: &[],
+    },
+    Step {
+        name: "escalation-walk",
+        script: "cargo test --release -p tidegate-escalation-replay --lib -- --ignored --nocapture",
         requires: &[],
     },
     Step {

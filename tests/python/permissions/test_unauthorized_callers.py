@@ -140,7 +140,7 @@ def test_administrator_of_another_account_learns_nothing(matrix, requests):
         responses = {
             operation: eve.call(operation, request) for operation, request in requests.items()
         }
-        # Eve adds an account to her own organization, and the operator lists all accounts.
+        # Eve adds an account to the other organization, and the operator lists all accounts.
         status = wait_for_account(root, responses["organizations CreateAccount"].body)
         created[status["AccountId"]] = account
     revealing = {

@@ -25,13 +25,13 @@ def search(tidegate, export, *args) -> tuple[dict, float]:
     return {row["principal"]: row for row in report["findings"] if not row["onward"]}, elapsed
 
 
-def test_planted_paths_are_found_within_a_minute_and_confirmed(tidegate, tmp_path):
+def test_injected_paths_are_found_within_a_minute_and_confirmed(tidegate, tmp_path):
     seed = int(os.environ.get("TIDEGATE_TEST_SEED", "1"))
     print(f"seed {seed}")
-    planted = generate(tmp_path, seed)
+    injected = generate(tmp_path, seed)
     found, elapsed = search(tidegate, tmp_path)
     assert sum(row["kind"] in ("user", "role") for row in found.values()) == 5000
-    assert {principal: found[principal]["result"] for principal in planted} == planted
+    assert {principal: found[principal]["result"] for principal in injected} == injected
     assert elapsed < 60
 
     found, _ = search(tidegate, tmp_path, "--verify")

@@ -44,6 +44,8 @@ fn facts(view: &View, account: &AccountState, now: UnixMillis) -> Facts {
             access_keys: account.access_keys(&user.name).count(),
             has_password: account.password(&user.name).is_some(),
             has_mfa: account.factor_count(&user.name) > 0,
+            requires_mfa: account.requires_mfa(&user.id, now.0),
+            is_barred_from_sign_in: account.is_barred_from_sign_in(&user.id, now.0),
         };
         facts.users.insert(arn, credentials);
     }

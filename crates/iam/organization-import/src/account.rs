@@ -25,6 +25,9 @@ use crate::{
 /// The export omits a role's maximum session duration, so every role gets AWS's default.
 const SESSION_SECONDS: u32 = 3_600;
 
+/// The Raft group of all accounts in the model.
+pub(crate) const GROUP: GroupId = GroupId(1);
+
 /// The accounts that have been translated so far.
 #[derive(Debug)]
 pub(crate) struct Accounts {
@@ -41,7 +44,7 @@ pub(crate) struct Accounts {
 impl Accounts {
     pub(crate) fn new() -> Self {
         Self {
-            state: GroupState::new(GroupId(1)),
+            state: GroupState::new(GROUP),
             records: BTreeMap::new(),
             report: Report::default(),
             unique_ids: BTreeSet::new(),
@@ -68,6 +71,17 @@ impl Accounts {
         self.state.apply(1, 0, &envelope).outcome.into_result().map_err(|e| e.to_string())?;
         self.records.entry(id).or_default().insert(key, record);
         Ok(())
+    }
+
+    /// Returns the state that all accounts' commands produce.
+    pub(crate) fn into_state(self) -> GroupState {
+        let mut state = self.state.clone();
+        for account in self.state.accounts() {
+            for command in raise_quotas(account) {
+                state.apply(1, 0, &envelope(account.id().as_u64(), command));
+            }
+        }
+        state
     }
 
     /// Removes and returns an account's commands.

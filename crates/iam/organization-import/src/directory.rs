@@ -35,7 +35,7 @@ pub struct ImportError {
 }
 
 impl ImportError {
-    fn new(subject: &str, reason: &str) -> Self {
+    pub(crate) fn new(subject: &str, reason: &str) -> Self {
         Self { subject: escape(subject).into_owned(), reason: escape(reason).into_owned() }
     }
 }
@@ -130,8 +130,8 @@ impl<'a> Directory<'a> {
         Ok(Some(placement))
     }
 
-    /// Returns the commands that build the organization from the reserved accounts.
-    pub(crate) fn into_commands(mut self) -> Result<Vec<Command>, ImportError> {
+    /// Builds the organization from the reserved accounts, and returns the commands that did it.
+    pub(crate) fn organize(&mut self) -> Result<Vec<Command>, ImportError> {
         let export = self.export;
         let new = NewOrganization { id: export.id.clone(), root_id: export.root.clone() };
         self.change(&export.id, Change::Create(new))?;
@@ -154,7 +154,7 @@ impl<'a> Directory<'a> {
         for policy_type in ControlPolicyType::ALL {
             self.add_policies(policy_type)?;
         }
-        Ok(self.commands)
+        Ok(std::mem::take(&mut self.commands))
     }
 
     fn add_policies(&mut self, policy_type: ControlPolicyType) -> Outcome {

@@ -1,7 +1,8 @@
 //! Translates an organization export into the commands that build a copy of it.
 //!
 //! [`Plan::new`] does no I/O. It applies every command to a model first, so a plan that it returns
-//! also applies to a new cluster. `tidegate dev --import` proposes the commands.
+//! also applies to a new cluster. `tidegate dev --import` proposes the commands. [`Model`] is the
+//! resulting state, for use without a cluster.
 //!
 //! # Invariants
 //!
@@ -13,6 +14,7 @@
 mod account;
 mod details;
 mod directory;
+mod model;
 mod plan;
 mod report;
 mod system;
@@ -21,6 +23,7 @@ mod tests;
 mod trust;
 
 pub use directory::{ImportError, Operator};
+pub use model::Model;
 pub use plan::{Plan, PlannedAccount};
 pub use report::Report;
 pub use system::envelope;

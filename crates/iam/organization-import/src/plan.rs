@@ -1,5 +1,6 @@
 //! The commands that build a copy of an organization.
 
+use tidegate_base::AccountId;
 use tidegate_model::{AccountState, Command, record::AccountPlacement};
 use tidegate_policy_analysis::export::{ExportedAccount, OrganizationExport};
 
@@ -40,6 +41,30 @@ fn read_details(account: &ExportedAccount) -> Result<Details, String> {
     Details::parse(text).map_err(|error| format!("its file is invalid: {error}"))
 }
 
+type Placements = Vec<(AccountId, AccountPlacement)>;
+
+/// Reserves the accounts, and translates their entities.
+pub(crate) fn translate<'a>(
+    export: &'a OrganizationExport,
+    operator: Operator<'_>,
+) -> Result<(Directory<'a>, Accounts, Placements), ImportError> {
+    let (mut directory, mut all) = (Directory::new(export, operator)?, Accounts::new());
+    let mut placements = Vec::new();
+    for (&id, account) in &export.accounts {
+        let Some(placement) = directory.reserve(id, account, &mut all.report)? else {
+            continue;
+        };
+        let details = read_details(account).unwrap_or_else(|reason| {
+            all.report.add_account(id, format!("it has only its root user, because {reason}"));
+            Details::default()
+        });
+        all.add(id, &placement, &details);
+        placements.push((id, placement));
+    }
+    trust::bind_all(&mut all);
+    Ok((directory, all, placements))
+}
+
 impl Plan {
     /// Plans the import into a cluster whose only account is `operator`.
     ///
@@ -47,20 +72,7 @@ impl Plan {
     ///
     /// Fails if the model rejects an account, a unit, an SCP, an RCP or an attachment.
     pub fn new(export: &OrganizationExport, operator: Operator<'_>) -> Result<Self, ImportError> {
-        let (mut directory, mut all) = (Directory::new(export, operator)?, Accounts::new());
-        let mut placements = Vec::new();
-        for (&id, account) in &export.accounts {
-            let Some(placement) = directory.reserve(id, account, &mut all.report)? else {
-                continue;
-            };
-            let details = read_details(account).unwrap_or_else(|reason| {
-                all.report.add_account(id, format!("it has only its root user, because {reason}"));
-                Details::default()
-            });
-            all.add(id, &placement, &details);
-            placements.push((id, placement));
-        }
-        trust::bind_all(&mut all);
+        let (mut directory, mut all, placements) = translate(export, operator)?;
         let total =
             |count: fn(&AccountState) -> usize| all.state.accounts().map(|a| count(a)).sum();
         let counts = vec![
@@ -75,7 +87,7 @@ impl Plan {
         let plan = |(id, placement)| PlannedAccount { placement, commands: all.take_commands(id) };
         Ok(Self {
             accounts: placements.into_iter().map(plan).collect(),
-            directory: directory.into_commands()?,
+            directory: directory.organize()?,
             report: Report { organization: export.id.clone(), counts, ..all.report },
         })
     }

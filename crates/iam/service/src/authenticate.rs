@@ -261,7 +261,7 @@ pub fn authenticate(
 
 impl Caller {
     /// Resolves verified credentials of the account in `state`, and checks that they are usable.
-    pub(crate) fn resolve(
+    pub fn resolve(
         view: &View,
         state: &Arc<AccountState>,
         reference: CallerRef,

@@ -19,6 +19,7 @@ mod bearer;
 mod caller_token;
 mod check_log;
 mod claims;
+mod command;
 pub mod control_preview;
 mod decide;
 mod denial;
@@ -47,6 +48,7 @@ pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
 pub use check_log::{CheckLog, PermissionCheck};
 pub use claims::claim_validator;
+pub use command::{authorize_command, encoded_condition_keys};
 pub use decide::{
     ANONYMOUS, Actor, AuthorizationRequest, AuthorizationResponse, BATCH_REQUESTS_MAX, DetailLevel,
     ExternalSubject, GatewayDecision, Plan, ProviderKeys, WebIdentity, check_can_query,

@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use tidegate_model::{
-    AccountState, Command, check_command, check_control_characters, check_documents,
-    check_reserved_tags,
-};
+use tidegate_model::{AccountState, Command};
 use tidegate_replica::GroupId;
 use tidegate_service::{
-    Caller, Reason, ServiceError, View, check_in, check_permissions, is_operator,
+    Caller, Reason, ServiceError, View, authorize_command, check_in, check_permissions, is_operator,
 };
 
 use super::{Context, ResourceRef};
@@ -221,11 +218,7 @@ impl Context {
         command: &Command,
     ) -> Result<Caller, ServiceError> {
         let caller = self.revalidated(view, caller)?;
-        check_command(&caller.state, &caller.reference, &caller.resolved, command)?;
-        check_permissions(&caller, &command.permissions(&caller.state))?;
-        check_reserved_tags(command)?;
-        check_control_characters(command)?;
-        check_documents(command)?;
+        authorize_command(&caller, command)?;
         self.authorized();
         Ok(caller)
     }

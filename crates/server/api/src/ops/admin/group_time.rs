@@ -7,13 +7,10 @@ use tidegate_model::{
 };
 use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::GroupId;
+use tidegate_service::encoded_condition_keys;
 
 use super::confirm_operator;
-use crate::{
-    context::{ClusterContext, encoded_condition_keys},
-    error::ApiError,
-    ops::wire,
-};
+use crate::{context::ClusterContext, error::ApiError, ops::wire};
 
 /// The caller is authorized by the clocks of this node and of the leader, never by the group's
 /// time, so an operator's session works even if the group considers it expired. The reset then
