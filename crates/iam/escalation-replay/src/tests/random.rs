@@ -1,7 +1,7 @@
 //! Compares the search with enforcement on random organizations. Replay finds false alarms, and the
 //! random walk finds missed paths.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -21,6 +21,10 @@ use crate::{Sandbox, commands::Target};
 /// a false path nor "no path".
 const WORK_LIMIT: usize = 800;
 
+/// Seeds whose paths together have every step. If a change to the generator or the search loses a
+/// step, the release check prints a seed that has it.
+const COVERING_SEEDS: [u64; 13] = [10, 14, 22, 24, 35, 39, 42, 50, 56, 61, 62, 78, 85];
+
 /// A random organization with the result of searching it.
 struct Trial {
     seed: u64,
@@ -31,8 +35,8 @@ struct Trial {
 /// What the trials so far have covered.
 #[derive(Debug, Default)]
 struct Tally {
-    /// The actions in confirmed paths.
-    actions: BTreeSet<String>,
+    /// The actions in confirmed paths, each with a seed that has it.
+    actions: BTreeMap<String, u64>,
     counts: BTreeMap<&'static str, usize>,
     disagreements: Vec<String>,
 }
@@ -43,7 +47,7 @@ impl Tally {
     }
 
     fn assert_agreement(&self) {
-        println!("{:#?}", self.counts);
+        println!("seeds by step: {:?}\n{:#?}", self.actions, self.counts);
         assert!(self.disagreements.is_empty(), "\n{}", self.disagreements.join("\n"));
     }
 
@@ -54,7 +58,8 @@ impl Tally {
                 .iter()
                 .any(|p| action.contains(p))
         };
-        let is_missing = |action: &&&str| !is_external(action) && !self.actions.contains(**action);
+        let is_missing =
+            |action: &&&str| !is_external(action) && !self.actions.contains_key(**action);
         let missing: Vec<_> = STEP_ACTIONS.iter().filter(is_missing).collect();
         assert!(missing.is_empty(), "no confirmed path has {missing:?}");
     }
@@ -98,7 +103,7 @@ fn add_live_facts(sandbox: &mut Sandbox, account: u64, rng: &mut ChaCha8Rng) {
 impl Trial {
     /// Searches the export for every fourth seed. For the others, it searches the copy as a node
     /// would, after adding what an export lacks.
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, work_limit: usize) -> Self {
         let export = generator::organization(seed);
         let mut sandbox = Sandbox::from_export(&export, NOW).unwrap();
         let (mut input, mut rng) = (Input::default(), ChaCha8Rng::seed_from_u64(seed));
@@ -112,7 +117,6 @@ impl Trial {
         } else {
             input = export.escalation_input().unwrap();
         }
-        let work_limit = std::env::var("W").map_or(WORK_LIMIT, |w| w.parse().unwrap()); // TEMPORARY
         let options = Options { work_limit, ..options() };
         Self { seed, sandbox, report: search(&input, &options, &|| true) }
     }
@@ -148,12 +152,12 @@ impl Trial {
             self.disagree(start, "has a false path", &lines.collect::<Vec<_>>(), tally);
         }
         for step in path.steps.iter().filter(|_| replay.is_confirmed()) {
-            tally.actions.insert(step.action.clone());
+            tally.actions.insert(step.action.clone(), self.seed);
             if let Call::AssumeRole { tags, source_identity, .. } = &step.call {
-                tally.actions.extend(tags.keys().map(|_| "sts:TagSession".to_owned()));
-                tally
-                    .actions
-                    .extend(source_identity.iter().map(|_| "sts:SetSourceIdentity".to_owned()));
+                tally.actions.extend(tags.keys().map(|_| ("sts:TagSession".to_owned(), self.seed)));
+                tally.actions.extend(
+                    source_identity.iter().map(|_| ("sts:SetSourceIdentity".to_owned(), self.seed)),
+                );
             }
         }
     }
@@ -194,8 +198,8 @@ impl Trial {
 #[test]
 fn confirms_every_certain_path() {
     let mut tally = Tally::default();
-    for seed in 0..40 {
-        Trial::new(seed).replay_paths(&mut tally);
+    for seed in COVERING_SEEDS {
+        Trial::new(seed, WORK_LIMIT).replay_paths(&mut tally);
     }
     tally.assert_agreement();
     tally.assert_every_step_occurred();
@@ -205,7 +209,9 @@ fn confirms_every_certain_path() {
 fn a_random_walk_finds_no_missed_path() {
     let mut tally = Tally::default();
     for seed in 0..8 {
-        Trial::new(seed).walk(1, 12, &mut tally);
+        let trial = Trial::new(seed, WORK_LIMIT);
+        trial.replay_paths(&mut tally);
+        trial.walk(1, 12, &mut tally);
     }
     tally.assert_agreement();
     tally.assert_walk_finds_paths();
@@ -224,7 +230,7 @@ mod release {
         let mut seed = std::env::var("TIDEGATE_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
         let (mut tally, mut walked) = (Tally::default(), Duration::ZERO);
         while walked.as_secs() < 60 {
-            let trial = Trial::new(seed);
+            let trial = Trial::new(seed, 5_000);
             trial.replay_paths(&mut tally);
             let start = Instant::now();
             trial.walk(3, 25, &mut tally);
@@ -233,35 +239,5 @@ mod release {
         }
         tally.assert_agreement();
         tally.assert_walk_finds_paths();
-    }
-}
-
-// TEMPORARY
-#[test]
-#[ignore = "integration tier"]
-fn explore() {
-    let Ok(v) = std::env::var("X") else { return };
-    let v: Vec<usize> = v.split(' ').map(|n| n.parse().unwrap()).collect();
-    for seed in v[0] as u64..v[1] as u64 {
-        let mut tally = Tally::default();
-        let t = std::time::Instant::now();
-        let trial = Trial::new(seed);
-        let a = t.elapsed().as_millis();
-        trial.replay_paths(&mut tally);
-        trial.walk(v[2], v[3], &mut tally);
-        let e = generator::organization(seed);
-        let d: Vec<_> = e.accounts.values().map(|a| a.details.clone().unwrap()).collect();
-        let p: Vec<_> = e.policies.iter().map(|p| p.compiled.text().to_owned()).collect();
-        let mut extra = Vec::new();
-        for f in &trial.report.findings {
-            if let Some(p) = f.outcome.path() {
-                extra.push(serde_json::json!([
-                    f.principal,
-                    trial.sandbox.replay(&f.principal, p, &options())
-                ]));
-            }
-        }
-        let j = serde_json::json!({"details": d, "scp": p, "report": trial.report, "actions": tally.actions, "counts": tally.counts, "bad": tally.disagreements, "replays": extra, "ms": [a, t.elapsed().as_millis()]});
-        std::fs::write(format!("/tmp/replay/out/{seed}.json"), j.to_string()).unwrap();
     }
 }
