@@ -197,8 +197,8 @@ impl Sandbox {
         (Command::CreateAccessKey(command), credentials)
     }
 
-    /// Signs in to the console with the password that has this hash. A user who must use MFA but has
-    /// no device enrolls one.
+    /// Signs in to the console with the password that has this hash. A user who must use MFA but
+    /// has no device enrolls one.
     pub(crate) fn sign_in(
         &mut self,
         account: u64,

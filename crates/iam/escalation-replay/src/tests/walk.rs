@@ -146,7 +146,7 @@ impl Walk<'_> {
                         Call::RemoveUserFromGroup { user: self.pick(&users) },
                     ]),
                     EntityKind::Role => {
-                        calls.push(Call::UpdateAssumeRolePolicy { document: trust.clone() })
+                        calls.push(Call::UpdateAssumeRolePolicy { document: trust.clone() });
                     }
                 }
                 all.extend(calls.into_iter().map(|call| (arn.clone(), call)));
