@@ -14,6 +14,8 @@ use super::{
 
 /// The number of items at which a cache is emptied.
 const CACHE_ITEMS_MAX: usize = 100_000;
+/// The bytes of text that count as one more item of a cache.
+const ITEM_BYTES: usize = 1_024;
 /// The work that keeping one more step, identity or entity is charged, which bounds memory.
 pub(super) const STORAGE_WORK: usize = 4;
 /// The evaluator's steps, of about a nanosecond each, that count as one unit of work.
@@ -54,6 +56,7 @@ impl<'a> Engine<'a> {
             should_continue,
             is_stopped: Cell::default(),
             remaining: Cell::default(),
+            steps: Cell::default(),
             limit: RefCell::default(),
         };
         Self {
@@ -65,7 +68,7 @@ impl<'a> Engine<'a> {
             allow_all: Rc::new(allow_all),
             identities: Cache::new(|_| 1),
             hops: Cache::new(|hops| hops.len()),
-            samples: Cache::new(|samples| samples.len()),
+            samples: Cache::new(|samples| samples.iter().map(|s| 1 + s.len() / ITEM_BYTES).sum()),
             policy_classes: Cache::new(|classes| classes.iter().map(Vec::len).sum()),
             built_in: Cache::new(|_| 1),
             trust_policies: Cache::new(|_| 10),
@@ -74,6 +77,12 @@ impl<'a> Engine<'a> {
 
     pub(super) fn account(&self, id: AccountId) -> Option<&Rc<Account>> {
         self.accounts.by_id.get(&id)
+    }
+
+    /// Counts text that an identity has memoized toward the caches that keep identities alive.
+    pub(super) fn count_memo(&self, bytes: usize) {
+        self.identities.count_bytes(bytes);
+        self.hops.count_bytes(bytes);
     }
 
     /// Returns credentials of a user or role.
@@ -111,6 +120,8 @@ pub(super) struct Meter<'a> {
     should_continue: &'a dyn Fn() -> bool,
     is_stopped: Cell<bool>,
     remaining: Cell<usize>,
+    /// The steps that do not add up to a unit of work yet.
+    steps: Cell<usize>,
     limit: RefCell<Option<Limit>>,
 }
 
@@ -129,6 +140,7 @@ impl Meter<'_> {
     /// Runs one phase of a search with `work` to spend. Returns the first limit that it met.
     pub(super) fn phase<T>(&self, work: usize, run: impl FnOnce() -> T) -> (T, Option<Limit>) {
         self.remaining.set(if self.is_stopped.get() { 0 } else { work });
+        self.steps.set(0);
         let (result, limit) = self.observe(run);
         (result, if self.is_stopped.get() { Some(Limit::Stopped) } else { limit })
     }
@@ -149,14 +161,29 @@ impl Meter<'_> {
         !self.is_spent()
     }
 
-    /// Matches a pattern, and charges for a long one. Nothing matches once the work is used up.
+    /// Like [`Self::spend`], in steps of about a nanosecond.
+    pub(super) fn spend_steps(&self, steps: usize) -> bool {
+        let total = self.steps.get().saturating_add(steps);
+        self.steps.set(total % STEPS_PER_WORK);
+        self.spend(total / STEPS_PER_WORK)
+    }
+
+    /// Matches a pattern, and charges for it. Nothing matches once the work is used up.
     pub(super) fn matches(&self, pattern: &str, text: &str) -> bool {
-        self.spend(pattern.len().saturating_mul(text.len()) / STEPS_PER_WORK)
+        if self.is_spent() {
+            return false;
+        }
+        // Without `?`, matching takes linear time.
+        let passes = if pattern.contains('?') { pattern.len() } else { 1 };
+        self.spend_steps(passes.saturating_mul(text.len()).saturating_add(16 + pattern.len()))
             && wildcard_matches(pattern, text)
     }
 
     /// Runs the evaluator under a limit, and charges its steps. Returns `None` if it is cut off.
     pub(super) fn evaluate<T>(&self, run: impl FnOnce(Budget<'_>) -> T) -> Option<T> {
+        if self.is_spent() {
+            return None;
+        }
         let limit = WorkLimit::new(EVALUATION_STEPS_MAX);
         let result = run(limit.budget());
         self.spend(usize::try_from(limit.spent()).map_or(usize::MAX, |n| n / STEPS_PER_WORK))
@@ -193,6 +220,11 @@ pub(super) struct Cache<K, V> {
 impl<K: Ord, V: Clone> Cache<K, V> {
     fn new(count_items: fn(&V) -> usize) -> Self {
         Self { entries: RefCell::default(), items: Cell::default(), count_items }
+    }
+
+    /// Counts text that the number of items does not reflect, such as that of a key.
+    pub(super) fn count_bytes(&self, bytes: usize) {
+        self.items.set(self.items.get().saturating_add(bytes / ITEM_BYTES));
     }
 
     /// Returns the value for `key`. A limit that computing it met is recorded on every use.

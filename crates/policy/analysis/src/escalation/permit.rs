@@ -30,8 +30,6 @@ pub(super) use samples::{example, is_name, is_valid, resolve};
 
 /// The most keys that one request is solved for. It bounds the depth of the recursion.
 const OPEN_KEYS_MAX: usize = 64;
-/// The most statements that a step lists. Thousands can allow one call, and steps are cached.
-const STEP_STATEMENTS_MAX: usize = 16;
 
 /// An allowed request.
 pub(super) struct Permit {
@@ -51,6 +49,7 @@ impl Engine<'_> {
         let is_foreign = entity.is_some_and(|entity| entity.account != actor.entity.account);
         if trust.is_none() && (is_foreign || actor.actions.contains(&attempt.action) == Some(false))
             || actor.problem().is_some()
+            || self.meter.is_spent()
         {
             return None;
         }
@@ -204,7 +203,11 @@ impl Solver<'_> {
             !statement.is_guardrail && !self.attempt.probes().is_empty()
                 || actions.any(|action| statement.covers(action))
                     && compiled.match_principal(request.principal, has_boundary).is_some()
-                    && compiled.covers_resource(&request)
+                    && self
+                        .engine
+                        .meter
+                        .evaluate(|budget| compiled.covers_resource(&Request { budget, ..request }))
+                        == Some(true)
         };
         let policies = self.actor.binding_policies().chain(self.trust).chain(&self.owner.rcps);
         let statements = policies.flat_map(|policy| policy.statements());
@@ -250,8 +253,7 @@ impl Solver<'_> {
     fn step(&self, allowing: &[StatementRef]) -> Step {
         self.engine.meter.spend(STORAGE_WORK);
         let mut statements = Vec::new();
-        let located = allowing.iter().filter_map(|statement| self.locate(statement));
-        for statement in located.take(STEP_STATEMENTS_MAX) {
+        for statement in allowing.iter().filter_map(|statement| self.locate(statement)) {
             if !statements.contains(&statement) {
                 statements.push(statement);
             }

@@ -184,6 +184,9 @@ impl Engine<'_> {
         scope: Scope<'_>,
     ) -> Vec<Rc<Entity>> {
         let Some(home) = &actor.home else { return Vec::new() };
+        if self.meter.is_spent() {
+            return Vec::new();
+        }
         let mut patterns: Vec<_> =
             actions.iter().flat_map(|action| self.allowed_patterns(actor, action)).collect();
         patterns.sort();
@@ -192,7 +195,7 @@ impl Engine<'_> {
             self.meter.spend(entities.len() * patterns.len() / 16);
             let own = entities.iter().filter(|e| e.kind == kind && e.account == home.id);
             let matches = |e: &&Rc<Entity>| patterns.iter().any(|p| self.meter.matches(p, &e.arn));
-            return own.filter(matches).cloned().collect();
+            return own.take_while(|_| !self.meter.is_spent()).filter(matches).cloned().collect();
         }
         let mut found = BTreeMap::new();
         for pattern in patterns.iter().take_while(|_| !self.meter.is_spent()) {
@@ -217,7 +220,7 @@ impl Engine<'_> {
 
     /// Finds an actor that can make the call.
     fn call_by_any(&self, actors: &[Actor], attempt: &Attempt<'_>, call: Call) -> Option<Act> {
-        self.meter.spend(actors.len() / 32);
+        self.meter.spend(actors.len() / 32).then_some(())?;
         let acts =
             actors.iter().filter_map(|(n, actor)| Some((*n, self.permit(actor, attempt)?.step)));
         let (actor, step) = most_certain(acts, |(_, step)| step.is_certain())?;

@@ -151,9 +151,28 @@ fn the_reference_lists_the_iam_and_sts_actions() {
 
 #[test]
 fn a_step_lists_a_bounded_number_of_statements() {
-    let allows = ["allow iam:PutUserPolicy"; 40].join("; ");
-    let outcome = Scenario::parse(&format!("user/eve: {allows}")).search();
-    assert_eq!(outcome.path().unwrap().steps[0].statements.len(), 16);
+    let allows = ["user/eve: allow iam:PutUserPolicy"; 40].join("\n");
+    let outcome = Scenario::parse(&allows).search();
+    // The evaluator reports one allow for each policy type.
+    assert_eq!(outcome.path().unwrap().steps[0].statements.len(), 1);
+}
+
+#[test]
+fn hints_that_are_cut_off_never_hide_a_path() {
+    let result = |work: usize| {
+        let long = format!("{}*", "?".repeat(200));
+        let text = format!(
+            "user/eve: tag a {}; allow iam:TagUser; \
+             allow iam:PassRole if aws:PrincipalTag/a StringLike {long}; \
+             allow * if aws:PrincipalTag/b StringEquals yes\nsearch: work {work}",
+            "a".repeat(250)
+        );
+        Scenario::parse(&text).search()
+    };
+    for work in 0..30 {
+        assert_ne!(summarize(&result(work)), "none", "work {work}");
+    }
+    assert!(result(100_000).path().is_some());
 }
 
 #[test]

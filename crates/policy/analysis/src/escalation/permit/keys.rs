@@ -92,7 +92,9 @@ impl Solver<'_> {
         let mut add = |name: Cow<'t, str>, freedom: Freedom, test: Option<Test<'t>>| {
             if let Some(key) = keys.iter_mut().find(|key| key.name.eq_ignore_ascii_case(&name)) {
                 key.tests.extend(test);
-            } else if self.attempt.values.entry(&name).is_none() {
+            } else if keys.len() <= super::OPEN_KEYS_MAX
+                && self.attempt.values.entry(&name).is_none()
+            {
                 let tests = test.into_iter().collect();
                 keys.push(OpenKey { name, freedom, tests, candidates: OnceCell::new() });
             }

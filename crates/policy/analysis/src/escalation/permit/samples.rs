@@ -6,7 +6,6 @@ use tidegate_base::AccountId;
 use tidegate_policy::{
     Request,
     internals::{Template, TemplatePart},
-    wildcard_matches,
 };
 
 use super::{Attempt, REQUEST_TAG, Target, tag_key};
@@ -79,13 +78,21 @@ impl Engine<'_> {
         let mut patterns: BTreeSet<String> =
             patterns.into_iter().map(|pattern| pattern.as_ref().to_owned()).collect();
         patterns.remove("*");
-        self.meter.spend(patterns.len());
+        let bytes: usize = patterns.iter().map(|pattern| 64 + pattern.len()).sum();
+        if !self.meter.spend(patterns.len() + bytes / 1_024) {
+            return Rc::default();
+        }
         let key = (within.to_owned(), patterns.iter().cloned().collect());
         self.samples.get(key, &self.meter, || {
+            self.samples.count_bytes(bytes);
             let (bound, mut texts) = (Glob::new(within), vec![example(within)]);
             let examples = patterns.iter().map(|pattern| example(pattern));
-            texts.extend(examples.filter(|text| wildcard_matches(within, text)));
-            let globs = patterns.iter().filter(|p| p.contains(['*', '?'])).map(|p| Glob::new(p));
+            texts.extend(examples.filter(|text| self.meter.matches(within, text)));
+            let globs = patterns
+                .iter()
+                .filter(|p| p.contains(['*', '?']))
+                .take_while(|p| self.meter.spend_steps(p.len() * within.len()))
+                .map(|p| Glob::new(p));
             let matchers: Vec<_> =
                 globs.filter(|g| g.intersects(&bound)).map(|glob| Matcher::glob(&glob)).collect();
             if matchers.len() > usize::from(within == "*") && !self.meter.is_spent() {
@@ -150,7 +157,11 @@ impl Engine<'_> {
     ) -> Vec<String> {
         let trust = attempt.entity().and_then(|role| role.trust.as_ref());
         let implied = attempt.implied(true, true);
-        let statements = actor.binding_policies().chain(trust).flat_map(|p| p.statements());
+        let statements = actor
+            .binding_policies()
+            .chain(trust)
+            .take_while(|p| self.meter.spend_steps(p.text().len() / 4))
+            .flat_map(|p| p.statements());
         let conditions = statements
             .filter(|s| s.covers(&attempt.action) || implied.iter().any(|action| s.covers(action)))
             .flat_map(PolicyStatement::conditions)
@@ -161,6 +172,9 @@ impl Engine<'_> {
 
     /// Finds an allowed request for `action` on a resource that matches `within`.
     pub(crate) fn permit_any(&self, actor: &Identity, action: &str, within: &str) -> Option<Step> {
+        if self.meter.is_spent() {
+            return None;
+        }
         let on = |resource: &String| {
             Some(self.permit(actor, &Attempt::new(action, Target::Resource(resource)))?.step)
         };

@@ -6,7 +6,6 @@ use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, PolicyKind, PolicySet, Request, StatementEffect, catalog,
     internals::{CompiledStatement, simulated_context},
-    wildcard_matches,
 };
 
 use crate::{
@@ -39,7 +38,7 @@ impl Engine<'_> {
     /// Returns the end of a path if `holder` meets the goal, in whichever account.
     pub(super) fn end<'i>(&self, holder: &'i Identity) -> Option<&'i Step> {
         let home = holder.home.as_ref()?;
-        if holder.end.get().is_none() {
+        if holder.end.get().is_none() && !self.meter.is_spent() {
             let (end, limit) = self.meter.observe(|| match &self.options.goal {
                 Goal::Administrator => self.has_everything(holder, home),
                 Goal::Access { action, resource } => self.has_access(holder, action, resource),
@@ -98,7 +97,7 @@ impl Engine<'_> {
         if action.to_ascii_lowercase().starts_with("sts:assumerole") {
             let roles =
                 self.accounts.by_id.values().flat_map(|a| a.candidates(Kind::Role, resource));
-            let roles = roles.filter(|role| wildcard_matches(resource, &role.arn));
+            let roles = roles.filter(|role| self.meter.matches(resource, &role.arn));
             let steps = roles.filter_map(|role| {
                 let step = on(&**role)?;
                 let Some(problem) = &role.trust.as_ref()?.problem else { return Some(step) };

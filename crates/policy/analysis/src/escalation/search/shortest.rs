@@ -270,6 +270,7 @@ impl<'a> Shortest<'a> {
             }
             let own = self.chain(held.entry).take_while(|entry| !state.entries.contains(entry));
             held.length = state.entries.len() + own.count();
+            self.engine.meter.spend_steps(8 * held.length).then_some(())?;
         }
         if let Some(change) = &change {
             state.world.apply(change);

@@ -19,6 +19,9 @@ impl Engine<'_> {
     /// Returns blank entities with unused names, one for each way to match the patterns in the
     /// policies of `actors`, in trust policies and in the organization's policies.
     pub(super) fn new_entities(&self, home: &Account, kind: Kind, actors: &[Actor]) -> Vec<Entity> {
+        if !self.meter.spend_steps(64 * self.accounts.principal_patterns.len()) {
+            return Vec::new();
+        }
         let mut names = BTreeSet::new();
         let mut add = |pattern: &str| {
             let of_any_kind = || pattern.rsplit(':').next().filter(|rest| rest.starts_with('*'));
@@ -134,7 +137,7 @@ impl Engine<'_> {
         else {
             return Vec::new();
         };
-        let hints = demands.tags.unmet_by(blank);
+        let hints = demands.tags.unmet_by(blank, &self.meter);
         let permits = [plain].into_iter().chain(self.follow_hints(actor, &attempt, &hints));
         let create = |Permit { step, values, .. }| {
             let (boundary, tags) = (blank.boundary_arn().map(str::to_owned), values.tags());

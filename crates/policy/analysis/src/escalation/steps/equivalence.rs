@@ -15,6 +15,9 @@ use crate::{
     reachability::simplify::variables,
 };
 
+/// The longest key of a class. A caller with a longer one gets a class of its own.
+const CLASS_BYTES_MAX: usize = 65_536;
+
 /// The calls for which callers are compared. Trust policies name callers, so assuming a role is
 /// never among them.
 #[derive(Clone, Copy)]
@@ -38,6 +41,7 @@ impl Engine<'_> {
     pub(crate) fn representatives(&self, actors: &[Actor], calls: Calls) -> Vec<Actor> {
         let mut seen = BTreeSet::new();
         let able = actors.iter().filter(|(_, a)| a.home.is_some() && calls.overlap(&a.actions));
+        let able = able.take_while(|_| !self.meter.is_spent());
         let first = able.filter(|(_, a)| actors.len() == 1 || seen.insert(self.class(a, calls)));
         first.cloned().collect()
     }
@@ -60,23 +64,31 @@ impl Engine<'_> {
             let fixed = (entity.account, principal.service_linked, boundary.map(Rc::as_ptr));
             let mut parts = vec![format!("{fixed:?}{has_all}{addresses:?}")];
             let guardrails = actor.home.iter().flat_map(|home| home.scps.iter().chain(&home.rcps));
+            let mut bytes = 0;
             for policy in own.into_iter().chain(boundary).chain(guardrails) {
                 for statement in policy.statements().filter(is_relevant) {
-                    self.add_observations(&mut parts, actor, statement);
+                    let known = parts.len();
+                    let is_complete = self.add_observations(&mut parts, actor, statement).is_some();
+                    bytes += parts.iter().skip(known).map(String::len).sum::<usize>();
+                    if !is_complete || bytes > CLASS_BYTES_MAX {
+                        self.meter.spend(1 + parts.len() / 8);
+                        return format!("{actor:p}").into();
+                    }
                 }
             }
             self.meter.spend(1 + parts.len() / 8);
+            self.count_memo(bytes);
             parts.concat().into()
         })
     }
 
-    /// Adds what the conditions and variables of `statement` read from `actor`.
+    /// Adds what the conditions and variables of `statement` read from `actor`, unless cut off.
     fn add_observations(
         &self,
         parts: &mut Vec<String>,
         actor: &Identity,
         statement: PolicyStatement<'_>,
-    ) {
+    ) -> Option<()> {
         let action = StepAction::new("iam:PassRole");
         let request = Request::new(&actor.principal, &action.action, "*", &self.context);
         let mut keys: Vec<&Key> = variables(statement.resources()).collect();
@@ -87,9 +99,12 @@ impl Engine<'_> {
                 Key::Context(name) if !is_claim(name) => {}
                 Key::Context(_) | Key::Session(_) => parts.push(format!("{:?}", actor.session)),
                 key if keys.len() > count => keys.push(key),
-                _ => parts.push(format!("{:?}", condition.evaluate(&request))),
+                _ => parts.push(self.meter.evaluate(|budget| {
+                    format!("{:?}", condition.evaluate(&Request { budget, ..request }))
+                })?),
             }
         }
         parts.extend(keys.into_iter().map(|key| format!("{:?}", key.values(&request))));
+        Some(())
     }
 }

@@ -5,7 +5,7 @@ use std::{
     rc::Rc,
 };
 
-use tidegate_policy::{aws_managed, wildcard_matches};
+use tidegate_policy::aws_managed;
 
 use super::{Act, Actor};
 use crate::escalation::{
@@ -53,7 +53,10 @@ impl Engine<'_> {
         if !listed.is_empty() {
             let has_best = !choices.is_empty();
             let classes = self.classes(home, &listed);
-            let others = classes.iter().flat_map(|class| choose(class));
+            let others = classes
+                .iter()
+                .take_while(|_| !self.meter.is_spent())
+                .flat_map(|class| choose(class));
             choices.extend(others.filter(|((_, step), _)| !has_best || step.is_certain()));
         }
         choices.sort_by_key(|(_, grant)| {
@@ -64,7 +67,12 @@ impl Engine<'_> {
 
     /// Groups the account's and AWS's policies by the patterns that match their ARNs.
     pub(super) fn classes(&self, home: &Account, patterns: &BTreeSet<String>) -> PolicyClasses {
+        let bytes: usize = patterns.iter().map(|pattern| 64 + pattern.len()).sum();
+        if !self.meter.spend_steps(bytes) {
+            return Rc::default();
+        }
         self.policy_classes.get((home.id, patterns.iter().cloned().collect()), &self.meter, || {
+            self.policy_classes.count_bytes(bytes);
             let own = home.entities.values().filter(|entity| entity.kind == Kind::Policy);
             let built_in = aws_managed::all().iter();
             let built_in = built_in.map(|p| p.arn.as_str().replacen("aws", &home.partition, 1));
@@ -73,7 +81,7 @@ impl Engine<'_> {
             let mut classes: BTreeMap<Vec<_>, Vec<String>> = BTreeMap::new();
             for arn in arns.into_iter().take_while(|_| self.meter.spend(1 + patterns.len() / 16)) {
                 let matches =
-                    |p: &String| (wildcard_matches(p, &arn), p.eq_ignore_ascii_case(&arn));
+                    |p: &String| (self.meter.matches(p, &arn), p.eq_ignore_ascii_case(&arn));
                 classes.entry(patterns.iter().map(matches).collect()).or_default().push(arn);
             }
             classes.into_values().collect()

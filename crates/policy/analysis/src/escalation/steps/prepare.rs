@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_base::AccountId;
-use tidegate_policy::{Principal, wildcard_matches};
+use tidegate_policy::Principal;
 
 use super::{Actor, Move, Scope};
 use crate::escalation::{
@@ -25,10 +25,16 @@ pub(crate) struct Demands {
 impl Engine<'_> {
     /// Adds what the policies of `holder` ask for to `demands`. Returns `true` if any of it is new.
     pub(crate) fn add_demands(&self, demands: &mut Demands, holder: &Identity) -> bool {
+        if self.meter.is_spent() {
+            return false;
+        }
         let size = |demands: &Demands| demands.tags.len() + demands.boundaries.len();
         let before = size(demands);
+        self.meter.spend_steps(before);
         let statements = holder.binding_policies().flat_map(|policy| policy.statements());
-        for statement in statements.filter(|s| s.actions.has_iam_or_sts()) {
+        for statement in
+            statements.filter(|s| s.actions.has_iam_or_sts()).take_while(|_| !self.meter.is_spent())
+        {
             self.add_resource_hints(&mut demands.tags, holder, statement);
             for (condition, entry) in statement.conditions() {
                 if entry.key.eq_ignore_ascii_case("iam:PermissionsBoundary") {
@@ -84,6 +90,9 @@ impl Engine<'_> {
             for target in targets(&[&action], kind) {
                 for arn in boundaries.get_or_insert_with(|| self.demanded_boundaries(home, demands))
                 {
+                    if !self.meter.spend_steps(256) {
+                        break;
+                    }
                     moves.extend(self.set_boundary(
                         world,
                         actor,
@@ -96,6 +105,7 @@ impl Engine<'_> {
         if matches!(scope, Scope::Input) {
             let own =
                 self.accounts.providers.iter().filter(|p| AccountId::in_arn(p) == Some(home.id));
+            let own = own.take_while(|_| self.meter.spend_steps(256));
             moves.extend(own.filter_map(|arn| self.change_provider(actor, home, arn)));
         }
         moves
@@ -104,13 +114,20 @@ impl Engine<'_> {
     /// Returns the ARNs of the policies that conditions on `iam:PermissionsBoundary` name.
     pub(super) fn demanded_boundaries(&self, home: &Account, demands: &Demands) -> Vec<String> {
         let patterns = &demands.boundaries;
+        if self.meter.is_spent()
+            || !self.meter.spend_steps(patterns.iter().map(|p| 256 + p.len()).sum())
+        {
+            return Vec::new();
+        }
         if !patterns.iter().any(|pattern| pattern.contains(['*', '?'])) {
             return patterns.iter().cloned().collect();
         }
-        let is_named = |arn: &String| patterns.iter().any(|pattern| wildcard_matches(pattern, arn));
+        let is_named =
+            |arn: &String| patterns.iter().any(|pattern| self.meter.matches(pattern, arn));
         let classes = self.classes(home, patterns);
         classes
             .iter()
+            .take_while(|_| !self.meter.is_spent())
             .filter(|class| class.first().is_some_and(is_named))
             .flatten()
             .cloned()

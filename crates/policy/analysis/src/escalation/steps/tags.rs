@@ -8,7 +8,6 @@ use std::{
 use tidegate_policy::{
     ConditionEntry, PolicyDocument,
     internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart},
-    wildcard_matches,
 };
 
 use super::{Actor, Move};
@@ -16,7 +15,7 @@ use crate::{
     escalation::{
         Call, Goal, Limit,
         call::set_tag,
-        engine::Engine,
+        engine::{Engine, Meter},
         permit::{Attempt, Permit, REQUEST_TAG, Values, is_valid, tag_key},
         world::{Change, Entity, Identity, Kind, PolicyStatement},
     },
@@ -36,8 +35,8 @@ enum Hint {
 }
 
 impl Hint {
-    fn is_met(&self, value: Option<&String>) -> bool {
-        let matches = value.is_some_and(|value| wildcard_matches(self.pattern(), value));
+    fn is_met(&self, value: Option<&String>, meter: &Meter<'_>) -> bool {
+        let matches = value.is_some_and(|value| meter.matches(self.pattern(), value));
         matches == matches!(self, Self::Matching(_))
     }
 
@@ -65,6 +64,12 @@ impl Hints {
         self.0.values().map(BTreeSet::len).sum()
     }
 
+    /// Returns the approximate size in memory.
+    fn bytes(&self) -> usize {
+        let hints = self.0.values().flatten().map(Hint::pattern);
+        hints.chain(self.0.keys().map(String::as_str)).map(|text| 64 + text.len()).sum()
+    }
+
     /// Keeps only the hints for tags, or only the others.
     pub(super) fn retain_tags(&mut self, is_tag: bool) {
         self.0.retain(|key, _| key.starts_with(REQUEST_TAG) == is_tag);
@@ -73,7 +78,7 @@ impl Hints {
     fn prefers_absent(&self, tag: &str) -> bool {
         let key = format!("{REQUEST_TAG}{tag}");
         let own = self.0.iter().filter(|(own, _)| own.eq_ignore_ascii_case(&key));
-        own.flat_map(|(_, hints)| hints).any(|hint| hint.is_met(None))
+        own.flat_map(|(_, hints)| hints).any(|hint| matches!(hint, Hint::Avoiding(_)))
     }
 
     pub(super) fn has_session_name(&self) -> bool {
@@ -81,11 +86,14 @@ impl Hints {
     }
 
     /// Returns the hints that the entity's tags do not meet already.
-    pub(super) fn unmet_by(&self, entity: &Entity) -> Self {
+    pub(super) fn unmet_by(&self, entity: &Entity, meter: &Meter<'_>) -> Self {
+        if meter.is_spent() || !meter.spend_steps(self.bytes()) {
+            return Self::default();
+        }
         let mut unmet = self.clone();
         for (key, hints) in &mut unmet.0 {
             let value = tag_key(key, REQUEST_TAG).and_then(|tag| entity.tag(tag));
-            hints.retain(|hint| !hint.is_met(value));
+            hints.retain(|hint| !hint.is_met(value, meter));
         }
         unmet
     }
@@ -117,6 +125,12 @@ impl Engine<'_> {
         patterns.into_iter().map(hint).chain(absent).collect()
     }
 
+    /// Charges for looking up the keys of `condition` in `hints`. Returns `false` to stop.
+    fn spend_on_hints(&self, hints: &Hints, condition: &Condition) -> bool {
+        let keys = 1 + variables(condition.templates()).count();
+        self.meter.spend_steps(16 * (keys * (1 + hints.0.len()) + condition.templates().len()))
+    }
+
     /// Adds the resource tags that `statement` asks for when `holder` is the caller.
     pub(super) fn add_resource_hints(
         &self,
@@ -125,6 +139,9 @@ impl Engine<'_> {
         statement: PolicyStatement<'_>,
     ) {
         for test @ (condition, entry) in statement.conditions() {
+            if !self.spend_on_hints(hints, condition) {
+                return;
+            }
             if let Some(tag) = resource_tag(&entry.key) {
                 hints.add(&format!("{REQUEST_TAG}{tag}"), self.hints_of(holder, statement, test));
             }
@@ -139,12 +156,15 @@ impl Engine<'_> {
 
     /// Returns the tags, session names and source identities that may give `holder` more access.
     pub(super) fn principal_hints<'i>(&self, holder: &'i Identity) -> &'i Hints {
-        holder.hints.get_or_init(|| {
+        static NONE: Hints = Hints(BTreeMap::new());
+        if holder.hints.get().is_none() && !self.meter.is_spent() {
             let (mut hints, principal) = (Hints::default(), &holder.principal);
             let trusts = self.accounts.selective_roles.iter().flat_map(|role| &role.trust);
             let rcps = self.accounts.by_id.values().flat_map(|account| &account.rcps);
             let policies = holder.binding_policies().chain(trusts).chain(rcps);
             self.meter.spend(self.accounts.selective_roles.len() / 16);
+            let policies =
+                policies.take_while(|policy| self.meter.spend_steps(policy.text().len()));
             for statement in policies.flat_map(|policy| policy.statements()) {
                 let is_own_deny = !statement.is_allow() && !statement.is_guardrail;
                 if statement.compiled.match_principal(principal, false).is_some()
@@ -159,12 +179,19 @@ impl Engine<'_> {
             {
                 if let Some((role, session)) = name.rsplit_once(['/', ':'])
                     && (role.contains(":assumed-role/") || *role == *principal.entity_id)
+                    && self.meter.spend_steps(16 * (1 + hints.0.len()))
                 {
                     hints.add(SESSION_NAME, [Hint::Matching(session.to_owned())]);
                 }
             }
-            hints.unmet_by(&holder.entity)
-        })
+            let hints = hints.unmet_by(&holder.entity, &self.meter);
+            // Hints that were cut off must not be reused by a later phase.
+            if !self.meter.is_spent() {
+                self.count_memo(hints.bytes());
+                holder.hints.get_or_init(|| hints);
+            }
+        }
+        holder.hints.get().unwrap_or(&NONE)
     }
 
     fn add_principal_hints(
@@ -176,7 +203,9 @@ impl Engine<'_> {
         // The values that make a principal tag equal to the condition key `key`.
         let values_of = |key: &str| {
             let mut values = BTreeSet::from(["*".to_owned()]);
-            if let Some(tag) = resource_tag(key) {
+            if let Some(tag) = resource_tag(key)
+                && !self.meter.is_spent()
+            {
                 let used = self.accounts.tag_values.get(&tag.to_ascii_lowercase());
                 values.extend(used.into_iter().flatten().cloned());
                 self.meter.spend(values.len() / 4);
@@ -184,6 +213,9 @@ impl Engine<'_> {
             values
         };
         for test @ (condition, entry) in statement.conditions() {
+            if !self.spend_on_hints(hints, condition) {
+                return;
+            }
             let asked = || self.hints_of(holder, statement, test);
             if let Some(tag) = tag_key(&entry.key, "aws:PrincipalTag/") {
                 hints.add(&format!("{REQUEST_TAG}{tag}"), asked());
@@ -193,7 +225,8 @@ impl Engine<'_> {
                 hints.add("sts:SourceIdentity", asked());
             } else if condition.key == Key::UserId {
                 let ids = entry.values.iter().map(|id| id.split_once(':').unwrap_or((id, id)));
-                let own = ids.filter(|(role, _)| wildcard_matches(role, &holder.entity.unique_id));
+                let own =
+                    ids.filter(|(role, _)| self.meter.matches(role, &holder.entity.unique_id));
                 hints.add(SESSION_NAME, own.map(|(_, name)| Hint::Matching(name.to_owned())));
             }
             for variable in variables(condition.templates()) {
@@ -205,7 +238,9 @@ impl Engine<'_> {
         for template in statement.resources() {
             let Template::Parts(parts) = template else { continue };
             for (index, part) in parts.iter().enumerate() {
-                if let TemplatePart::Variable { key: Some(Key::PrincipalTag(tag)), .. } = part {
+                if let TemplatePart::Variable { key: Some(Key::PrincipalTag(tag)), .. } = part
+                    && self.meter.spend_steps(16 * (parts.len() + hints.0.len()))
+                {
                     hints.add_tag(tag, self.values_in_arns(parts, index));
                 }
             }
@@ -233,12 +268,12 @@ impl Engine<'_> {
         self.meter.spend(arns.len() / 4);
         let value = |arn: &str| {
             let starts = (0..arn.len()).filter_map(|at| arn.split_at_checked(at));
-            starts.filter(|(before, _)| wildcard_matches(&head, before)).find_map(|(_, rest)| {
+            starts.filter(|(before, _)| self.meter.matches(&head, before)).find_map(|(_, rest)| {
                 let mut ends = (1..=rest.len()).filter_map(|at| rest.split_at_checked(at));
-                Some(ends.find(|(_, after)| wildcard_matches(&tail, after))?.0.to_owned())
+                Some(ends.find(|(_, after)| self.meter.matches(&tail, after))?.0.to_owned())
             })
         };
-        let matching = arns.into_iter().filter(|arn| wildcard_matches(&whole, arn));
+        let matching = arns.into_iter().filter(|arn| self.meter.matches(&whole, arn));
         matching.filter_map(value).chain(["*".to_owned()]).collect()
     }
 
@@ -250,11 +285,22 @@ impl Engine<'_> {
         hints: &Hints,
     ) -> Vec<Permit> {
         let (mut allowed, mut permits) = (vec![Values::default()], Vec::new());
+        self.meter.spend_steps(hints.bytes());
         for (key, hints) in hints.0.iter().filter(|(_, hints)| !hints.is_empty()) {
+            if self.meter.is_spent() {
+                break;
+            }
             let listed = self.listed_values(actor, attempt, key);
             let patterns = hints.iter().map(Hint::pattern).chain(listed.iter().map(String::as_str));
             let mut values = self.samples(patterns, "*").to_vec();
-            values.retain(|v| is_valid(key, v) && hints.iter().any(|hint| hint.is_met(Some(v))));
+            values.retain(|v| {
+                !self.meter.is_spent()
+                    && is_valid(key, v)
+                    && hints.iter().any(|hint| hint.is_met(Some(v), &self.meter))
+            });
+            if values.is_empty() {
+                continue;
+            }
             for earlier in allowed.clone() {
                 for value in &values {
                     if allowed.len() > COMBINATIONS_MAX || self.meter.is_spent() {
@@ -280,7 +326,7 @@ impl Engine<'_> {
         target: &Entity,
         hints: &Hints,
     ) -> Vec<Move> {
-        let (mut hints, mut moves) = (hints.unmet_by(target), Vec::new());
+        let (mut hints, mut moves) = (hints.unmet_by(target, &self.meter), Vec::new());
         hints.retain_tags(true);
         if hints.len() == 0 || target.is_protected() && !target.is_service_linked() {
             return moves;
