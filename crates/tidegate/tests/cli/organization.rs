@@ -169,10 +169,10 @@ fn compare_reports_misspelled_actions_and_unattached_policies() {
     let typo = ("scps/p-protect1.json", "s3:DeleteBucket", "iam:CreateAccesKey");
     let dir = edited(&[typo, ("scps/sts.json", "", DENY_STS)]);
     let (_, result) = policy(&dir, "compare old new");
-    assert_eq!(column(&result["findings"], "code"), json!(["UNKNOWN_ACTION"]));
+    assert_eq!(column(&result["findings"], "code"), json!(["INVALID_ACTION"]));
     assert_eq!(result["unattached_policies"], json!(["sts"]));
     let (_, out, _) = run(dir.path(), "policy compare old new");
-    assert!(out.contains("warning: `ProtectData` has UNKNOWN_ACTION"), "{out}");
+    assert!(out.contains("warning: `ProtectData` has INVALID_ACTION"), "{out}");
     assert!(out.contains("note: `sts` has no effect until"), "{out}");
     let (_, result) = policy(&dir, "compare new new");
     assert_eq!([&result["findings"], &result["unattached_policies"]], [&json!([]); 2]);

@@ -17,7 +17,7 @@ use super::ENFORCEMENT_STEPS;
 use crate::{Caller, ServiceError, View};
 
 /// A member must be able to contain a leaked key by itself, so no SCP applies to this action.
-const QUARANTINE: &str = "tidegate:quarantine";
+const QUARANTINE: &str = "tidegate:Quarantine";
 
 /// The organization keys that the policy engine can read from a request's context.
 const CONTEXT_KEYS: [&str; 4] =
@@ -30,7 +30,7 @@ pub fn guardrails<'a>(
     owner: Option<&'a Membership>,
     action: &Action,
 ) -> Guardrails<'a> {
-    let bound = principal.filter(|_| action.lower() != QUARANTINE);
+    let bound = principal.filter(|_| !action.as_str().eq_ignore_ascii_case(QUARANTINE));
     Guardrails {
         principal_organization: principal.map(|member| &*member.organization),
         service_control: bound.map(|member| member.service_control.as_slice()).unwrap_or_default(),

@@ -18,7 +18,7 @@ fn lines(kind: &str) -> usize {
 fn parses_every_line() {
     let count = |size: fn(&Service) -> usize| services().iter().map(size).sum::<usize>();
     assert_eq!((lines("S"), services().len()), (446, 446));
-    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_555, 20_555));
+    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_557, 20_557));
     assert_eq!((lines("R"), count(|s| s.resource_types().len())), (2175, 2175));
     assert_eq!((lines("K"), count(|s| s.condition_keys().len())), (2347, 2347));
     let all = ["S", "A", "R", "K"].map(lines).iter().sum::<usize>();
@@ -156,7 +156,7 @@ fn exposes_action_metadata() {
 #[test]
 fn expand_agrees_with_evaluator() {
     let count = |pattern: &str| expand(pattern).len();
-    assert_eq!(count("*"), 20_555);
+    assert_eq!(count("*"), 20_557);
     assert_eq!(count("sts:assumerole"), 1);
     assert_eq!(count("sts:AssumeRole?"), 0);
     assert_eq!(count("unknown:*"), 0);
