@@ -13,6 +13,8 @@ use tidegate_policy_analysis::escalation::{
     Call, Finding, Goal, Input, Limit, Options, Outcome, Path, StartKind, Step, search,
 };
 
+const STOPPED: Outcome = Outcome::Unknown { reason: Limit::Stopped };
+
 /// The goal of the current search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
@@ -54,7 +56,7 @@ impl Administrators {
     }
 
     /// Searches until it has finished or `should_continue` returns `false`. `input` must have one
-    /// account, and be the same in every call. `can_grant` returns whether the identity with an ARN
+    /// account, and be the same in every call. `can_grant` returns whether a user, group or role
     /// has a policy that allows granting permissions. The goal in `options` is ignored.
     pub fn advance(
         &mut self,
@@ -68,21 +70,28 @@ impl Administrators {
                 |action: &str| Goal::Access { action: action.into(), resource: "*".into() };
             let goal = match self.phase {
                 Phase::FullAccess | Phase::Finished => Goal::Administrator,
-                Phase::Granting => Goal::Principals(self.granting()),
+                Phase::Granting => Goal::Principals(self.granting(can_grant, input)),
                 Phase::RenamingUsers => access("iam:UpdateUser"),
                 Phase::RenamingGroups => access("iam:UpdateGroup"),
             };
             let principals = core::mem::take(&mut self.pending);
             let options = Options { goal, principals, ..options.clone() };
-            for finding in search(input, &options, should_continue).findings {
+            let findings = search(input, &options, should_continue).findings;
+            let is_unstarted =
+                options.principals.is_empty() && findings.iter().all(|f| f.outcome == STOPPED);
+            for finding in findings {
                 self.record(can_grant, finding);
             }
             if !self.pending.is_empty() {
+                if is_unstarted {
+                    // Trust policies may not have been read, so outside principals may be missing.
+                    self.pending.clear();
+                }
                 return;
             }
             self.mark_exits(input);
             let next = match self.phase {
-                Phase::FullAccess if !self.granting().is_empty() => Phase::Granting,
+                Phase::FullAccess if !self.granting(can_grant, input).is_empty() => Phase::Granting,
                 Phase::FullAccess | Phase::Granting => Phase::RenamingUsers,
                 Phase::RenamingUsers => Phase::RenamingGroups,
                 Phase::RenamingGroups | Phase::Finished => Phase::Finished,
@@ -98,10 +107,13 @@ impl Administrators {
         }
     }
 
-    fn granting(&self) -> BTreeSet<String> {
+    /// Returns the limited administrators, and the groups whose members can grant permissions.
+    fn granting(&self, can_grant: &dyn Fn(&str) -> bool, input: &Input) -> BTreeSet<String> {
         let granting =
             self.by_arn.iter().filter(|(_, found)| found.basis() == Basis::GrantingPolicy);
-        granting.map(|(arn, _)| arn.clone()).collect()
+        let groups = input.accounts.iter().flat_map(|account| &account.details.group_detail_list);
+        let groups = groups.map(|group| &group.arn).filter(|arn| can_grant(arn));
+        granting.map(|(arn, _)| arn).chain(groups).cloned().collect()
     }
 
     /// Marks the identities that may leave the account as unknown. A wildcard for the account
@@ -119,7 +131,7 @@ impl Administrators {
 
     fn record(&mut self, can_grant: &dyn Fn(&str) -> bool, finding: Finding) {
         let Finding { principal, kind, outcome, unexamined_accounts, .. } = finding;
-        let is_stopped = outcome == Outcome::Unknown { reason: Limit::Stopped };
+        let is_stopped = outcome == STOPPED;
         if is_stopped {
             self.pending.insert(principal.clone());
         }

@@ -1,4 +1,4 @@
-//! Tests of interrupted searches, and of the alarms' list of actions.
+//! Tests of interrupted searches, of groups, and of the alarms' list of actions.
 
 use std::cell::Cell;
 
@@ -77,4 +77,53 @@ fn alarms_cover_the_iam_actions_of_every_step() {
     let missing: Vec<_> =
         STEP_ACTIONS.iter().filter(|a| !is_exempt(a) && !is_escalation_action(a)).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn joining_a_group_of_limited_administrators_counts() {
+    let group = |name: &str| format!("arn:aws:iam::{ACCOUNT}:group/{name}");
+    let eve = format!("arn:aws:iam::{ACCOUNT}:user/eve");
+    let policy =
+        |name: &str, own| json!({"PolicyName": name, "PolicyDocument": {"Statement": own}});
+    let all = policy("all", json!({"Effect": "Allow", "Action": "*", "Resource": "*"}));
+    let deny = json!({"Effect": "Deny", "NotAction": "iam:AddUserToGroup", "Resource": "*"});
+    let limited = vec![all, policy("deny", deny)];
+    let join = |name| {
+        let own =
+            json!({"Effect": "Allow", "Action": "iam:AddUserToGroup", "Resource": group(name)});
+        vec![policy("join", own)]
+    };
+    for (own, expected) in [
+        (join("admins"), Basis::CertainPath),
+        (join("staff"), Basis::NoPath),
+        // The membership adds no permission, but the search must not skip it.
+        (limited.clone(), Basis::CertainPath),
+    ] {
+        let details = json!({
+            "UserDetailList": [{"Arn": eve, "UserPolicyList": own}],
+            "GroupDetailList": [
+                {"GroupName": "admins", "Arn": group("admins"), "GroupPolicyList": limited},
+                {"GroupName": "staff", "Arn": group("staff")},
+            ],
+        });
+        let details = serde_json::from_str(&details.to_string()).unwrap();
+        let input = AccountInput::new(ACCOUNT.parse().unwrap(), details).into();
+        let options = Options::new(Goal::Administrator, UnixMillis(0));
+        let mut found = Administrators::default();
+        found.advance(&|arn| arn == group("admins"), &input, &options, &|| true);
+        assert_eq!(found.get(&eve).basis(), expected, "{own:?}");
+    }
+}
+
+#[test]
+fn a_search_that_is_stopped_while_loading_still_examines_outside_principals() {
+    let (mut input, options) = (input(), Options::new(Goal::Administrator, UnixMillis(0)));
+    for role in &mut input.accounts[0].details.role_detail_list {
+        let trust = &mut role.assume_role_policy_document.as_mut().unwrap().0;
+        *trust = trust.replace(ACCOUNT, "222222222222");
+    }
+    let mut found = Administrators::default();
+    found.advance(&|_| false, &input, &options, &|| false);
+    found.advance(&|_| false, &input, &options, &|| true);
+    assert!(found.has_outside_path);
 }

@@ -57,6 +57,7 @@ impl<'a> Engine<'a> {
             is_stopped: Cell::default(),
             remaining: Cell::default(),
             steps: Cell::default(),
+            uncharged: Cell::default(),
             limit: RefCell::default(),
         };
         Self {
@@ -122,14 +123,29 @@ pub(super) struct Meter<'a> {
     remaining: Cell<usize>,
     /// The steps that do not add up to a unit of work yet.
     steps: Cell<usize>,
+    /// The steps that [`Self::tick`] has counted since it last polled.
+    uncharged: Cell<usize>,
     limit: RefCell<Option<Limit>>,
 }
 
 impl Meter<'_> {
-    /// Returns `false` if `should_continue` does, or ever did.
+    /// Returns `false` if `should_continue` does, or ever did. That uses up the work.
     pub(super) fn poll(&self) -> bool {
         self.is_stopped.set(self.is_stopped.get() || !(self.should_continue)());
-        !self.is_stopped.get()
+        if self.is_stopped() {
+            self.remaining.set(0);
+        }
+        !self.is_stopped()
+    }
+
+    /// Counts `steps` toward the next poll without charging them, so it also works between phases.
+    /// Returns `false` once stopped. No request is allowed and no bound holds after that, so the
+    /// caller can leave its result incomplete.
+    pub(super) fn tick(&self, steps: usize) -> bool {
+        let total = self.uncharged.get().saturating_add(steps);
+        let is_due = total >= POLL_INTERVAL * STEPS_PER_WORK;
+        self.uncharged.set(if is_due { 0 } else { total });
+        if is_due { self.poll() } else { !self.is_stopped() }
     }
 
     /// Returns `true` if an earlier [`Self::poll`] returned `false`.

@@ -89,7 +89,8 @@ pub enum Goal {
     Administrator,
     /// An identity that is allowed some request that matches both patterns.
     Access { action: String, resource: String },
-    /// Any of the users and roles with these ARNs, other than the starting principal.
+    /// Any of the users and roles with these ARNs, other than the starting principal. A group's
+    /// ARN stands for its members, including a starting user that is or becomes one.
     Principals(BTreeSet<String>),
 }
 

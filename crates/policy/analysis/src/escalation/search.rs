@@ -136,12 +136,15 @@ impl<'a> Search<'a> {
                 starts.insert(name.clone(), (StartKind::Federated, provider));
             }
         }
+        // A stopped search must still list every start, so this loop has to take linear time.
+        let anyone = engine.any_outsider();
         for role in engine.accounts.entities() {
             let trust = role.trust.iter().filter(|trust| trust.problem.is_none());
             let allows = trust.flat_map(|trust| trust.statements()).filter(|s| s.is_allow());
             let open = allows.filter(|statement| !is_internal(engine, role, *statement));
             for name in open.flat_map(PolicyStatement::aws_principals) {
-                let Some(outsider) = self.outsider(name, role) else { continue };
+                let outsider = if name == "*" { anyone.clone() } else { self.outsider(name, role) };
+                let Some(outsider) = outsider else { continue };
                 let from = outsider.entity.arn.to_string();
                 if !engine.options.includes(&from) {
                     continue;
@@ -157,9 +160,6 @@ impl<'a> Search<'a> {
 
     /// Returns the caller for a principal that `role` trusts, if its account is not in the input.
     fn outsider(&self, name: &str, role: &Entity) -> Option<Rc<Identity>> {
-        if name == "*" {
-            return self.engine.any_outsider();
-        }
         let Caller { kind, principal, .. } = Caller::from_arn(name)?;
         let account = principal.account.filter(|id| self.engine.account(*id).is_none())?;
         let partition = &self.engine.account(role.account)?.partition;
@@ -247,7 +247,9 @@ impl<'a> Search<'a> {
                 meter.phase(work, || Shortest::find(engine, destination, start, pass));
             if let Some(mut path) = path {
                 path.steps.first_mut().unwrap_or(&mut *path.end).require_enabled(&start.entity);
-                self.secrets.conceal(&mut path);
+                let Some(path) = self.secrets.conceal(path, meter) else {
+                    return (Outcome::Unknown { reason: Limit::Stopped }, Vec::new());
+                };
                 let is_certain = path.conditions().is_empty();
                 let outcome = if is_certain { Outcome::Certain } else { Outcome::Conditional };
                 return (outcome(path), Vec::new());

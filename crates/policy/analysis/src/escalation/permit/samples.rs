@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// The most pairs of characters that a part of [`cells`], which cannot poll, is given to compare.
+const COMPARISONS_MAX: usize = 1 << 26;
+
 /// Returns a readable string that `pattern` matches.
 pub(crate) fn example(pattern: &str) -> String {
     let filled = pattern.rsplit_once('*').map(|(head, tail)| format!("{head}{NEW_NAME}{tail}"));
@@ -93,12 +96,19 @@ impl Engine<'_> {
                 .filter(|p| p.contains(['*', '?']))
                 .take_while(|p| self.meter.spend_steps(p.len() * within.len()))
                 .map(|p| Glob::new(p));
-            let matchers: Vec<_> =
-                globs.filter(|g| g.intersects(&bound)).map(|glob| Matcher::glob(&glob)).collect();
-            if matchers.len() > usize::from(within == "*") && !self.meter.is_spent() {
+            let globs: Vec<_> = globs.filter(|glob| glob.intersects(&bound)).collect();
+            if globs.iter().map(|glob| glob.steps().len().pow(2)).sum::<usize>() > COMPARISONS_MAX {
+                self.meter.record(Limit::Work);
+            } else if globs.len() > usize::from(within == "*") && !self.meter.is_spent() {
+                let matchers: Vec<_> = globs.iter().map(Matcher::glob).collect();
                 let must_match = Some(&Matcher::glob(&bound));
                 let filter = CellFilter { must_match, allows_char: |c| !c.is_control() };
-                let found = cells(&matchers, texts.clone(), filter);
+                // Without its seed, a cell only gets a second sample.
+                let seeds = texts.iter().filter(|text| {
+                    let steps = text.len().saturating_mul(bytes);
+                    steps <= COMPARISONS_MAX && self.meter.tick(steps)
+                });
+                let found = cells(&matchers, seeds.cloned(), filter);
                 self.meter.spend(found.steps / 16);
                 if !found.complete {
                     self.meter.record(Limit::Work);
@@ -110,7 +120,7 @@ impl Engine<'_> {
         })
     }
 
-    /// Substitutes the variables of `actor` in `templates`.
+    /// Substitutes the variables of `actor` in `templates`, until the search is stopped.
     pub(crate) fn patterns<'t>(
         &self,
         actor: &Identity,
@@ -118,7 +128,8 @@ impl Engine<'_> {
     ) -> Vec<Cow<'t, str>> {
         let action = StepAction::new("sts:AssumeRole");
         let request = Request::new(&actor.principal, &action.action, "*", &self.context);
-        let patterns: Vec<_> = templates.into_iter().filter_map(|t| resolve(t, &request)).collect();
+        let resolved = templates.into_iter().filter_map(|t| resolve(t, &request));
+        let patterns: Vec<_> = resolved.take_while(|p| self.meter.tick(16 * p.len())).collect();
         // Variables can make the patterns far longer than the policies.
         let work = patterns.iter().map(|pattern| pattern.len()).sum::<usize>() / 1_024;
         self.meter.observe(|| self.meter.spend(work));

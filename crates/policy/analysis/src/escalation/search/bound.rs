@@ -15,7 +15,7 @@ use crate::escalation::{
     Limit,
     engine::{Engine, STORAGE_WORK},
     steps::{Actor, Calls, Demands, Move, Scope},
-    world::{Entity, Identity, Kind, World},
+    world::{Change, Entity, Identity, Kind, World},
 };
 
 /// A fixed point in progress. `Break` means that the goal was met or the work is used up.
@@ -125,9 +125,20 @@ impl<'a> Bound<'a> {
     fn improve(&mut self, subject: &Identity, moves: &[Move]) -> ControlFlow<()> {
         let changes = moves.iter().filter_map(|improvement| improvement.change.as_ref());
         let mut best = Rc::clone(&subject.entity);
+        let has_goal_group = subject.home.iter().any(|home| self.engine.has_goal_group(home));
         for change in changes.clone() {
             self.spend(1 + best.grants.len().pow(2) / 256)?;
             let next = change.apply(&best);
+            // A membership can meet the goal even if it adds no permission.
+            if has_goal_group
+                && let (Change::Join(..), Some(member)) = (change, &next)
+                && self
+                    .destination
+                    .end(self.engine, &subject.with_entity(Rc::clone(member)))
+                    .is_some()
+            {
+                return ControlFlow::Break(());
+            }
             best = next.filter(|n| n.dominates(&best) && !best.dominates(n)).unwrap_or(best);
         }
         if !Rc::ptr_eq(&best, &subject.entity) {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::escalation::{
-    Call, Condition, Goal, NEW_NAME, Path, Step, Tags, engine::Engine, world::Policy,
+    Call, Condition, Goal, NEW_NAME, Path, Step, Tags,
+    engine::{Engine, Meter},
+    world::Policy,
 };
 
 const HIDDEN: &str = "(hidden)";
@@ -19,7 +21,8 @@ impl Secrets {
     pub(super) fn new(engine: &Engine<'_>) -> Self {
         let accounts = engine.accounts.by_id.values().filter(|_| engine.options.hide_guardrails);
         let guardrails = accounts.flat_map(|account| account.scps.iter().chain(&account.rcps));
-        let documents = guardrails.flat_map(|policy| &policy.document);
+        let documents =
+            guardrails.take_while(|_| engine.meter.poll()).flat_map(|policy| &policy.document);
         let mut secrets = BTreeSet::new();
         for statement in documents.flat_map(tidegate_policy::PolicyDocument::statements) {
             let unnamed = tidegate_policy::Statement { sid: None, ..statement.clone() };
@@ -30,7 +33,7 @@ impl Secrets {
         }
         let mut disclose = |text: &str| words(text).for_each(|word| _ = secrets.remove(&word));
         let mut seen = BTreeSet::<*const Policy>::new();
-        for entity in engine.accounts.entities() {
+        for entity in engine.accounts.entities().take_while(|_| engine.meter.poll()) {
             disclose(&entity.arn);
             entity.tags.iter().flat_map(<[_; 2]>::from).for_each(|text| disclose(text));
             let policies = entity.policies().chain(&entity.trust);
@@ -51,13 +54,15 @@ impl Secrets {
             || self.0.iter().any(|secret| secret.len() > 2 && text.contains(secret))
     }
 
-    /// Hides the arguments that contain a secret, and makes their steps conditional.
-    pub(super) fn conceal(&self, path: &mut Path) {
+    /// Hides the arguments that contain a secret, and makes their steps conditional. Returns
+    /// `None` if the search is stopped first.
+    pub(super) fn conceal(&self, mut path: Path, meter: &Meter<'_>) -> Option<Path> {
         if self.0.is_empty() {
-            return;
+            return Some(path);
         }
         let mut names = Vec::new();
         for step in path.steps.iter_mut().chain([&mut *path.end]) {
+            meter.tick(256 * self.0.len()).then_some(())?;
             let before = step.clone();
             let is_chosen = matches!(
                 step.call,
@@ -79,6 +84,7 @@ impl Secrets {
                 step.conditions.push(Condition::hidden());
             }
         }
+        Some(path)
     }
 
     fn conceal_arguments(&self, step: &mut Step) {

@@ -11,7 +11,7 @@ use tidegate_policy::{
 use crate::{
     escalation::{
         ConditionKind, Goal, Limit, Step,
-        engine::Engine,
+        engine::{Engine, Meter},
         permit::{Attempt, Permit, Target, example, is_environment},
         steps::most_certain,
         world::{Account, Identity, Kind, Policy, PolicyStatement, StepAction},
@@ -43,8 +43,10 @@ impl Engine<'_> {
                 Goal::Administrator => self.has_everything(holder, home),
                 Goal::Access { action, resource } => self.has_access(holder, action, resource),
                 Goal::Principals(arns) => {
-                    let arn = arns.get(&*holder.entity.arn)?;
-                    Some(Step { actor: arn.clone(), ..Step::default() })
+                    let entity = &holder.entity;
+                    let is_listed =
+                        entity.groups.iter().chain([&entity.arn]).any(|arn| arns.contains(&**arn));
+                    is_listed.then(|| Step { actor: entity.arn.to_string(), ..Step::default() })
                 }
             });
             if !self.meter.is_spent() {
@@ -58,6 +60,13 @@ impl Engine<'_> {
         end.as_deref()
     }
 
+    /// Returns `true` if the goal lists a group of `home`.
+    pub(crate) fn has_goal_group(&self, home: &Account) -> bool {
+        let Goal::Principals(arns) = &self.options.goal else { return false };
+        let prefix = home.arn(Kind::Group, "");
+        arns.range(prefix.clone()..).next().is_some_and(|arn| arn.starts_with(&prefix))
+    }
+
     /// Returns `false` if `statement` covers neither the action of a step nor that of the goal.
     pub(crate) fn is_relevant(&self, statement: PolicyStatement<'_>) -> bool {
         let Goal::Access { action, .. } = &self.options.goal else {
@@ -65,7 +74,8 @@ impl Engine<'_> {
         };
         !statement.actions.is_empty()
             || statement.compiled.actions.negated
-            || !overlapping(statement, &Glob::new(&action.to_ascii_lowercase())).is_empty()
+            || !overlapping(statement, &Glob::new(&action.to_ascii_lowercase()), &self.meter)
+                .is_empty()
     }
 
     fn has_access(&self, holder: &Identity, action: &str, resource: &str) -> Option<Step> {
@@ -75,7 +85,8 @@ impl Engine<'_> {
         let within = if action == "*" { "*:*".to_owned() } else { action.to_ascii_lowercase() };
         let glob = Glob::new(&within);
         let statements = holder.binding_policies().flat_map(|policy| policy.statements());
-        let samples = self.samples(statements.flat_map(|s| overlapping(s, &glob)), &within);
+        let samples =
+            self.samples(statements.flat_map(|s| overlapping(s, &glob, &self.meter)), &within);
         let actions = samples.iter().filter(|action| Action::parse(action).is_ok());
         most_certain(
             actions.filter_map(|a| self.permit_action(holder, a, resource)),
@@ -131,7 +142,7 @@ impl Engine<'_> {
     /// Sample requests dismiss most principals and determine the context, such as MFA. A
     /// proof then covers all other requests.
     fn has_everything(&self, holder: &Identity, home: &Account) -> Option<Step> {
-        let open = home.open_actions.get_or_init(|| open_actions(home));
+        let open = home.open_actions.get_or_init(|| open_actions(home, &self.meter));
         open.iter().all(|action| holder.may(action)).then_some(())?;
         let mut probes: Vec<_> =
             open.iter().map(|a| (StepAction::new(a), "*".to_owned())).collect();
@@ -157,7 +168,11 @@ impl Engine<'_> {
         let listed = patterns.first().filter(|_| !statement.has_not_resource());
         let resource = listed.map_or_else(|| "*".to_owned(), |pattern| example(pattern));
         let action = StepAction::new(&example(actions.patterns.first()?));
-        (action.action.service() != "tidegate" && is_open(home, &action.on(&resource)))
+        (action.action.service() != "tidegate").then_some(())?;
+        self.meter
+            .evaluate(|budget| {
+                is_open(home, &Request { budget, ..action.on(&resource) }, &self.meter)
+            })?
             .then_some((action, resource))
     }
 
@@ -196,8 +211,9 @@ impl Engine<'_> {
 }
 
 /// Returns the statement's action patterns that share an action with `glob`.
-fn overlapping<'s>(statement: PolicyStatement<'s>, glob: &Glob) -> Vec<&'s str> {
+fn overlapping<'s>(statement: PolicyStatement<'s>, glob: &Glob, meter: &Meter<'_>) -> Vec<&'s str> {
     let patterns = statement.compiled.actions.patterns.iter().map(|pattern| &**pattern);
+    let patterns = patterns.take_while(|p| meter.tick(4 * p.len() * glob.steps().len()));
     patterns.filter(|p| !glob.is_trivially_disjoint(p) && Glob::new(p).intersects(glob)).collect()
 }
 
@@ -210,22 +226,24 @@ fn is_unrestricted(set: &PolicySet) -> bool {
 }
 
 /// Returns `true` if the SCPs allow `request` for some caller and context.
-fn is_open(home: &Account, request: &Request<'_>) -> bool {
+fn is_open(home: &Account, request: &Request<'_>, meter: &Meter<'_>) -> bool {
     let denies = |s: &CompiledStatement| {
         s.effect == StatementEffect::Deny
             && s.conditions.is_empty()
             && s.covers_action(request)
             && s.covers_resource(request)
     };
-    home.service_control.iter().all(|level| {
-        level.iter().any(|policy| policy.may_allow(request))
-            && !level.iter().flat_map(|policy| policy.statements()).any(denies)
-    })
+    let bytes: usize = home.scps.iter().map(|policy| policy.text().len()).sum();
+    meter.tick(16 * bytes)
+        && home.service_control.iter().all(|level| {
+            level.iter().any(|policy| policy.may_allow(request))
+                && !level.iter().flat_map(|policy| policy.statements()).any(denies)
+        })
 }
 
 /// Returns some actions that the SCPs leave open. If there is none, nobody is an administrator.
-fn open_actions(home: &Account) -> Vec<String> {
-    let is_open = |action: &String| is_open(home, &StepAction::new(action).on("*"));
+fn open_actions(home: &Account, meter: &Meter<'_>) -> Vec<String> {
+    let is_open = |action: &String| is_open(home, &StepAction::new(action).on("*"), meter);
     let usual: Vec<String> = PROBES.map(str::to_owned).into_iter().filter(is_open).collect();
     if !usual.is_empty() {
         return usual;
@@ -233,7 +251,7 @@ fn open_actions(home: &Account) -> Vec<String> {
     let statements = home.scps.iter().flat_map(|policy| policy.statements());
     let listing = statements.filter(|s| s.is_allow() != s.compiled.actions.negated);
     let patterns = listing.flat_map(|s| &s.compiled.actions.patterns).filter(|p| &***p != "*");
-    let actions = patterns.flat_map(|pattern| {
+    let actions = patterns.take_while(|_| meter.poll()).flat_map(|pattern| {
         let known = catalog::expand(pattern).first().map(ToString::to_string);
         known.into_iter().chain([example(pattern)])
     });

@@ -81,3 +81,25 @@ fn a_caller_that_a_condition_singles_out_has_its_own_class() {
         assert_eq!(paths.count(), has_path, "{exempt}");
     }
 }
+
+#[test]
+fn expanding_long_patterns_can_be_stopped_between_phases() {
+    let resource = format!("arn:aws:iam::*:role/{}", "${aws:PrincipalTag/a}".repeat(200));
+    let own = json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Resource": resource});
+    let document = json!({"Version": "2012-10-17", "Statement": vec![own; 20]});
+    let details = json!({"UserDetailList": [{
+        "Arn": arn("user/eve"),
+        "Tags": [{"Key": "a", "Value": "a".repeat(250)}],
+        "UserPolicyList": [{"PolicyName": "own", "PolicyDocument": document}],
+    }]});
+    let details = AccountDetails::parse(&details.to_string()).unwrap();
+    let input = AccountInput::new("111111111111".parse().unwrap(), details).into();
+    let (options, is_running) = (Options::new(Goal::Administrator, UnixMillis(0)), Cell::new(true));
+    let should_continue = || is_running.get();
+    let engine = Engine::new(&input, &options, &should_continue);
+    let eve = start(&engine, engine.accounts.entities().next().unwrap()).unwrap();
+    assert_eq!(engine.allowed_patterns(&eve, "sts:AssumeRole").len(), 20);
+    is_running.set(false);
+    assert!(engine.allowed_patterns(&eve, "sts:AssumeRole").len() < 10);
+    assert!(engine.meter.is_stopped());
+}

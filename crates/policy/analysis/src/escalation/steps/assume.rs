@@ -136,6 +136,7 @@ impl Engine<'_> {
             _ => Glob::new(pattern).intersects(&Glob::new("arn:aws:iam::????????????:role/*")),
         };
         let patterns = self.allowed_patterns(actor, "sts:AssumeRole").into_iter();
+        let patterns = patterns.take_while(|pattern| self.meter.tick(128 * pattern.len()));
         patterns.filter(|pattern| is_outside(pattern)).map(Into::into).collect()
     }
 }

@@ -213,7 +213,9 @@ impl Improver<'_> {
             }
         }
         let (action, first) = ("iam:AddUserToGroup", self.moves.len());
-        let actors = self.actors.iter().filter(|_| self.needs_allows);
+        let is_useful = self.needs_allows
+            || engine.account(subject.account).is_some_and(|home| engine.has_goal_group(home));
+        let actors = self.actors.iter().filter(|_| is_useful);
         let groups =
             actors.flat_map(|(_, a)| engine.targets(a, &[action], Kind::Group, Scope::Input));
         let groups: BTreeMap<_, _> = groups.map(|group| (Rc::clone(&group.arn), group)).collect();

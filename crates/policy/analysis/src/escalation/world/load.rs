@@ -86,7 +86,8 @@ impl<'a> Loader<'a> {
         let (inline, attached) = (&user.user_policy_list, &user.attached_managed_policies);
         let boundary = user.permissions_boundary.as_ref();
         self.add_policies(account, &mut entity, inline, attached, boundary);
-        for name in &user.group_list {
+        // A search that is stopped here reports every principal as unknown.
+        for name in user.group_list.iter().take_while(|_| (self.should_continue)()) {
             if let Some(group) = account.named(Kind::Group, name) {
                 entity.groups.push(Rc::clone(&group.arn));
                 entity.grants.extend(group.grants.iter().cloned());
