@@ -4,7 +4,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What happened to each step of a path, and to its goal.
+/// The outcome of each step of a path, and of its goal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
     /// One outcome per step.
@@ -29,7 +29,7 @@ impl Replay {
     }
 }
 
-/// What happened to one call.
+/// The outcome of one call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "result", content = "reason", rename_all = "snake_case")]
 pub enum Outcome {

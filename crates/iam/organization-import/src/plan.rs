@@ -29,7 +29,7 @@ pub struct Plan {
     pub accounts: Vec<PlannedAccount>,
     /// The commands for the directory, which follow each account's `ReserveAccount`.
     pub directory: Vec<Command>,
-    /// What the copy contains, and where it differs from the export.
+    /// The contents of the copy, and its differences from the export.
     pub report: Report,
 }
 

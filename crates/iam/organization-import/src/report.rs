@@ -1,4 +1,4 @@
-//! What an import contains, and where it differs from the export.
+//! The contents of an import, and its differences from the export.
 
 use core::fmt;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! What the serving node does with a caller's command before it proposes it.
+//! Authorizes and prepares a caller's command before the serving node proposes it.
 
 use bytes::Bytes;
 use tidegate_model::{

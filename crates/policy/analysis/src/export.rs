@@ -15,7 +15,7 @@ use crate::{
 
 mod parse;
 
-/// What an export lacks. Every result that is based on one includes this sentence.
+/// The omissions of an export. Every result that is based on one includes this sentence.
 pub const OMISSIONS: &str =
     "the export has no resource policies, identity providers or credentials";
 

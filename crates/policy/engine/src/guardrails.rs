@@ -12,7 +12,7 @@ use crate::{
     type_results::{EvalContext, TypeResults},
 };
 
-/// What the organizations of a principal and of a resource's owner add to a request. The default
+/// The policies and keys from the organizations of a principal and a resource owner. The default
 /// describes accounts that are in no organization.
 ///
 /// A decision names a guardrail only if it denies explicitly, and then only by its source and the

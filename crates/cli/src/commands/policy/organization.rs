@@ -56,7 +56,7 @@ pub(super) fn account_in(arn: &str) -> Option<AccountId> {
     arn.split(':').nth(4)?.parse().ok()
 }
 
-/// What a result does not cover. It has the unread accounts if the input is an export.
+/// The gaps in a result. They include the unread accounts if the input is an export.
 #[derive(Default)]
 pub(super) struct Gaps(pub(super) Option<BTreeMap<AccountId, String>>);
 

@@ -32,7 +32,7 @@ struct Trial {
     report: Report,
 }
 
-/// What the trials so far have covered.
+/// The coverage of the trials so far.
 #[derive(Debug, Default)]
 struct Tally {
     /// The actions in confirmed paths, each with a seed that has it.

@@ -1,4 +1,4 @@
-//! What all searches of one report share: the accounts, the caches and the work meter.
+//! State shared by all searches of one report: the accounts, the caches and the work meter.
 
 use core::cell::{Cell, RefCell};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};

@@ -54,7 +54,7 @@ impl AccountInput {
     }
 }
 
-/// What a live account knows beyond its authorization details.
+/// Facts about a live account that are not in its authorization details.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Facts {
     /// Credentials by user ARN. A user that is not listed has none.

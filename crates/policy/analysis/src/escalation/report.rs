@@ -82,7 +82,7 @@ impl Outcome {
     }
 }
 
-/// What cut a search off.
+/// The limit that cut a search off.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
@@ -132,7 +132,7 @@ pub struct Step {
     pub technique: Option<String>,
     /// The identity and trust policy statements that allow the call.
     pub statements: Vec<StatementId>,
-    /// What the call needs that the caller may not have. Empty if it is certain.
+    /// Requirements that the caller may not meet. Empty if the call is certain.
     pub conditions: Vec<Condition>,
     /// Values that replace those of [`super::Options::request_context`], by lowercase key. `None`
     /// removes the key. A certain step has only those that any caller can choose, as the region.

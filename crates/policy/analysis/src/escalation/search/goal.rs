@@ -28,7 +28,7 @@ use crate::{
 /// Actions that an administrator has unless an SCP denies them. No policy lists the last one.
 pub(super) const PROBES: [&str; 5] =
     ["iam:PutRolePolicy", "iam:CreateUser", "ec2:RunInstances", "s3:GetObject", "any:Thing"];
-/// What an administrator is compared with. `NotAction` never allows Tidegate's own actions.
+/// The reference for administrator access. `NotAction` never allows Tidegate's own actions.
 const ALL_OF_AWS: &str =
     r#"{"Statement": {"Effect": "Allow", "NotAction": "tidegate:*", "Resource": "*"}}"#;
 /// The work that one proof is charged.

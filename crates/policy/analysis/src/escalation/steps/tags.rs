@@ -26,7 +26,7 @@ const SESSION_NAME: &str = "sts:RoleSessionName";
 /// The most combinations of values that one call is tried with.
 const COMBINATIONS_MAX: usize = 512;
 
-/// What a condition asks of a value.
+/// A requirement that a condition places on a value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Hint {
     Matching(String),

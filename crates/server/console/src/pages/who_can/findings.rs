@@ -30,7 +30,7 @@ pub(super) struct Chain {
     pub(super) caller: Caller,
     /// The roles' ARNs, in order.
     pub(super) roles: Vec<String>,
-    /// What assuming them needs, as noun phrases.
+    /// The requirements for assuming them, as noun phrases.
     pub(super) conditions: Vec<String>,
 }
 

@@ -18,7 +18,7 @@ use crate::{
     validate::compile_policy,
 };
 
-/// What decisions need to know about a member of an organization.
+/// The data that decisions need about a member of an organization.
 ///
 /// A level is empty, and so allows nothing, if one of its policies is missing or does not compile.
 #[derive(Clone, Debug)]

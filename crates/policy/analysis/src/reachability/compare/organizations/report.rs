@@ -15,15 +15,15 @@ use crate::reachability::{Member, Outcome, Witness};
 /// The requests that a difference is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AccessKind {
-    /// What the principal's own policies allow, regardless of the resource owner's RCPs.
+    /// Access that the principal's own policies allow, regardless of the resource owner's RCPs.
     Identity,
-    /// What its own policies allow in its own account, with that account's RCPs.
+    /// Access that its own policies allow in its own account, with that account's RCPs.
     OwnAccount,
     /// Assuming the role with this ARN.
     Role(String),
-    /// What a resource policy, which the export lacks, could grant the principal.
+    /// Access that a resource policy, which the export lacks, could grant the principal.
     ResourcePolicy,
-    /// What a resource policy could grant any caller. The listed callers are examples.
+    /// Access that a resource policy could grant any caller. The listed callers are examples.
     AnyCaller,
 }
 
@@ -97,7 +97,7 @@ fn made_by(witness: &Witness, member: Option<&Member>) -> Witness {
     Witness { principal, ..witness.clone() }
 }
 
-/// What a comparison was made for.
+/// The subject of a comparison.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     /// A principal, and optionally another account whose resources it uses.
