@@ -4,9 +4,7 @@
 //! attack), so the key is kept from tenants. Tombstones are excluded, because nodes collect them at
 //! different times.
 
-use sha2::{Digest, Sha256};
-
-use crate::{Record, Stamp};
+use crate::{Record, Stamp, sha256};
 
 /// The sum, modulo 2^256, of a keyed hash of each live record. It is updated incrementally.
 ///
@@ -27,15 +25,11 @@ impl core::fmt::Debug for StateDigest {
 /// SHA-256 of the secret, the length-prefixed record key, the stamp and the value. A prefixed
 /// secret is safe from length extension, because individual hashes are never exposed.
 fn hash(secret: &[u8; 32], key: &[u8], value: &[u8], stamp: Stamp) -> [u64; 4] {
-    let mut hasher = Sha256::new();
-    hasher.update(secret);
-    hasher.update((key.len() as u64).to_be_bytes());
-    hasher.update(key);
-    hasher.update(stamp.epoch.to_be_bytes());
-    hasher.update(stamp.revision.to_be_bytes());
-    hasher.update(value);
+    let length = (key.len() as u64).to_be_bytes();
+    let (epoch, revision) = (stamp.epoch.to_be_bytes(), stamp.revision.to_be_bytes());
+    let hash = sha256(&[secret.as_slice(), &length, key, &epoch, &revision, value].concat());
     let mut words = [0; 4];
-    for (word, bytes) in words.iter_mut().zip(hasher.finalize().chunks_exact(8)) {
+    for (word, bytes) in words.iter_mut().zip(hash.chunks_exact(8)) {
         *word = u64::from_be_bytes(bytes.try_into().unwrap_or_default());
     }
     words

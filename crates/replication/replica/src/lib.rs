@@ -115,6 +115,7 @@ mod propagation;
 mod round_trips;
 mod scheduler;
 mod set_hash;
+mod sha256;
 mod staleness;
 
 pub use clock::{Clock, INCARNATIONS_MAX};
@@ -131,3 +132,4 @@ pub use propagation::PropagationEvent;
 pub use record::{Frame, Header, Proof, RangePage, Record, Records, Stamp};
 pub use scheduler::{BatchScheduler, SchedulerStep, Weight};
 pub use set_hash::SetHash;
+pub use sha256::sha256;

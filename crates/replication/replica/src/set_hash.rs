@@ -10,9 +10,8 @@
 
 use chacha20::ChaCha20Rng;
 use rand::{Rng, SeedableRng};
-use sha2::{Digest, Sha256};
 
-use crate::{Record, Stamp};
+use crate::{Record, Stamp, sha256};
 
 /// Number of 16-bit elements in the vector.
 const ELEMENTS: usize = 1_024;
@@ -42,13 +41,8 @@ impl core::fmt::Debug for SetHash {
 /// Derives the seed of a record's vector from every field that distinguishes two records.
 fn seed(record: &Record, value: &[u8]) -> [u8; 32] {
     let Stamp { epoch, revision } = record.stamp;
-    let mut hasher = Sha256::new();
-    hasher.update((record.key.len() as u64).to_be_bytes());
-    hasher.update(&record.key);
-    hasher.update(epoch.to_be_bytes());
-    hasher.update(revision.to_be_bytes());
-    hasher.update(value);
-    hasher.finalize().into()
+    let (key, length) = (record.key.as_ref(), (record.key.len() as u64).to_be_bytes());
+    sha256(&[length.as_slice(), key, &epoch.to_be_bytes(), &revision.to_be_bytes(), value].concat())
 }
 
 impl SetHash {
@@ -79,7 +73,7 @@ impl SetHash {
         for (out, element) in bytes.as_chunks_mut().0.iter_mut().zip(self.elements.iter()) {
             *out = element.to_le_bytes();
         }
-        Sha256::digest(bytes).into()
+        sha256(&bytes)
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::{fs::File, io::Read as _, net::IpAddr, os::unix::fs::MetadataExt as _, path::Path};
 
+use aws_lc_rs::digest::{Digest, SHA256, digest};
 use http::{
     header::{AUTHORIZATION, HOST, ORIGIN},
     request::Parts,
     uri::Authority,
 };
-use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 use tidegate_service::{Reason, ServiceError};
 
@@ -18,7 +18,7 @@ const TOKEN_BYTES_MIN: usize = 32;
 const TOKEN_BYTES_MAX: usize = 1_024;
 
 /// The digest of the token that callers must present. Comparing digests hides the token's length.
-pub(crate) struct Token([u8; 32]);
+pub(crate) struct Token(Digest);
 
 impl Token {
     /// Reads a token, which must be long and must not be accessible to all users.
@@ -42,7 +42,7 @@ impl Token {
                  spaces, such as the output of `openssl rand -hex 32`"
             ));
         }
-        Ok(Self(Sha256::digest(token).into()))
+        Ok(Self(digest(&SHA256, token.as_ref())))
     }
 
     /// Checks the request's bearer token in constant time.
@@ -50,8 +50,8 @@ impl Token {
         let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let message = match header.and_then(|text| text.split_once(' ')) {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-                let digest: [u8; 32] = Sha256::digest(token.trim()).into();
-                if digest.as_slice().ct_eq(&self.0).into() {
+                let presented = digest(&SHA256, token.trim().as_bytes());
+                if presented.as_ref().ct_eq(self.0.as_ref()).into() {
                     return Ok(());
                 }
                 "the bearer token does not match the agent's token file"

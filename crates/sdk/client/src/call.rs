@@ -1,8 +1,8 @@
 //! Unary calls with retries and failover.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use prost::{Message, bytes::Bytes};
 use rand::Rng;
-use sha2::{Digest, Sha256};
 use tidegate_proto::common::v1::ErrorReason;
 use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 
@@ -90,7 +90,7 @@ impl Client {
     ///
     /// See [`Client::send`].
     pub async fn call_bytes(&self, path: &str, message: Bytes) -> Result<Bytes, CallError> {
-        let hash = hex::encode(Sha256::digest(&message));
+        let hash = hex::encode(digest(&SHA256, &message));
         let mut attempts = 0;
         let deadline = tokio::time::Instant::now() + self.retries.total_timeout;
         let mut best_error: Option<CallError> = None;

@@ -64,10 +64,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
 use prost::Message;
 use rand::Rng;
-use sha2::{Digest, Sha256};
 use tidegate_proto::common::v1::{AtLeastAsFresh, Consistency, consistency::Mode};
 use tokio::{sync::Notify, time::Instant};
 use tonic::{
@@ -356,7 +356,7 @@ impl Client {
         path: &str,
         message: M,
     ) -> Result<Request<M>, ClientError> {
-        let hash = hex::encode(Sha256::digest(message.encode_to_vec()));
+        let hash = hex::encode(digest(&SHA256, &message.encode_to_vec()));
         self.sign_with_hash(node, path, &hash, message)
     }
 

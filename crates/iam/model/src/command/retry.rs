@@ -1,7 +1,7 @@
 //! Recognizes a retried request by its fingerprint, and returns its original outcome.
 
 use prost::Message;
-use sha2::{Digest, Sha256};
+use tidegate_replica::sha256;
 
 use crate::{
     CallerRef, Envelope, LocalRow, Outcome, Rejection, RejectionKind, SECRET_RETRY_MILLIS,
@@ -36,7 +36,7 @@ pub(crate) fn fingerprint(envelope: &Envelope) -> [u8; 32] {
     if let Some(command) = normalized.command.as_mut() {
         command.clear_generated();
     }
-    Sha256::digest(normalized.encode_to_vec()).into()
+    sha256(&normalized.encode_to_vec())
 }
 
 /// Returns the ID of the access key or session that signed a request.

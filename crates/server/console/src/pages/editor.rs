@@ -7,7 +7,7 @@ mod target;
 mod usage;
 
 use askama::Template;
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{SHA256, digest};
 use tidegate_model::{DOCUMENT_BYTES_MAX, ROLE_INLINE_MAX};
 use tidegate_policy::{
     LintLevel, PolicyKind,
@@ -107,7 +107,7 @@ fn fix_and_lint(
 }
 
 fn fingerprint(target: &Target) -> String {
-    hex::encode(Sha256::digest(target.existing_name.as_ref().unwrap_or(&target.text)))
+    hex::encode(digest(&SHA256, target.existing_name.as_ref().unwrap_or(&target.text).as_bytes()))
 }
 
 /// Rejects a draft that would silently overwrite a concurrent change. IAM has no conditional

@@ -1,6 +1,6 @@
 //! The API calls that delete an entity, in the order in which they run.
 
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::{
     command::{Command, option},
@@ -171,6 +171,6 @@ impl Plan {
     pub(super) fn digest(&self) -> String {
         let steps: Vec<_> = self.steps.iter().map(|step| (&step.operation, &step.input)).collect();
         let listed = serde_json::json!([self.subject.id, steps, self.included]);
-        hex::encode(Sha256::digest(listed.to_string()))
+        hex::encode(digest(&SHA256, listed.to_string().as_bytes()))
     }
 }

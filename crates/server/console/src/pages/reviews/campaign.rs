@@ -1,7 +1,7 @@
 //! One campaign: its progress, its filtered items, sign-off and the download of its result.
 
 use askama::Template;
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{SHA256, digest};
 use tidegate_proto::compliance::v1::{self as pb, ReviewDecision, ReviewState};
 
 use super::{
@@ -256,7 +256,8 @@ pub(crate) async fn download(ctx: &PageContext<'_>) -> Result<Page, ConsoleError
             api::call(ctx, "ExportAccessReview", &request).await?;
         data.push_str(&page.data);
         if page.next_page_token.is_empty() {
-            let name = format!("access-review-{:.12}.jsonl", hex::encode(Sha256::digest(&data)));
+            let hash = hex::encode(digest(&SHA256, data.as_bytes()));
+            let name = format!("access-review-{hash:.12}.jsonl");
             return Ok(Page::download(name, "application/jsonl", data));
         }
         request.page_token = page.next_page_token;

@@ -5,7 +5,7 @@
 //! permission that appeared after the reviewer looked.
 
 use askama::Template;
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{SHA256, digest};
 use tidegate_proto::compliance::v1::{self as pb, ReviewChange, ReviewDecision};
 
 use super::{
@@ -76,7 +76,8 @@ struct Selection {
     unknown: usize,
     /// The same for the filter for administrators.
     unknown_administrators: usize,
-    hasher: Sha256,
+    /// One line for each item, from which the digest is computed.
+    described: Vec<String>,
 }
 
 impl Selection {
@@ -141,7 +142,7 @@ impl Selection {
             *number += u64::from(applies);
         }
         let (identity_id, fingerprint) = (item.identity_id.clone(), item.fingerprint.clone());
-        self.hasher.update(format!("{identity_id} {fingerprint} {}\n", item.decision));
+        self.described.push(format!("{identity_id} {fingerprint} {}\n", item.decision));
         self.items.push((item.arn.clone(), pb::ReviewItemRef { identity_id, fingerprint }));
         if self.shown.len() < ROWS_MAX as usize {
             self.shown.push(item);
@@ -163,7 +164,7 @@ impl Selection {
     }
 
     fn digest(&self) -> String {
-        hex::encode(self.hasher.clone().finalize())
+        hex::encode(digest(&SHA256, self.described.concat().as_bytes()))
     }
 }
 

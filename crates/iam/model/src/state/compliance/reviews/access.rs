@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 use std::{collections::BTreeMap, sync::Arc};
 
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{Context, Digest, SHA256};
 
 use crate::{
     AccountState, EntityKind, ResourceKind,
@@ -48,7 +48,7 @@ pub(crate) struct Identity {
 #[derive(Clone)]
 struct Policies {
     names: Arc<[String]>,
-    hash: [u8; 32],
+    hash: Digest,
 }
 
 pub(super) fn to_hex(bytes: impl IntoIterator<Item = u8>) -> String {
@@ -59,9 +59,9 @@ pub(super) fn to_hex(bytes: impl IntoIterator<Item = u8>) -> String {
 }
 
 /// Hashes a labeled value so that it cannot run into the next one.
-fn add(hasher: &mut Sha256, label: &str, value: impl AsRef<[u8]>) {
+fn add(hasher: &mut Context, label: &str, value: impl AsRef<[u8]>) {
     for part in [label.as_bytes(), value.as_ref()] {
-        hasher.update((part.len() as u64).to_be_bytes());
+        hasher.update(&(part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
 }
@@ -105,7 +105,7 @@ pub(crate) struct Inspector<'a> {
     pub(super) account: &'a AccountState,
     /// The names of SSH keys, certificates and service credentials, by lowercase user name.
     other_credentials: BTreeMap<String, Vec<&'a str>>,
-    managed: BTreeMap<&'a str, [u8; 32]>,
+    managed: BTreeMap<&'a str, Digest>,
     groups: BTreeMap<&'a str, Policies>,
 }
 
@@ -133,21 +133,21 @@ impl<'a> Inspector<'a> {
 
     /// Hashes a managed policy's default version. Accounts cannot change AWS managed policies, so
     /// their ARN is enough.
-    fn managed_hash(&mut self, arn: &'a str) -> [u8; 32] {
+    fn managed_hash(&mut self, arn: &'a str) -> Digest {
         let account = self.account;
         *self.managed.entry(arn).or_insert_with(|| {
-            let mut hasher = Sha256::new();
+            let mut hasher = Context::new(&SHA256);
             add(&mut hasher, "arn", arn);
             let policy = account.policy(arn);
             if let Some(version) = policy.and_then(|p| p.versions.get(&p.meta.default_version)) {
                 add(&mut hasher, "document", &version.document);
             }
-            hasher.finalize().into()
+            hasher.finish()
         })
     }
 
     fn policies(&mut self, kind: EntityKind, name: &str) -> Policies {
-        let (account, mut hasher, mut names) = (self.account, Sha256::new(), Vec::new());
+        let (account, mut hasher, mut names) = (self.account, Context::new(&SHA256), Vec::new());
         for arn in account.attached(kind, name) {
             add(&mut hasher, "managed", self.managed_hash(arn));
             names.push(arn.to_string());
@@ -157,7 +157,7 @@ impl<'a> Inspector<'a> {
             add(&mut hasher, "document", &inline.document);
             names.push(format!("inline:{}", inline.name));
         }
-        Policies { names: names.into(), hash: hasher.finalize().into() }
+        Policies { names: names.into(), hash: hasher.finish() }
     }
 
     fn group_policies(&mut self, name: &'a str) -> Policies {
@@ -176,8 +176,8 @@ impl<'a> Inspector<'a> {
         arn: &str,
         boundary: &'a str,
         tags: &[Tag],
-    ) -> (Access, Sha256) {
-        let mut hasher = Sha256::new();
+    ) -> (Access, Context) {
+        let mut hasher = Context::new(&SHA256);
         // Policies can refer to the name, the path and the tags.
         add(&mut hasher, "arn", arn);
         for tag in tags {
@@ -244,7 +244,7 @@ impl<'a> Inspector<'a> {
     }
 }
 
-fn finish(id: &str, arn: String, kind: IdentityKind, access: Access, hash: Sha256) -> Identity {
-    let fingerprint = to_hex(hash.finalize().into_iter().take(FINGERPRINT_BYTES));
+fn finish(id: &str, arn: String, kind: IdentityKind, access: Access, hash: Context) -> Identity {
+    let fingerprint = to_hex(hash.finish().as_ref().iter().copied().take(FINGERPRINT_BYTES));
     Identity { id: id.to_owned(), arn, kind, access, fingerprint }
 }

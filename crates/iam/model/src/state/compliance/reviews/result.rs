@@ -4,8 +4,8 @@
 //! behavior. Members are listed alphabetically, which makes the output independent of whether
 //! `serde_json` preserves their order.
 
+use aws_lc_rs::digest::{Context, SHA256};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 use tidegate_base::{AccountId, UnixMillis, text::escape};
 
 use super::{Entry, access::to_hex};
@@ -98,9 +98,9 @@ pub fn result_lines<'a>(
 
 /// Returns the hex-encoded SHA-256 of [`result_lines`].
 pub fn result_digest(account: AccountId, review: &Review, entries: &[Entry]) -> String {
-    let mut hasher = Sha256::new();
+    let mut hasher = Context::new(&SHA256);
     for line in result_lines(account, review, entries) {
-        hasher.update(line);
+        hasher.update(line.as_ref());
     }
-    to_hex(hasher.finalize())
+    to_hex(hasher.finish().as_ref().iter().copied())
 }
