@@ -330,8 +330,8 @@ async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
             Err(error) => tracing::debug!(%peer, %error, "failed to pull the peer's audit log"),
         }
         log.peers.lock().insert(peer.0, progress);
-        tokio::time::sleep(if progress.is_behind { CATCH_UP_INTERVAL } else { POLL_INTERVAL })
-            .await;
+        let next_poll = log.cluster.platform.until_next(POLL_INTERVAL);
+        tokio::time::sleep(if progress.is_behind { CATCH_UP_INTERVAL } else { next_poll }).await;
     }
     log.peers.lock().remove(&peer.0);
 }
@@ -357,7 +357,7 @@ pub fn run(log: Arc<AuditLog>) -> BoxFuture<'static, ()> {
             tokio::select! {
                 biased;
                 Some(()) = following.next() => {}
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = tokio::time::sleep(log.cluster.platform.until_next(POLL_INTERVAL)) => {}
             }
         }
     })

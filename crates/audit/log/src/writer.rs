@@ -239,7 +239,8 @@ pub fn run(log: Arc<AuditLog>, writer: Writer) -> BoxFuture<'static, ()> {
             log.report(Rule::RecordsLost, log.operator(), message);
         }
         loop {
-            let _woken = tokio::time::timeout(FLUSH_INTERVAL, log.wake_writer.notified()).await;
+            let next_flush = log.cluster.platform.until_next(FLUSH_INTERVAL);
+            let _woken = tokio::time::timeout(next_flush, log.wake_writer.notified()).await;
             let (shared, writer) = (Arc::clone(&log), writer.clone());
             let pass = log.with_archive(move |_| {
                 writer.0.lock().pass(&shared);

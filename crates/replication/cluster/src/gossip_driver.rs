@@ -48,7 +48,7 @@ use crate::{
     views::Views,
 };
 
-/// The interval between timer ticks of the state machine.
+/// The shortest interval between timer ticks of the state machine.
 const TICK: Duration = Duration::from_millis(10);
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node persists the time at which its view was fresh, for use after a restart.
@@ -153,7 +153,27 @@ impl GossipDriver {
         self.self_check_at_startup();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while self.step(&mut queues, &mut ticks).await {}
+        let (mut last_tick, mut scheduled) = (self.replica.last_tick(), Duration::ZERO);
+        while self.step(&mut queues, &mut ticks).await {
+            let due = self.next_tick();
+            // Inputs never postpone a tick, so constant load cannot starve it.
+            if self.replica.last_tick() != last_tick || due < scheduled {
+                (last_tick, scheduled) = (self.replica.last_tick(), due);
+                ticks.reset_after(due.saturating_sub(self.platform.monotonic()));
+            }
+        }
+    }
+
+    /// Returns the monotonic time of the next tick. Unless the driver has unfinished work, it
+    /// sleeps until the state machine has some, which is at least twice a second.
+    fn next_tick(&self) -> Duration {
+        let earliest = self.replica.last_tick() + TICK;
+        let is_busy = self.has_lost_writes
+            || !self.pending.merges.is_empty()
+            || self.next_to_collect().is_some()
+            || self.propagation_delay.has_queued()
+            || !self.views.load().replaying.is_empty();
+        if is_busy { earliest } else { earliest.max(self.replica.next_tick()) }
     }
 
     /// Waits for a tick or an input, handles one turn of inputs, and processes the outputs. Returns
@@ -178,6 +198,7 @@ impl GossipDriver {
                 {
                     self.store.committer().fail(&error);
                 }
+                self.export_last_heard(now);
                 self.self_check_all(now);
                 self.maintain_local_log(now).await;
             }
@@ -374,12 +395,7 @@ impl GossipDriver {
         tracing::error!(%alarm, "replication alarm requires operator attention");
     }
 
-    /// Publishes each group's freshness, so that requests can read it without querying this task.
-    fn refresh_freshness(&mut self) {
-        let now = self.platform.monotonic();
-        let groups = self.replica.members().flat_map(|m| m.voter_of.iter().copied());
-        let fresh: BTreeMap<GroupId, Duration> =
-            groups.filter_map(|g| self.replica.fresh_since(g).map(|t| (g, t))).collect();
+    fn export_last_heard(&self, now: Duration) {
         for member in self.replica.members() {
             if let Some(last_seen) = self.replica.last_seen(member.node) {
                 let label = NodeLabel { node: member.node.to_string() };
@@ -387,6 +403,17 @@ impl GossipDriver {
                     .peer_last_heard
                     .get_or_create(&label)
                     .set(now.saturating_sub(last_seen).as_secs_f64());
+            }
+        }
+    }
+
+    /// Publishes each group's freshness, so that requests can read it without querying this task.
+    fn refresh_freshness(&mut self) {
+        let now = self.platform.monotonic();
+        let mut fresh = BTreeMap::new();
+        for group in self.replica.members().flat_map(|member| &member.voter_of) {
+            if !fresh.contains_key(group) {
+                fresh.extend(self.replica.fresh_since(*group).map(|since| (*group, since)));
             }
         }
         self.persist_freshness(now, &fresh);

@@ -310,6 +310,11 @@ impl PropagationDelay {
         self.state.lock().recent_changes.iter().cloned().collect()
     }
 
+    /// Returns true if any update is delayed or held.
+    pub(crate) fn has_queued(&self) -> bool {
+        !self.state.lock().queues.is_empty()
+    }
+
     /// Queues a durable update.
     pub(crate) fn enqueue(&self, now: Duration, update: ViewUpdate) {
         let mut state = self.state.lock();

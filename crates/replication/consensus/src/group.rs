@@ -29,6 +29,7 @@ use crate::{
     machine::{RaftControl, Running, SnapshotData, StateMachine, StateMachineDriver},
     network::{Network, Transport},
     serve::Server,
+    ticks::{self, Ticks},
     types::{ENTRY_MAX, Payload, Proposed, Runtime, Types},
 };
 
@@ -196,6 +197,7 @@ struct Inner {
     /// How long a leader accepts proposals without acknowledgment from a quorum.
     quorum_timeout: Duration,
     server: Server,
+    ticks: Ticks,
 }
 
 /// A cloneable handle to a Raft group on this node.
@@ -307,7 +309,9 @@ impl Group {
                     .await
                     .map_err(|e| StartError::Raft(e.to_string()))?;
             let _first = cell.set(raft.clone()).is_ok();
-            let server = Server::new(raft.clone(), store.clone(), Arc::clone(&history));
+            let ticks = Ticks::spawn(raft.clone(), timings);
+            let server =
+                Server::new(raft.clone(), store.clone(), Arc::clone(&history), ticks.clone());
             Ok(Self(Arc::new(Inner {
                 raft,
                 me,
@@ -320,6 +324,7 @@ impl Group {
                 batcher: Arc::default(),
                 quorum_timeout: 2 * timings.election_max,
                 server,
+                ticks,
             })))
         })
     }
@@ -398,6 +403,7 @@ impl Group {
     /// it reflects all earlier writes.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
         let index = self.read_log_index().await?;
+        self.0.ticks.postpone();
         // The entries were truncated or purged just now, and the caller retries.
         self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
     }
@@ -477,19 +483,11 @@ impl Group {
 
     /// Waits until the Raft group stops on this node. Returns the error if it failed.
     pub async fn stopped(&self) -> Option<String> {
-        let mut metrics = self.0.raft.metrics();
-        loop {
-            let state = metrics.borrow_watched().running_state.clone();
-            match state {
-                Err(error @ (Fatal::StorageError(_) | Fatal::Panicked)) => {
-                    return Some(error.to_string());
-                }
-                Err(Fatal::Stopped) => return None,
-                Ok(()) => {}
-            }
-            if metrics.changed().await.is_err() {
-                return None;
-            }
+        ticks::terminated(&self.0.raft).await;
+        let state = self.0.raft.metrics().borrow_watched().running_state.clone();
+        match state {
+            Err(error @ (Fatal::StorageError(_) | Fatal::Panicked)) => Some(error.to_string()),
+            Err(Fatal::Stopped) | Ok(()) => None,
         }
     }
 

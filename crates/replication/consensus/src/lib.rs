@@ -32,6 +32,7 @@ mod row;
 mod serve;
 mod stored;
 mod tail;
+mod ticks;
 mod types;
 mod wire;
 

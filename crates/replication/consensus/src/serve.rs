@@ -18,6 +18,7 @@ use crate::{
     history::{History, SharedHistory},
     machine::{SnapshotData, StateMachineDriver},
     receive::{PartError, SnapshotReceiver},
+    ticks::Ticks,
     types::{Entry, LogId, Types},
     wire::{
         self, AppendProto, AppendReplyProto, FlushedProto, SnapshotProto, TransferProto,
@@ -71,6 +72,7 @@ pub(crate) struct Server {
     raft: Raft<Types, StateMachineDriver>,
     store: NodeStore,
     history: SharedHistory,
+    ticks: Ticks,
     snapshot_receiver: Mutex<SnapshotReceiver>,
     /// The leader's commit index when this process first received entries.
     pub(crate) initial_leader_commit: OnceLock<u64>,
@@ -81,11 +83,13 @@ impl Server {
         raft: Raft<Types, StateMachineDriver>,
         store: NodeStore,
         history: SharedHistory,
+        ticks: Ticks,
     ) -> Self {
         Self {
             raft,
             store,
             history,
+            ticks,
             snapshot_receiver: Mutex::default(),
             initial_leader_commit: OnceLock::new(),
         }
@@ -146,7 +150,10 @@ impl Server {
             leader_commit: w.commit.map(wire::read_log_id),
         };
         let reply = match self.raft.append_entries(request).await.map_err(raft_error)? {
-            AppendEntriesResponse::Success => AppendReplyProto::default(),
+            AppendEntriesResponse::Success => {
+                self.ticks.postpone();
+                AppendReplyProto::default()
+            }
             AppendEntriesResponse::PartialSuccess(id) => {
                 AppendReplyProto { kind: 1, log_id: id.as_ref().map(wire::log_id), vote: None }
             }

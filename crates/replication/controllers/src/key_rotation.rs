@@ -88,7 +88,7 @@ impl Controller for KeyRotation {
         let view = cluster.views.load();
         warn_about_missing_keys(cluster, &view, &mut self.missing);
         let Some(key) = cluster.key_in_use(&view) else {
-            return Ok(Requeue::After(POLL_INTERVAL));
+            return Ok(Requeue::Every(POLL_INTERVAL));
         };
         for (number, state) in &view.groups {
             let group = GroupId(*number);
@@ -108,7 +108,7 @@ impl Controller for KeyRotation {
                 tracing::debug!(%error, %group, "failed to re-encrypt secrets; will retry");
             }
         }
-        Ok(Requeue::After(POLL_INTERVAL))
+        Ok(Requeue::Every(POLL_INTERVAL))
     }
 }
 

@@ -405,7 +405,7 @@ impl Controller for RollbackDetection {
             }
         }
         if !self.counters.admissions.is_admitted() {
-            return Ok(Requeue::After(POLL_INTERVAL));
+            return Ok(Requeue::Every(POLL_INTERVAL));
         }
         let now = cluster.platform.monotonic();
         let is_due = |last: Option<Duration>| {
@@ -428,12 +428,14 @@ impl Controller for RollbackDetection {
             self.commits = commits + 1;
             self.last_increment = Some(now);
         }
-        if should_increment || is_due(self.last_announcement) {
+        // An idle node announces at whole seconds, together with its polls of the audit logs.
+        let is_new_second = self.last_announcement.is_some_and(|at| at.as_secs() < now.as_secs());
+        if should_increment || is_due(self.last_announcement) || (is_new_second && !has_changed) {
             self.last_announcement = Some(now);
             let (cluster, counters) = (Arc::clone(&self.cluster), Arc::clone(&self.counters));
             self.announcements.spawn(async move { announce(&cluster, &counters).await });
         }
-        Ok(Requeue::After(POLL_INTERVAL))
+        Ok(Requeue::Every(POLL_INTERVAL))
     }
 
     fn log_error(&self, error: &ControllerError) {

@@ -21,9 +21,11 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 2;
 pub enum Requeue {
     /// After a fixed delay. With a zero delay, the runner does not yield.
     After(Duration),
+    /// At the next multiple of this period, so that polling controllers wake the node together.
+    Every(Duration),
     /// When a new view is published, including one published during the pass.
     OnViewChange {
-        /// The longest wait for a new view.
+        /// The period of passes without a new view, as in [`Requeue::Every`].
         max_wait: Duration,
         /// An additional delay, so that a rapidly changing view is not scanned every time.
         debounce: Duration,
@@ -74,6 +76,8 @@ pub trait Environment: Sync {
     fn metrics(&self) -> &Metrics;
     /// Returns the wall clock time.
     fn now(&self) -> UnixMillis;
+    /// Returns the time until the next multiple of `period` on the monotonic clock.
+    fn until_next(&self, period: Duration) -> Duration;
 }
 
 impl Environment for Cluster {
@@ -87,6 +91,10 @@ impl Environment for Cluster {
 
     fn now(&self) -> UnixMillis {
         self.platform.real_wall()
+    }
+
+    fn until_next(&self, period: Duration) -> Duration {
+        self.platform.until_next(period)
     }
 }
 
@@ -116,9 +124,11 @@ pub async fn run<E: Environment, T: Controller<E>>(mut controller: T, environmen
         };
         match requeue {
             Requeue::After(delay) => sleep_unless_zero(delay).await,
+            Requeue::Every(period) => sleep(environment.until_next(period)).await,
             Requeue::OnViewChange { max_wait, debounce } => {
-                let _changed = timeout(max_wait, changes.changed()).await.is_ok();
-                sleep_unless_zero(debounce).await;
+                if timeout(environment.until_next(max_wait), changes.changed()).await.is_ok() {
+                    sleep_unless_zero(debounce).await;
+                }
             }
             Requeue::Done => return,
         }

@@ -26,7 +26,7 @@ impl Controller for StatusMetrics {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         export_node(cluster);
         self.export_groups(cluster);
-        Ok(Requeue::After(PASS_INTERVAL))
+        Ok(Requeue::Every(PASS_INTERVAL))
     }
 }
 

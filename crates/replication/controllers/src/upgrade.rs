@@ -62,7 +62,7 @@ impl Controller for Upgrade {
         let view = cluster.views.load();
         step(cluster, &view).await?;
         let is_listed = view.directory.node(cluster.me.0).is_some();
-        Ok(Requeue::After(if is_listed { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }))
+        Ok(Requeue::Every(if is_listed { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }))
     }
 
     fn log_error(&self, error: &ControllerError) {

@@ -308,6 +308,11 @@ impl Pulls {
         timed_out.map(to_timeout).collect()
     }
 
+    /// Returns true if any pull awaits a response.
+    pub(crate) fn any_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
     /// Returns a new request for the missing page.
     pub(crate) fn retry(&mut self, now: Duration, origin: Origin) -> Option<PullRequest> {
         let pull = self.active.get_mut(&origin)?;

@@ -49,12 +49,18 @@ impl Confirmations {
         self.queued.insert(from, probe);
     }
 
-    /// Returns true if a round should start. It waits a little for the nodes of the previous round,
-    /// because a probe that narrowly missed it would double that node's staleness bound.
+    /// Returns true if a round should start.
     pub(crate) fn is_due(&self, now: Duration, probe_interval: Duration) -> bool {
+        self.due_at(probe_interval).is_some_and(|due| now >= due)
+    }
+
+    /// Returns the start of the next round, if a probe is queued. It waits a little for the nodes
+    /// of the previous round, because narrowly missing it would double a node's staleness bound.
+    pub(crate) fn due_at(&self, probe_interval: Duration) -> Option<Duration> {
         let interval = probe_interval.min(INTERVAL_MAX);
         let wait = if self.expected.is_empty() { interval } else { interval + interval / 4 };
-        !self.queued.is_empty() && self.last_started_at.is_none_or(|last| now >= last + wait)
+        let due = self.last_started_at.map_or(Duration::ZERO, |last| last + wait);
+        (!self.queued.is_empty()).then_some(due)
     }
 
     /// Starts a round with the queued probes. Returns the Raft groups to confirm.

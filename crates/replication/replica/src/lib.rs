@@ -111,6 +111,7 @@ mod confirmations;
 mod coverage;
 mod digest;
 mod liveness;
+mod period;
 mod propagation;
 mod round_trips;
 mod scheduler;
@@ -128,6 +129,7 @@ pub use machine::{
 };
 pub use members::{Member, Members};
 pub use message::{Continuation, DecodeError, Message};
+pub use period::until_next_period;
 pub use propagation::PropagationEvent;
 pub use record::{Frame, Header, Proof, RangePage, Record, Records, Stamp};
 pub use scheduler::{BatchScheduler, SchedulerStep, Weight};

@@ -195,6 +195,21 @@ impl Liveness {
         self.apply_effects(now, effects)
     }
 
+    /// Returns true if a member is considered dead.
+    pub(crate) fn has_missing_members(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
+    /// Returns the deadline of the next timer, ignoring those that would send nothing.
+    pub(crate) fn next_timer(&self) -> Option<Duration> {
+        let has_work = |timer: &Timer<SwimIdentity>| match timer {
+            Timer::PeriodicGossip(_) => self.foca.updates_backlog() > 0,
+            Timer::PeriodicAnnounceDown(_) => self.has_missing_members(),
+            _ => true,
+        };
+        self.timers.iter().find(|(_, timer)| has_work(timer)).map(|((due, _), _)| *due)
+    }
+
     /// Runs due timers and returns the packets to send.
     pub(crate) fn tick(&mut self, now: Duration) -> Vec<(NodeId, Bytes)> {
         self.last_pong.retain(|_, at| now < *at + PONG_TTL);

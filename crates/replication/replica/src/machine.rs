@@ -64,6 +64,8 @@ struct PeerState {
 /// The next deadline of each periodic task.
 #[derive(Debug, Default)]
 struct Timers {
+    /// The time of the first tick. Intervals count from it, so their messages share packets.
+    start: Option<Duration>,
     digest: Duration,
     antientropy: Duration,
     probe: Duration,

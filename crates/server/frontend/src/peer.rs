@@ -80,7 +80,8 @@ pub fn serve(
             let _ = stop.wait_for(|stop| *stop).await;
         };
         let result = Server::builder()
-            .http2_keepalive_interval(Some(Duration::from_secs(1)))
+            // These pings only free resources. The peer detects a broken connection with its own.
+            .http2_keepalive_interval(Some(Duration::from_secs(10)))
             .http2_keepalive_timeout(Some(Duration::from_secs(2)))
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20)

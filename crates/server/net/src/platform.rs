@@ -12,7 +12,7 @@ use std::{
 
 use rand::RngCore;
 use tidegate_base::UnixMillis;
-use tidegate_replica::NodeId;
+use tidegate_replica::{NodeId, until_next_period};
 pub use tidegate_store::Engine;
 use tidegate_store::MemoryEngine;
 use tokio::{
@@ -65,6 +65,11 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     }
     /// Returns the monotonic time since an arbitrary start.
     fn monotonic(&self) -> Duration;
+    /// Returns the time until the next multiple of `period` on the monotonic clock. Periodic tasks
+    /// sleep for this long, so that they wake the node together.
+    fn until_next(&self, period: Duration) -> Duration {
+        until_next_period(self.monotonic(), period)
+    }
     /// Fills `buffer` with cryptographically secure random bytes.
     fn entropy(&self, buffer: &mut [u8]);
     /// Returns whether connections use TLS. The simulator does not.

@@ -50,6 +50,12 @@ impl TombstoneGc {
 }
 
 impl GossipDriver {
+    /// Returns the next origin whose tombstones to collect, and the position to collect up to.
+    pub(super) fn next_to_collect(&self) -> Option<(Origin, u64)> {
+        let is_voter = |o: &Origin| o.group().is_some_and(|g| self.replica.votes_in(g));
+        self.collecting.iter().find(|(origin, _)| !is_voter(origin))
+    }
+
     /// Collects a batch of tombstones that no member needs. Groups in which this node votes are
     /// skipped: their next write collects them, so that only the log changes their rows.
     pub(crate) fn collect_tombstones(&mut self, now: Duration) -> Result<(), StoreError> {
@@ -61,10 +67,7 @@ impl GossipDriver {
             let remaining = i64::try_from(self.store.tombstones()?).unwrap_or(i64::MAX);
             self.metrics.tombstones.set(remaining);
         }
-        let replica = &self.replica;
-        let is_voter = |o: &Origin| o.group().is_some_and(|g| replica.votes_in(g));
-        let next = self.collecting.iter().find(|(origin, _)| !is_voter(origin));
-        let Some((origin, upto)) = next else { return Ok(()) };
+        let Some((origin, upto)) = self.next_to_collect() else { return Ok(()) };
         let mut batch = Batch::default();
         let collected =
             self.store.collect(origin, upto, COLLECT_BATCH_SIZE, &BTreeSet::new(), &mut batch)?;

@@ -33,8 +33,10 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 const FALLBACK_DELAY: Duration = Duration::from_millis(250);
 /// Timeout for establishing a connection, across all attempts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
-/// Interval and timeout of keep-alive pings.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// Timeout of a keep-alive ping.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The silence after which a connection is pinged. One that is used every second needs no pings.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1_100);
 
 /// Connection factory for peers.
 #[derive(Clone, Debug)]
@@ -186,8 +188,8 @@ impl Dialer {
             .user_agent(format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}", keys.join(".")))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20);

@@ -18,6 +18,7 @@ use super::*;
 use crate::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, RaftMessage, TransportError};
 
 mod durability;
+mod idle;
 
 /// An applied entry: log index, time and payload.
 type Row = (u64, u64, Bytes);
@@ -100,8 +101,9 @@ impl StateMachine for RecordingMachine {
     }
 }
 
+/// The running voters, and the number of messages sent.
 #[derive(Clone, Default)]
-struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>);
+struct LocalTransport(Arc<Mutex<BTreeMap<NodeId, Group>>>, Arc<AtomicU64>);
 
 impl Transport for LocalTransport {
     fn call(
@@ -110,6 +112,7 @@ impl Transport for LocalTransport {
         message: RaftMessage,
         deadline: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         let target = self.0.lock().get(&to).cloned();
         Box::pin(async move {
             let Some(group) = target else {

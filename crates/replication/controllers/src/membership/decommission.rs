@@ -72,7 +72,7 @@ impl Controller for Decommission {
         let is_disk_full = !self.last_full_disk_transfer.is_some_and(is_recent)
             && cluster.store().engine().is_nearly_full();
         if state == node_state::ACTIVE && !is_disk_full && !(is_leader && departing) {
-            return Ok(Requeue::After(POLL_INTERVAL));
+            return Ok(Requeue::Every(POLL_INTERVAL));
         }
         let status = cluster.gossip().status().await.ok_or(ControllerError::GossipStopped)?;
         if state != node_state::ACTIVE || is_disk_full {
@@ -82,7 +82,7 @@ impl Controller for Decommission {
         if is_leader {
             remove_departed(cluster, &view, &status, &mut self.leaving).await;
         }
-        Ok(Requeue::After(POLL_INTERVAL))
+        Ok(Requeue::Every(POLL_INTERVAL))
     }
 }
 

@@ -58,7 +58,7 @@ impl Controller for Voters {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         step(cluster, &mut self.settled).await;
-        Ok(Requeue::After(POLL_INTERVAL))
+        Ok(Requeue::Every(POLL_INTERVAL))
     }
 }
 

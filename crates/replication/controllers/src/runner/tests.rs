@@ -25,6 +25,10 @@ impl Environment for TestNode {
     fn now(&self) -> UnixMillis {
         UnixMillis(u64::try_from(self.started.elapsed().as_millis()).unwrap())
     }
+
+    fn until_next(&self, period: Duration) -> Duration {
+        tidegate_replica::until_next_period(self.started.elapsed(), period)
+    }
 }
 
 /// Returns each result in turn (`None` is an error), and then `Done`.
@@ -78,7 +82,12 @@ async fn fixed_delays_ignore_view_changes() {
 async fn view_changes_wake_the_controller_after_the_debounce() {
     let wait = Some(Requeue::OnViewChange { max_wait: ms(500), debounce: ms(20) });
     // The view at 60 ms arrives during the debounce and still causes a pass.
-    check(vec![wait; 3], &[50, 60], &[10, 70, 90, 610]).await;
+    check(vec![wait; 3], &[50, 60], &[10, 70, 90, 500]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn periodic_passes_start_at_multiples_of_the_period() {
+    check(vec![Some(Requeue::Every(ms(500))); 2], &[50], &[10, 500, 1_000]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ mod compromised;
 mod hostile;
 mod memory;
 mod rules;
+mod timers;
 mod verification;
 mod world;
 

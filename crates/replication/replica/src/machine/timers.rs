@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rand::RngExt;
 
 use super::{Channel, IN_FLIGHT_MAX, Replica};
-use crate::{GroupId, Message, NodeId, Records};
+use crate::{GroupId, Message, NodeId, Records, until_next_period};
 
 /// Peers that receive a digest per round. Larger clusters rotate through their peers.
 const DIGEST_PEERS: usize = 8;
@@ -14,29 +14,54 @@ const DIGEST_PEERS: usize = 8;
 /// rest.
 const PING_PEERS: usize = 64;
 const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// How often timeouts are checked while a pull is active or a member is considered dead.
+const RETRY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Replica {
+    /// Returns the time of the last [`tick`](Self::tick).
+    pub fn last_tick(&self) -> Duration {
+        self.now
+    }
+
+    /// Returns the time at which [`tick`](Self::tick) next has work. It may be in the past, and any
+    /// input may make it earlier.
+    pub fn next_tick(&self) -> Duration {
+        let is_retrying = self.pulls.any_active() || self.liveness.has_missing_members();
+        let deadlines = [
+            Some(self.timers.ping),
+            Some(self.timers.probe),
+            // This timer stays overdue while there are no peers.
+            Some(self.timers.antientropy).filter(|due| *due > self.now),
+            self.confirmations.due_at(self.config.probe_interval),
+            self.liveness.next_timer(),
+            is_retrying.then_some(self.now + RETRY_CHECK_INTERVAL),
+        ];
+        deadlines.into_iter().flatten().fold(self.timers.digest, Duration::min)
+    }
+
     /// Advances time and runs the periodic tasks that are due.
     pub fn tick(&mut self, now: Duration, _records: &dyn Records) {
         self.now = now;
+        let uptime = now.saturating_sub(*self.timers.start.get_or_insert(now));
+        let next = |interval| now + until_next_period(uptime, interval);
         let packets = self.liveness.tick(now);
         self.send_swim_packets(packets);
         self.retry_timed_out_pulls(now);
         let due = [self.timers.digest, self.timers.antientropy, self.timers.ping];
         let others = if due.iter().any(|due| now >= *due) { self.peer_ids() } else { Vec::new() };
         if now >= self.timers.digest {
-            self.timers.digest = now + self.config.digest_interval;
+            self.timers.digest = next(self.config.digest_interval);
             self.send_digests(&others);
             self.propagation.prune(&others);
         }
         if now >= self.timers.antientropy && !others.is_empty() {
-            self.timers.antientropy = now + self.config.anti_entropy_interval;
+            self.timers.antientropy = next(self.config.anti_entropy_interval);
             if let Some(to) = others.get(self.rng.random_range(0..others.len())) {
                 self.send_digest(*to, true);
             }
         }
         if now >= self.timers.ping {
-            self.timers.ping = now + PING_INTERVAL;
+            self.timers.ping = next(PING_INTERVAL);
             for n in 0..others.len().min(PING_PEERS) {
                 if let Some(to) = others.get((self.ping_cursor + n) % others.len()) {
                     self.ping(now, *to);

@@ -64,7 +64,7 @@ pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>, has_crashed: bool) {
     usage.detach_followers(&cluster.views.load(), cluster.me, now);
     let mut writer = Writer::new(cluster, Arc::clone(&usage));
     loop {
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(writer.cluster.platform.until_next(TICK)).await;
         let _flushing = usage.flushing.lock().await;
         writer.tick().await;
     }

@@ -61,7 +61,7 @@ impl History {
                     prune(states, peers.clone().map(|peer| peer.published.get(*origin)));
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;
         }
     }
 

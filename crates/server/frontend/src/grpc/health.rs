@@ -27,7 +27,7 @@ pub(super) async fn report(cluster: &Cluster, reporter: HealthReporter) -> Infal
                 reporter.set_service_status(service, status(is_ok)).await;
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(cluster.platform.until_next(POLL_INTERVAL)).await;
     }
 }
 
