@@ -8,10 +8,13 @@ use core::ops::RangeInclusive;
 
 use rusqlite::Connection;
 
-use crate::{Result, table::IDS};
+use crate::{
+    Result,
+    table::{IDS, TERMS},
+};
 
 /// A block with fewer events stores its ids in `terms`.
-pub(crate) const EVENTS_MIN: usize = if cfg!(test) { 4 } else { 32 };
+const EVENTS_MIN: usize = if cfg!(test) { 4 } else { 32 };
 /// The bits of a term that do not select its bucket.
 const LOW_BITS: u32 = 60;
 
@@ -26,6 +29,14 @@ pub(crate) fn bucket_end(term: i64) -> i64 {
 pub(crate) fn insert(db: &Connection, segment: u64, row: i64, ids: &[i64]) -> Result<()> {
     let mut sorted: Vec<(i64, u8)> = ids.iter().copied().zip(0..=u8::MAX).collect();
     sorted.sort_unstable();
+    if ids.len() < EVENTS_MIN {
+        for events in sorted.chunk_by(|one, other| one.0 == other.0) {
+            let term = events.first().map_or(0, |(term, _)| *term);
+            let positions: Vec<u8> = events.iter().map(|(_, position)| *position).collect();
+            TERMS.put(db, [segment.cast_signed(), term, row], &positions)?;
+        }
+        return Ok(());
+    }
     let mut items = Vec::new();
     for bucket in sorted.chunk_by(|one, other| one.0 >> LOW_BITS == other.0 >> LOW_BITS) {
         items.clear();

@@ -1,5 +1,5 @@
-//! Posting lists for large blocks. A block's index is staged in one row of the `waiting` table
-//! until its segment is full, and is then merged into lists.
+//! Posting lists for blocks of requests. A block's index is staged in one row of the `waiting`
+//! table until that table or the segment is full, and is then merged into lists.
 //!
 //! With one row per term and block, every write would rewrite most pages of the segment's index. A
 //! list covers many blocks for one term and is written once.
@@ -12,14 +12,16 @@ use rusqlite::{Connection, Row};
 use tidegate_audit::BlockIndex;
 
 use crate::{
-    Archive, Result, ids, reindex, run,
+    Archive, Result, ids, reindex, run, summaries,
     table::{self, LISTS},
     value,
 };
 
-/// A block is staged only if it averages at most this many terms per event, which bounds the cost
-/// of a merge.
-const TERMS_PER_EVENT_MAX: usize = 8;
+/// A block is staged only if it has at most this many terms per unit of its weight, which bounds
+/// the cost of a merge.
+const TERMS_PER_WEIGHT_MAX: usize = 8;
+/// Maximum number of staged blocks. Every search of the last segment reads all of them.
+const STAGED_MAX: u32 = if cfg!(test) { 6 } else { 512 };
 /// Target size of a list. A longer row would need an overflow page.
 const LIST_BYTES: usize = if cfg!(test) { 12 } else { 900 };
 /// Size of a bitmap with one bit per event in a block.
@@ -94,7 +96,7 @@ pub(crate) fn blocks_of(
 
 /// Returns false if a block has too many terms to be staged.
 pub(crate) fn can_stage(index: &BlockIndex) -> bool {
-    index.other_terms().count() <= TERMS_PER_EVENT_MAX * index.ids.len()
+    index.other_terms().count() <= TERMS_PER_WEIGHT_MAX * summaries::weight(index)
 }
 
 /// A staged block's row, ids and other terms.
@@ -153,6 +155,13 @@ fn load_staged(
 /// Returns the only segment that can have staged blocks.
 pub(crate) fn last_segment(db: &Connection) -> Result<Option<u64>> {
     value(db, "SELECT epoch FROM epochs ORDER BY epoch DESC LIMIT 1", [])
+}
+
+/// Merges the staged blocks if they span [`STAGED_MAX`] rows, which is cheaper than counting them.
+pub(crate) fn merge_if_full(archive: &Archive, db: &Connection) -> Result<()> {
+    let sql =
+        "SELECT (SELECT max(row) FROM waiting) - row + 1 >= ? FROM waiting ORDER BY row LIMIT 1";
+    if value(db, sql, [STAGED_MAX])? == Some(true) { merge(archive, db) } else { Ok(()) }
 }
 
 /// Moves the terms of all staged blocks into lists, and their ids into buckets.

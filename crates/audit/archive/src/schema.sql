@@ -36,16 +36,16 @@ CREATE TABLE usage (
 
 -- The search index. `checksum` covers the table's name, the row's key and its blobs (table.rs).
 
--- Terms of small blocks, and of blocks with too many terms to wait for a merge. `places` has one
+-- The ids of small blocks, and the terms of blocks that do not wait for a merge. `places` has one
 -- byte for each event of the block that has the term.
 CREATE TABLE terms (
     epoch INTEGER, term INTEGER, row INTEGER, places BLOB, checksum INTEGER,
     PRIMARY KEY (epoch, term, row)
 ) WITHOUT ROWID;
--- The index of the current segment's large blocks. `ids` has the term of each event's id. `terms` has
+-- The index of the latest blocks of requests. `ids` has the term of each event's id. `terms` has
 -- an item for each other term: its eight bytes, a length, and that many offsets (32: a bitmap).
 CREATE TABLE waiting (row INTEGER PRIMARY KEY, checksum INTEGER, ids BLOB, terms BLOB);
--- Those terms after their segment is closed. An item starts with two bytes: its block's row minus
+-- Those terms after a merge. An item starts with two bytes: its block's row minus
 -- `first`.
 CREATE TABLE lists (
     epoch INTEGER, term INTEGER, first INTEGER, items BLOB, checksum INTEGER,

@@ -278,7 +278,8 @@ fn failure_blocks_evict_only_failure_blocks() {
         search_all(&archive, &filter(), 9).iter().map(|f| f.event.time).collect::<Vec<_>>(),
         [8, 7, 6, 0]
     );
-    let indexed = value(&archive.reader(), "SELECT count(DISTINCT row) FROM terms", []).unwrap();
+    let sql = "SELECT count(*) FROM (SELECT row FROM terms UNION SELECT row FROM waiting)";
+    let indexed = value(&archive.reader(), sql, []).unwrap();
     assert_eq!(indexed, Some(write::FAILURE_BLOCKS_MAX + 1));
 }
 

@@ -9,7 +9,6 @@ use crate::{
     table::TERMS, usage, value,
 };
 
-const BLOCK_WEIGHT: usize = 3;
 /// A segment expires as a unit, so it spans at most a day.
 const SEGMENT_MILLIS: u64 = 86_400_000;
 /// Number of segments that an in-memory archive retains.
@@ -43,8 +42,9 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
         return Ok(false);
     }
     let (oldest, newest) = index.times.unwrap_or((block.sealed, block.sealed));
-    let segment =
-        assign_segment(archive, db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
+    // This comes first because a merge can drop a damaged index, which closes the segment.
+    lists::merge_if_full(archive, db)?;
+    let segment = assign_segment(archive, db, (oldest, newest), summaries::weight(index), now)?;
     run(
         db,
         "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
@@ -53,10 +53,10 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
     let add = |term, positions: &[u8]| TERMS.put(db, [segment.cast_signed(), term, row], positions);
-    let is_large = block.kind() == BlockKind::Requests && index.ids.len() >= ids::EVENTS_MIN;
-    if is_large && lists::can_stage(index) {
+    let has_requests = block.kind() == BlockKind::Requests;
+    if has_requests && lists::can_stage(index) {
         lists::stage(db, row, index)?;
-    } else if is_large {
+    } else if has_requests {
         ids::insert(db, segment, row, &index.ids)?;
         for (term, positions) in index.other_terms() {
             add(term, positions)?;
@@ -144,7 +144,9 @@ impl Archive {
         let new =
             blocks.iter().map(|decoded| insert(self, &db, decoded, now)).collect::<Result<_>>()?;
         for (name, value) in facts {
-            run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
+            // `REPLACE` would also rewrite a page of the index on names.
+            let sql = "INSERT INTO facts VALUES (?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
+            run(&db, sql, (name, value))?;
         }
         db.commit()?;
         self.recent.lock().record(blocks);

@@ -97,6 +97,23 @@ fn staged_index_survives_restart_and_merges_with_segment() {
 }
 
 #[test]
+fn small_blocks_are_staged_and_merged_within_a_segment() {
+    let archive = empty();
+    let by_id =
+        Filter { attributes: vec![(Attribute::EventId, uuid(&event(0, 0).id))], ..filter() };
+    let by_user = Filter { attributes: vec![(Attribute::Username, "user0".into())], ..filter() };
+    for block in 0..13 {
+        let events = vec![event(0, 2 * block), event(0, 2 * block + 1)];
+        archive.append(&blocks(1, BlockKind::Requests, events), &[], 9).unwrap();
+        let rows = ["epochs", "waiting", "terms"].map(|table| count(&archive, table));
+        assert_eq!(rows, [1, block % 6 + 1, block / 6 * 6]);
+        for filter in [&by_id, &by_user] {
+            assert_eq!(search_all(&archive, filter, 99).len() as u64, 2 * (block + 1));
+        }
+    }
+}
+
+#[test]
 fn failed_merge_changes_nothing() {
     let (failing, intact) = (empty(), empty());
     let events: Vec<_> = (0..128).map(|n| event(2 * n, 7)).collect();
