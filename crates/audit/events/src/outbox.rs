@@ -37,6 +37,15 @@ crate::messages! {
     }
 }
 
+/// The fields of an [`Event`] that identify it. Decoding them allocates none of its text.
+#[derive(prost::Message)]
+struct EventKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    id: Bytes,
+    #[prost(uint64, tag = "3")]
+    account: u64,
+}
+
 /// Splits events into outbox rows of bounded size.
 #[derive(Debug, Default)]
 pub struct OutboxRowBuilder {
@@ -118,9 +127,10 @@ impl OutboxEvent {
         Some(Self { event, node, is_compressed, ..Self::default() })
     }
 
-    /// Returns the [`id_term`] of the event, or `None` if the event is invalid.
+    /// Returns the [`id_term`] of the event, or `None` if the event has no valid ID.
     pub fn event_term(&self) -> Option<i64> {
-        Event::decode_checked(&self.event).ok().map(|event| id_term(event.account, &event.id))
+        let EventKey { id, account } = EventKey::decode(self.event.clone()).ok()?;
+        (id.len() == 16).then(|| id_term(account, &id))
     }
 
     /// Adds the outcome from the Raft log to the decoded event. A rejection gets a separate id,
@@ -164,13 +174,13 @@ mod tests {
     #[test]
     fn entry_round_trips_within_its_limit() {
         for hashes in [0, 16, 4_000] {
-            let event = incompressible(hashes);
+            let event = Event { time: 5, account: 7, ..incompressible(hashes) };
             let entry = |limit| Some((limit, OutboxEvent::to_entry(&event, u64::MAX, limit)?));
             let (limit, entry) = (event.encoded_len()..).step_by(64).find_map(entry).unwrap();
             assert!(entry.len() <= limit, "{} exceeds {limit}", entry.len());
             let outbox_event = through_row(&entry, limit);
             assert_eq!(outbox_event.node, u64::MAX);
-            assert_eq!(outbox_event.event_term(), Some(id_term(0, &event.id)));
+            assert_eq!(outbox_event.event_term(), Some(id_term(7, &event.id)));
             assert_eq!(Event::decode_checked(&outbox_event.event), Ok(event));
         }
     }

@@ -122,6 +122,15 @@ impl Envelope {
         self.encode_to_vec().into()
     }
 
+    /// Encodes the envelope with an audit event, without copying its command.
+    pub fn to_bytes_with_audit(&self, audit: Bytes) -> Bytes {
+        // Protobuf merges the fields of concatenated messages.
+        let audit = Self { audit, ..Self::default() };
+        let mut bytes = Vec::with_capacity(self.encoded_len() + audit.encoded_len());
+        let _infallible = self.encode(&mut bytes).and_then(|()| audit.encode(&mut bytes));
+        bytes.into()
+    }
+
     /// Decodes an envelope from a log entry.
     ///
     /// # Errors
@@ -166,6 +175,16 @@ mod tests {
         let decoded = envelope.context().unwrap();
         assert_eq!(decoded.iter().count(), context.iter().count(), "{decoded:?}");
         assert!(context.iter().all(|(key, value)| decoded.get(key) == Some(value)), "{decoded:?}");
+    }
+
+    #[test]
+    fn an_audit_event_is_added_to_the_other_fields() {
+        let command = Some(crate::Command::SignIn(Box::default()));
+        let envelope = Envelope { account: 7, command, ..Envelope::default() };
+        let bytes = envelope.to_bytes_with_audit("event".into());
+        let expected = Envelope { audit: "event".into(), ..envelope };
+        assert_eq!(bytes.len(), expected.encoded_len());
+        assert_eq!(Envelope::from_bytes(&bytes), Ok(expected));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::cluster::ClusterHandle;
 /// and operator commands. An unknown caller is left to the state machine, except for those three:
 /// they can cross accounts, and nothing else checks them.
 pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), ServiceError> {
-    let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
+    let Some(reference) = envelope.caller.as_ref().filter(|c| c.kind != caller_kind::SYSTEM) else {
         return Ok(());
     };
     let lift = match &envelope.command {
@@ -41,15 +41,15 @@ pub(super) fn check(cluster: &ClusterHandle, envelope: &Envelope) -> Result<(), 
     let (Ok(state), Ok(group)) = (view.account(account), view.group_of(account)) else {
         return unknown();
     };
-    let Ok(resolved) = state.resolve(&reference, now.0) else { return unknown() };
-    check_caller_status(&view, state, &reference, &resolved, now)?;
+    let Ok(resolved) = state.resolve(reference, now.0) else { return unknown() };
+    check_caller_status(&view, state, reference, &resolved, now)?;
     if !crosses_accounts {
         return Ok(());
     }
     let malformed = |_| ServiceError::new(Reason::ValidationError, "malformed request context");
     let context = envelope.context().map_err(malformed)?;
     let membership = view.membership(account);
-    let state = Arc::clone(state);
+    let (reference, state) = (reference.clone(), Arc::clone(state));
     let caller =
         Caller { reference, account, group, state, resolved, context, membership, checks: None };
     match (lift, operator_action) {

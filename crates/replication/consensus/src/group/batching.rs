@@ -1,7 +1,7 @@
 //! Batches proposals while a Raft group is busy.
 //!
 //! Each append costs the voters a message and an fsync, and each apply step costs a view update and
-//! a signature, regardless of size. When many proposals are in flight, a new one therefore waits
+//! a signature, regardless of size. While others are in flight, a new proposal therefore waits
 //! briefly and shares a log entry with those that arrive in the meantime.
 
 use core::{
@@ -24,8 +24,9 @@ use crate::{
     types::{Payload, Proposed, Types},
 };
 
-/// Number of proposals in flight at which batching starts.
-const BUSY_THRESHOLD: usize = 16;
+/// Number of proposals in flight at which batching starts. Each proposal below it can cost a whole
+/// round of messages and fsyncs, and a busy group falls below it between any two batches.
+const BUSY_THRESHOLD: usize = 2;
 /// Maximum time to fill a batch. Keeping it short lets several batches be in flight to distant
 /// voters.
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);

@@ -329,7 +329,7 @@ impl AuditRecord {
             Some(audit.ok_or_else(too_large))
         });
         Ok(match audit.flatten().transpose()? {
-            Some(audit) => Envelope { audit, ..envelope.clone() }.to_bytes(),
+            Some(audit) => envelope.to_bytes_with_audit(audit),
             None => envelope.to_bytes(),
         })
     }

@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Deref,
     sync::{Arc, LazyLock},
 };
 
@@ -88,7 +89,11 @@ fn allows_granting(policy: &CompiledPolicy) -> bool {
 
 /// Returns `true` if a policy may allow assuming the role with this ARN, or any role if it is
 /// `None`.
-fn may_assume(principal: &Principal, policies: &[Arc<CompiledPolicy>], arn: Option<&str>) -> bool {
+fn may_assume(
+    principal: &Principal,
+    policies: &[impl Deref<Target = CompiledPolicy>],
+    arn: Option<&str>,
+) -> bool {
     static PROBE: LazyLock<(Option<Action>, Context)> =
         LazyLock::new(|| (Action::parse("sts:AssumeRole").ok(), Context::default()));
     let (Some(action), context) = &*PROBE else { return true };
@@ -98,6 +103,12 @@ fn may_assume(principal: &Principal, policies: &[Arc<CompiledPolicy>], arn: Opti
             && statement.covers_action(&request)
             && (arn.is_none() || statement.covers_resource(&request))
     })
+}
+
+/// Returns `true` if the role's trust policy names the user or role with this ID.
+fn trusts_entity(role: &Role, id: &str) -> bool {
+    // The ID of a session starts with that of its role.
+    !id.is_empty() && role.trusted.iter().any(|t| t.id.split(':').next() == Some(id))
 }
 
 /// A search for an administrator role that a principal may reach by assuming roles.
@@ -137,8 +148,7 @@ impl<'a> RoleSearch<'a> {
                 role.trust_policy.contains(account_id.as_str())
                     || role.trust_policy.contains("\"*\"")
             };
-            // The ID of a session starts with that of its role.
-            if role.trusted.iter().any(|t| !id.is_empty() && t.id.split(':').next() == Some(id)) {
+            if trusts_entity(role, id) {
                 self.add(role);
             } else if may_assume_any && trusts_account() {
                 self.examined += 1;
@@ -298,14 +308,28 @@ impl AccountState {
                     .any(|group| self.has_policy_that(EntityKind::Group, group, test))
     }
 
+    /// Returns `false` if the user with this lowercase name can assume no role. Unlike resolving
+    /// the user, this compiles no inline policy that is unrelated to IAM and STS.
+    fn may_assume_some_role(&self, name: &str) -> bool {
+        let Some(user) = self.users.get(name) else { return false };
+        let allows = |policy: &CompiledPolicy| may_assume(&Principal::anonymous(), &[policy], None);
+        self.has_policy_that(EntityKind::User, name, &allows)
+            || self.roles().any(|role| trusts_entity(&role.value, &user.value.id))
+    }
+
     /// Returns `true` if the user or role may be able to assume, directly or through other roles, a
     /// role with a policy that passes `test`. For a group or a managed policy, returns `true` if it
     /// may allow that.
     fn can_assume_role_that(&self, arn: &str, test: PolicyTest<'_>) -> bool {
+        if self.roles.is_empty() {
+            return false;
+        }
         let mut search = RoleSearch::new(self);
         match self.find_entity_by_arn(arn) {
             Some((EntityKind::User, name)) => {
-                if let Some(user) = self.resolve_user(&name.to_ascii_lowercase()) {
+                if self.may_assume_some_role(name)
+                    && let Some(user) = self.resolve_user(name)
+                {
                     search.add_assumable(&user.principal, &user.policies.identity);
                 }
             }
