@@ -14,7 +14,7 @@ use prost::Message as _;
 use tidegate_consensus::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine};
 use tidegate_model::{Envelope, LocalRow, version::preserve_unknown_fields};
 use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Replacement, Stamp};
-use tidegate_store::{Batch, NodeStore, StoreError, Tree};
+use tidegate_store::{Batch, NodeStore, StoreError};
 
 use crate::{
     audit_outbox::ChangeEvents,
@@ -30,6 +30,7 @@ use tidegate_net::{
 mod any_state;
 mod digests;
 pub mod joining;
+mod local_rows;
 
 pub use crate::recovery::generations;
 pub use any_state::AnyGroupState;
@@ -240,14 +241,7 @@ impl GroupMachine {
             let state = view.groups.get(&group.0).cloned();
             state.map_or_else(|| AnyGroupState::new(group), AnyGroupState::Accounts)
         };
-        let prefix = NodeStore::group_key(group, &[]);
-        let end = NodeStore::group_key(GroupId(group.0 + 1), &[]);
-        let range = (core::ops::Bound::Included(&*prefix), core::ops::Bound::Excluded(&*end));
-        for (key, value) in
-            store.engine().scan(Tree::Local, range.0, range.1, usize::MAX).map_err(io_error)?
-        {
-            state.apply_local(key.get(4..).unwrap_or_default(), Some(&value)).map_err(io_error)?;
-        }
+        local_rows::load(&store, group, &mut state, platform.has_threads())?;
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
         attestation.clear_state_hashes(group);
         attestation.record_state_hashes(
@@ -349,16 +343,6 @@ impl GroupMachine {
     fn positions(&self, index: u64) -> Clock {
         self.past.iter().copied().chain([(self.origin, index)]).collect()
     }
-
-    fn write_local_rows(&self, rows: Vec<LocalRow>, batch: &mut Batch) {
-        for row in rows {
-            let key = NodeStore::group_key(self.group, &row.key);
-            match row.value {
-                Some(value) => batch.put(Tree::Local, key, value),
-                None => batch.delete(Tree::Local, key),
-            }
-        }
-    }
 }
 
 impl StateMachine for GroupMachine {
@@ -398,7 +382,7 @@ impl StateMachine for GroupMachine {
         let states = self.digests.apply_step(self.group, &frames, &changes);
         self.attestation.record_state_hashes(self.group, states);
         self.collect_tombstones(&mut inner, &records, &mut batch)?;
-        self.write_local_rows(local, &mut batch);
+        local_rows::write(self.group, local, &mut batch);
         events.write(&mut batch, self.platform.real_wall().0);
         self.metrics.committed_records.inc_by(records.len() as u64);
         inner.step =
@@ -500,7 +484,9 @@ impl StateMachine for GroupMachine {
             self.digests.current([self.group]).into_iter().map(|(_, digest)| (index, digest));
         self.attestation.clear_state_hashes(self.group);
         self.attestation.record_state_hashes(self.group, states);
-        self.write_local_rows(local, &mut batch);
+        // A restart must not bring back idempotency records that the other voters have evicted.
+        local_rows::delete_all(&self.store, self.group, &mut batch).map_err(io_error)?;
+        local_rows::write(self.group, local, &mut batch);
         self.inner.lock().state = state;
         Ok(batch)
     }

@@ -1,6 +1,7 @@
 //! Reads a node's keys, opens its store, verifies the store's owner and loads its records.
 
 mod load;
+mod pipeline;
 
 use std::{
     fs,
@@ -20,6 +21,7 @@ use tidegate_store::{
 use crate::{cluster_keys, config::NodeConfig, state_machine::StateHashes};
 
 pub(crate) use load::load;
+pub(crate) use pipeline::pipeline;
 
 /// Store key of the id of the node that owns the store.
 const OWNER_KEY: &str = "node";
@@ -91,14 +93,20 @@ impl Storage {
         let region = RegionName::new(&config.region)?;
         let cluster_key = read_keys(&config)?;
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
+        let started_at = platform.monotonic();
         let store = open_store(&config, platform)?;
+        let opened_at = platform.monotonic();
         claim(&config, &cluster_key, &store).await?;
         if store.was_wiped()? {
             // The node already belongs to a cluster and must never bootstrap another.
             config.bootstrap = None;
         }
-        // A simulated node must stay on the simulator's thread.
-        let (view, digests) = load(&store, platform.engine().is_none())?;
+        let (view, digests) = load(&store, platform.has_threads())?;
+        tracing::info!(
+            open = ?opened_at.saturating_sub(started_at),
+            load = ?platform.monotonic().saturating_sub(opened_at),
+            "loaded the store"
+        );
         if !store.clock()?.is_empty() {
             let previous = cluster_keys::recorded(&store)?;
             cluster_keys::check_change(&previous, &cluster_key, &view).map_err(|reason| {

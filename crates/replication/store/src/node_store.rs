@@ -12,7 +12,7 @@ use tidegate_replica::{
     lattice::{Lattice, LwwRecord},
 };
 
-use crate::{Batch, Committer, Engine, StoreError, Tree, format::FORMAT, keys, rows};
+use crate::{Batch, Committer, Engine, Rows, StoreError, Tree, format::FORMAT, keys, rows};
 
 /// Rows per scan step.
 const SCAN_STEP: usize = 1_024;
@@ -171,16 +171,32 @@ impl NodeStore {
     /// Calls `visit` with every stored record in key order. Stops with an error at the first
     /// corrupt one.
     pub fn for_each_record(&self, mut visit: impl FnMut(Record)) -> Result<(), StoreError> {
-        let mut from: Option<Bytes> = None;
-        loop {
-            let start = from.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let step = self.engine.scan(Tree::Record, start, Bound::Unbounded, SCAN_STEP)?;
-            let Some((last, _)) = step.last() else { return Ok(()) };
-            from = Some(last.clone());
-            for (key, row) in step {
+        for page in self.pages(Tree::Record, &[]) {
+            for (key, row) in page? {
                 visit(rows::read(key, &row)?);
             }
         }
+        Ok(())
+    }
+
+    /// Returns the rows whose keys start with `prefix`, in key order and in pages of bounded
+    /// length. The iterator ends after an error.
+    pub fn pages(
+        &self,
+        tree: Tree,
+        prefix: &[u8],
+    ) -> impl Iterator<Item = Result<Rows, StoreError>> {
+        let end = keys::end_of_prefix(prefix);
+        let mut next = Some(Bound::Included(Bytes::copy_from_slice(prefix)));
+        core::iter::from_fn(move || {
+            let from = next.take()?;
+            let to = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let page = self.engine.scan(tree, from.as_ref().map(|key| &**key), to, SCAN_STEP);
+            if let Ok(rows) = &page {
+                next = Some(Bound::Excluded(rows.last()?.0.clone()));
+            }
+            Some(page)
+        })
     }
 
     /// Builds a batch that stores the `records` that are newer than the stored ones and updates the

@@ -362,7 +362,7 @@ impl SledEngine {
 
 /// Converts a sled row, keeping its full key.
 fn row((key, value): (sled::IVec, sled::IVec)) -> (Bytes, Bytes) {
-    (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value))
+    (Bytes::from_owner(key), Bytes::from_owner(value))
 }
 
 impl Engine for SledEngine {

@@ -66,9 +66,19 @@ impl Entry {
         row.encode_to_vec()
     }
 
+    /// Returns the account, time and request ID. In this order, an account's rows are added at one
+    /// end and evicted at the other, so random request IDs do not fragment the store's pages.
+    fn row_key(&self, account: u64) -> Bytes {
+        let request_id = self.request_id.as_bytes();
+        [&account.to_be_bytes()[..], &self.time.to_be_bytes(), request_id].concat().into()
+    }
+
     fn to_row(&self, account: u64) -> LocalRow {
-        let value = Some(self.encode(account).into());
-        LocalRow { key: row_key(account, &self.request_id), value }
+        LocalRow { key: self.row_key(account), value: Some(self.encode(account).into()) }
+    }
+
+    fn to_deletion(&self, account: u64) -> LocalRow {
+        LocalRow { key: self.row_key(account), value: None }
     }
 }
 
@@ -129,10 +139,6 @@ pub(crate) struct IdempotencyStore {
     len: usize,
 }
 
-fn row_key(account: u64, request_id: &str) -> Bytes {
-    [&account.to_be_bytes()[..], request_id.as_bytes()].concat().into()
-}
-
 fn invalid_row() -> BadRecord {
     BadRecord("invalid idempotency record".to_owned())
 }
@@ -147,11 +153,10 @@ impl IdempotencyStore {
     /// Stores a record and evicts expired or excess records. Returns the rows to write.
     pub(crate) fn record(&mut self, account: u64, entry: Entry) -> Vec<LocalRow> {
         let time = entry.time;
-        let mut rows = vec![entry.to_row(account)];
-        self.insert(account, entry);
+        let mut rows = self.write(account, entry);
         while let Some((account, entry)) = self.next_eviction(account, time) {
             self.update_account(account, |entries| entries.remove(&entry.request_id));
-            rows.push(LocalRow { key: row_key(account, &entry.request_id), value: None });
+            rows.push(entry.to_deletion(account));
         }
         rows
     }
@@ -194,13 +199,23 @@ impl IdempotencyStore {
         }
     }
 
-    fn insert(&mut self, account: u64, entry: Entry) {
+    /// Adds an entry, and returns the one with the same request ID that it replaces.
+    fn insert(&mut self, account: u64, entry: Entry) -> Option<Arc<Entry>> {
+        let (entry, mut replaced) = (Arc::new(entry), None);
         self.update_account(account, |entries| {
-            entries.remove(&entry.request_id);
-            let entry = Arc::new(entry);
-            entries.by_age.insert(Arc::clone(&entry));
-            entries.by_id.insert(ById(entry));
+            if let Some(ById(old)) = entries.by_id.insert(ById(Arc::clone(&entry))) {
+                replaced = entries.by_age.remove(&old);
+            }
+            entries.by_age.insert(entry);
         });
+        replaced
+    }
+
+    /// Adds an entry, and returns the rows to write.
+    fn write(&mut self, account: u64, entry: Entry) -> Vec<LocalRow> {
+        let row = entry.to_row(account);
+        let deletion = self.insert(account, entry).map(|old| old.to_deletion(account));
+        deletion.into_iter().chain([row]).collect()
     }
 
     /// Returns an account's records with IDs greater than `after`, encoded for
@@ -219,14 +234,12 @@ impl IdempotencyStore {
     }
 
     /// Imports a record of a migrating account from its source Raft group.
-    pub(crate) fn import(&mut self, account: u64, row: &[u8]) -> Result<LocalRow, BadRecord> {
+    pub(crate) fn import(&mut self, account: u64, row: &[u8]) -> Result<Vec<LocalRow>, BadRecord> {
         let (owner, entry) = Entry::decode(row)?;
         if owner != account || entry.request_id.is_empty() {
             return Err(invalid_row());
         }
-        let local = entry.to_row(account);
-        self.insert(account, entry);
-        Ok(local)
+        Ok(self.write(account, entry))
     }
 
     pub(super) fn apply_row(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
@@ -234,7 +247,8 @@ impl IdempotencyStore {
             let (account, entry) = Entry::decode(value)?;
             self.insert(account, entry);
         } else {
-            let (account, id) = key.split_first_chunk().ok_or_else(invalid_row)?;
+            let (account, rest) = key.split_first_chunk().ok_or_else(invalid_row)?;
+            let (_time, id) = rest.split_first_chunk::<8>().ok_or_else(invalid_row)?;
             let id = core::str::from_utf8(id).map_err(|_| invalid_row())?;
             self.update_account(u64::from_be_bytes(*account), |entries| entries.remove(id));
         }

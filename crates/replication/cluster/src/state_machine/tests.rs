@@ -212,6 +212,20 @@ fn snapshot_includes_idempotency_records() {
     );
 }
 
+#[test]
+fn snapshot_replaces_stored_idempotency_records() {
+    let (leader, follower) = (fixture(store(), 0), fixture(store(), 0));
+    let init = history().remove(0);
+    follower.apply(1, &Envelope { request_id: "evicted".to_owned(), ..init.clone() });
+    leader.apply(1, &init);
+    let batch = follower.machine.restore(leader.machine.freeze().unwrap().chunks(), 1).unwrap();
+    follower.store.engine().apply(&batch).unwrap();
+    let rows = |fixture: Fixture| fixture.machine.inner.into_inner().state.local_rows();
+    let restarted = rows(fixture(follower.store, 1));
+    assert_eq!(restarted.len(), 1);
+    assert_eq!(restarted, rows(leader));
+}
+
 /// A new voter already has the records from gossip. Its log must not be applied on top of them.
 #[test]
 fn rebuild_never_moves_view_backward() {

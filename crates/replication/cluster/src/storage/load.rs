@@ -1,21 +1,20 @@
 //! Builds the view and the state hashes from the stored records, in one pass over the store.
 
-use std::{collections::BTreeSet, sync::mpsc, thread};
+use std::collections::BTreeSet;
 
 use tidegate_replica::{GroupId, Origin, Record};
 use tidegate_service::View;
 use tidegate_store::{NodeStore, StoreError};
 
+use super::pipeline;
 use crate::state_machine::{StateHashes, joining};
 
 /// Records that are read and applied together.
 const PAGE_RECORDS: usize = 1_024;
-/// Pages by which the reading thread can be ahead.
-const QUEUED_PAGES_MAX: usize = 16;
 /// The length of a key's kind and account.
 const KEY_PREFIX_BYTES: usize = 9;
 
-/// Loads the store. If `is_parallel`, a second thread reads and hashes the records.
+/// Loads the store. If `is_parallel`, the records are read, hashed and applied on three threads.
 pub(crate) fn load(
     store: &NodeStore,
     is_parallel: bool,
@@ -56,38 +55,35 @@ struct Scan {
 }
 
 fn build_view(store: &NodeStore, is_parallel: bool) -> Result<(View, Scan), StoreError> {
-    let mut view = View::default();
-    let scan = if is_parallel {
-        thread::scope(|scope| {
-            let (sender, pages) = mpsc::sync_channel(QUEUED_PAGES_MAX);
-            let reader = scope.spawn(move || scan(store, |page| drop(sender.send(page))));
-            for page in pages {
-                apply_page(&mut view, &page);
+    let clock = store.clock()?;
+    let (mut view, mut scan) = (View::default(), Scan::default());
+    let read_and_hash = |emit: &mut dyn FnMut(Vec<Record>)| {
+        let hash = |page: Vec<Record>| {
+            for record in &page {
+                if record.dot.sequence > clock.get(record.dot.origin) {
+                    scan.unfinished.insert(record.dot.origin);
+                }
+                scan.digests.add(record);
             }
-            reader.join().unwrap_or(Err(StoreError::Closed))
-        })
-    } else {
-        scan(store, |page| apply_page(&mut view, &page))
+            emit(page);
+        };
+        pipeline(is_parallel, |visit| read(store, visit), hash)
     };
-    Ok((view, scan?))
+    pipeline(is_parallel, read_and_hash, |page| apply_page(&mut view, &page))?;
+    Ok((view, scan))
 }
 
 /// Passes all records to `visit` in key order.
-fn scan(store: &NodeStore, mut visit: impl FnMut(Vec<Record>)) -> Result<Scan, StoreError> {
-    let clock = store.clock()?;
-    let (mut scan, mut page) = (Scan::default(), Vec::new());
+fn read(store: &NodeStore, visit: &mut dyn FnMut(Vec<Record>)) -> Result<(), StoreError> {
+    let mut page = Vec::new();
     store.for_each_record(|record| {
-        if record.dot.sequence > clock.get(record.dot.origin) {
-            scan.unfinished.insert(record.dot.origin);
-        }
-        scan.digests.add(&record);
         page.push(record);
         if page.len() == PAGE_RECORDS {
             visit(core::mem::replace(&mut page, Vec::with_capacity(PAGE_RECORDS)));
         }
     })?;
     visit(page);
-    Ok(scan)
+    Ok(())
 }
 
 /// Inserting keys in ascending order leaves the nodes of a B-tree half empty. Inserting every other

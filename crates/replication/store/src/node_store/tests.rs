@@ -1,4 +1,4 @@
-//! Reads of fixed-size rows and of per-group metadata.
+//! Reads of fixed-size rows, per-group metadata and pages.
 
 use super::*;
 use crate::MemoryEngine;
@@ -28,4 +28,18 @@ fn group_rows_match_the_whole_name() {
     let store = store(&[(1, "joining", b"x"), (1, "joining-voters", b"y"), (7, "joining", b"z")]);
     let expected = [(GroupId(1), Bytes::from("x")), (GroupId(7), Bytes::from("z"))];
     assert_eq!(store.group_rows(b"joining").unwrap(), expected);
+}
+
+#[test]
+fn pages_have_each_row_of_the_prefix_once() {
+    let names: Vec<_> = (0..2 * SCAN_STEP).map(|n| format!("{n:04}")).collect();
+    let others = [(1, "z"), (2, ""), (3, "")];
+    let rows = names.iter().map(|name| (2, name.as_str())).chain(others);
+    let store = store(&rows.map(|(group, name)| (group, name, &b""[..])).collect::<Vec<_>>());
+    let lengths = |group| -> Vec<_> {
+        let prefix = NodeStore::group_key(GroupId(group), &[]);
+        store.pages(Tree::Meta, &prefix).map(|page| page.unwrap().len()).collect()
+    };
+    assert_eq!(lengths(2), [SCAN_STEP, SCAN_STEP, 1]);
+    assert!(lengths(0).is_empty());
 }

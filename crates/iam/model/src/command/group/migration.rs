@@ -184,8 +184,8 @@ impl GroupState {
         adopted.push(Record { key, value: Some(home.encode_to_vec().into()), stamp, dot });
         let mut local = Vec::with_capacity(c.requests.len());
         for row in &c.requests {
-            let row = self.requests.import(id.as_u64(), row);
-            local.push(row.map_err(|error| Rejection::invalid(error.to_string()))?);
+            let rows = self.requests.import(id.as_u64(), row);
+            local.extend(rows.map_err(|error| Rejection::invalid(error.to_string()))?);
         }
         Ok((adopted, local))
     }

@@ -109,6 +109,19 @@ fn rows_restore_all_records() {
 }
 
 #[test]
+fn rows_are_ordered_by_time_and_an_import_deletes_the_row_it_replaces() {
+    let (mut target, mut source) = (IdempotencyStore::default(), IdempotencyStore::default());
+    let old = store_outcome(&mut target, &request(1, "z"), 1, &success()).remove(0);
+    let later = store_outcome(&mut source, &request(1, "a"), 256, &success()).remove(0);
+    assert!(old.key < later.key);
+    let new = store_outcome(&mut source, &request(1, "z"), 300, &success()).remove(0);
+    let rows = target.import(1, new.value.as_ref().unwrap()).unwrap();
+    assert_eq!(rows, [LocalRow { value: None, ..old }, new]);
+    assert_eq!(target.get(1, "z").unwrap().time, 300);
+    assert_eq!(target.accounts[&1].by_age.len(), 1);
+}
+
+#[test]
 fn refreshing_a_role_session_keeps_the_fingerprint() {
     let fingerprint_of = |session: &str, access_key: &str, expires| {
         let (session, access_key) = (session.to_owned(), access_key.to_owned());

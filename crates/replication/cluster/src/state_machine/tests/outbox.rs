@@ -7,6 +7,7 @@ use tidegate_consensus::{
     ENTRY_MAX, Group, GroupConfig, RaftMessage, Timings, Transport, TransportError,
     delete_group_state, reinitialize_at,
 };
+use tidegate_store::Tree;
 
 use super::*;
 use crate::audit_outbox;
