@@ -94,37 +94,61 @@ impl Cluster {
         self.dir.join(format!("n{node}.toml"))
     }
 
+    /// Returns the directory that contains the configuration and the operator's `profile.toml`.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns a CLI command that runs in the cluster's directory and connects only to `node`.
+    pub fn command(&self, profile: &str, node: u64) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.current_dir(&self.dir).args(["--profile", profile, "--at", &format!("n{node}")]);
+        command
+    }
+
+    /// Edits a node's configuration file.
+    pub fn configure(
+        &self,
+        node: u64,
+        edit: impl FnOnce(&mut toml::Table),
+    ) -> Result<(), BoxError> {
+        let path = self.config_path(node);
+        let mut config = toml::from_str(&fs::read_to_string(&path)?)?;
+        edit(&mut config);
+        Ok(fs::write(&path, toml::to_string(&config)?)?)
+    }
+
     /// Reconfigures the cluster to consist of only `nodes`. Nodes 1 to 3 are voters.
     pub fn retain_nodes(&self, nodes: &[u64]) -> Result<(), BoxError> {
         for node in nodes {
-            let path = self.config_path(*node);
-            let mut config: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
-            if let Some(peers) = config.get_mut("peers").and_then(toml::Value::as_array_mut) {
-                let number = |p: &toml::Value| p.get("node").and_then(toml::Value::as_integer);
-                peers.retain(|p| {
-                    number(p).is_some_and(|n| nodes.iter().any(|k| i64::try_from(*k) == Ok(n)))
-                });
-            }
-            if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut)
-            {
-                let voters = nodes.iter().filter(|n| **n <= VOTERS);
-                let voters =
-                    voters.filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
-                bootstrap.insert("voters".to_owned(), toml::Value::Array(voters.collect()));
-            }
-            fs::write(&path, toml::to_string(&config)?)?;
+            self.configure(*node, |config| {
+                if let Some(peers) = config.get_mut("peers").and_then(toml::Value::as_array_mut) {
+                    let number = |p: &toml::Value| p.get("node").and_then(toml::Value::as_integer);
+                    peers.retain(|p| {
+                        number(p).is_some_and(|n| nodes.iter().any(|k| i64::try_from(*k) == Ok(n)))
+                    });
+                }
+                if let Some(bootstrap) =
+                    config.get_mut("bootstrap").and_then(toml::Value::as_table_mut)
+                {
+                    let voters = nodes.iter().filter(|n| **n <= VOTERS);
+                    let voters =
+                        voters.filter_map(|n| i64::try_from(*n).ok()).map(toml::Value::Integer);
+                    bootstrap.insert("voters".to_owned(), toml::Value::Array(voters.collect()));
+                }
+            })?;
         }
         Ok(())
     }
 
     /// Configures a node to bootstrap its cluster as in production, without fault injection.
     pub fn disable_development_mode(&self, node: u64) -> Result<(), BoxError> {
-        let path = self.config_path(node);
-        let mut config: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
-        if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut) {
-            bootstrap.remove("development");
-        }
-        Ok(fs::write(&path, toml::to_string(&config)?)?)
+        self.configure(node, |config| {
+            if let Some(bootstrap) = config.get_mut("bootstrap").and_then(toml::Value::as_table_mut)
+            {
+                bootstrap.remove("development");
+            }
+        })
     }
 
     /// Starts a node, logging to a file in the cluster's directory.

@@ -53,7 +53,7 @@ enum Command {
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         args: Vec<String>,
     },
-    /// Compare Tidegate with etcd, OPA and Cerbos, and update the performance page
+    /// Compare Tidegate with other systems, and update the performance page
     #[command(disable_help_flag = true)]
     Bench {
         /// Arguments of `tests/bench`; see `cargo xtask bench --help`

@@ -255,11 +255,6 @@ pub(crate) const SOAK: &[Step] = &[
         requires: &[],
     },
     Step {
-        name: "gateway-benchmark",
-        script: "use_bench; $BENCH gateway",
-        requires: &[Requirement { description: "Garage", probe: "garage --version" }],
-    },
-    Step {
         name: "comparison",
         script: "tests/bench --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
         requires: &[Requirement {

@@ -9,6 +9,8 @@ mod decisions;
 pub(crate) mod echo;
 mod engine;
 mod etcd;
+mod gateway;
+mod idle;
 mod opa;
 mod scale;
 mod tidegate;
@@ -57,8 +59,14 @@ pub(crate) struct Args {
 enum Section {
     /// Decisions, compared with an echo server, OPA and Cerbos
     Decisions,
+    /// S3 GETs through the gateway, compared with nginx and with the store alone
+    Gateway,
+    /// S3 GETs through gateways outside the home region
+    Regions,
     /// Durable writes, compared with etcd
     Writes,
+    /// CPU time and staleness of an idle cluster, compared with etcd
+    Idle,
     /// Memory, startup time and decision latency with many users
     Scale,
 }
@@ -107,7 +115,10 @@ async fn run_section(
             let (table, chart) = decisions::run(&run, users).await?;
             (table, Some(chart))
         }
+        Section::Gateway => (gateway::run(&run).await?, None),
+        Section::Regions => (gateway::regions::run(&run).await?, None),
         Section::Writes => (writes::run(&run).await?, None),
+        Section::Idle => (idle::run(&run).await?, None),
         Section::Scale => {
             let fill_time = Duration::from_secs(args.fill_seconds);
             (scale::run(&run, args.users.get(), fill_time).await?, None)

@@ -8,7 +8,6 @@ mod audit;
 mod aws;
 mod backup;
 mod compare;
-mod gateway;
 mod process;
 mod propagation;
 mod stats;
@@ -32,12 +31,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Benchmark {
-    /// Compare decisions and writes with other systems, and measure a million users
+    /// Compare Tidegate with other systems, and measure a million users
     Compare(compare::Args),
     /// Measure end-to-end `GetUser` latency on the AWS endpoint
     Aws(aws::Args),
-    /// Compare a Garage store with and without the gateway
-    Gateway(gateway::Args),
     /// Compare actual and reported propagation times
     Propagation(propagation::Args),
     /// Measure quarantine latency on an idle, busy or lagging cluster
@@ -53,11 +50,10 @@ enum Benchmark {
 
 async fn run(cli: Cli) -> Result<(), BoxError> {
     let sibling = std::env::current_exe()?.with_file_name("tidegate");
-    let binary = cli.binary.unwrap_or(sibling);
+    let binary = std::path::absolute(cli.binary.unwrap_or(sibling))?;
     match cli.benchmark {
         Benchmark::Compare(args) => compare::run(&binary, &args).await,
         Benchmark::Aws(args) => aws::run(&binary, &args).await,
-        Benchmark::Gateway(args) => gateway::run(&binary, &args).await,
         Benchmark::Propagation(args) => propagation::run(&binary, &args).await,
         Benchmark::Urgent(args) => urgent::run(&binary, &args).await,
         Benchmark::Backup(args) => backup::run(&binary, &args).await,

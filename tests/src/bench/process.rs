@@ -107,9 +107,8 @@ pub(crate) fn version(program: &str, argument: &str) -> Result<String, BoxError>
         .arg(argument)
         .output()
         .map_err(|e| format!("failed to run `{program}` ({e}); `cargo xtask bench` installs it"))?;
-    let output = String::from_utf8(output.stdout)?;
-    let word =
-        output.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
+    let output = String::from_utf8([output.stdout, output.stderr].concat())?;
+    let word = output.trim_start_matches(|c: char| !c.is_ascii_digit()).split_whitespace().next();
     Ok(word.ok_or_else(|| format!("`{program} {argument}` printed no version"))?.to_owned())
 }
 

@@ -23,6 +23,13 @@ pub(crate) struct Round {
     pub(crate) p99: Duration,
 }
 
+impl Round {
+    /// Returns the median latency in milliseconds.
+    pub(crate) fn p50_millis(&self) -> f64 {
+        self.p50.as_secs_f64() * 1e3
+    }
+}
+
 /// Returns the value at `quantile` (0 to 1) in `sorted`, or zero if it is empty.
 pub(crate) fn percentile<T: Copy + Default>(sorted: &[T], quantile: f64) -> T {
     #[expect(
@@ -40,6 +47,12 @@ pub(crate) fn min_median_max(values: impl Iterator<Item = f64>) -> (f64, f64, f6
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     (percentile(&values, 0.0), percentile(&values, 0.5), percentile(&values, 1.0))
+}
+
+/// Formats the median, followed by the range in parentheses.
+pub(crate) fn median_and_range(values: impl Iterator<Item = f64>, decimals: usize) -> String {
+    let (min, median, max) = min_median_max(values);
+    format!("{median:.decimals$} ({min:.decimals$} to {max:.decimals$})")
 }
 
 /// Runs calls in `tasks` concurrent tasks for `time`. Each call counts as `items` items.
@@ -105,10 +118,7 @@ pub(crate) fn latency(rounds: &[Round]) -> String {
 
 /// Returns a table row that compares two systems: throughput, per-round ratio and latency.
 pub(crate) fn compare(label: &str, ours: &[Round], theirs: &[Round]) -> String {
-    let rate = |rounds: &[Round]| {
-        let (min, median, max) = min_median_max(rounds.iter().map(|r| r.rate));
-        format!("{median:.0} ({min:.0} to {max:.0})")
-    };
+    let rate = |rounds: &[Round]| median_and_range(rounds.iter().map(|r| r.rate), 0);
     let (min, median, max) = min_median_max(ours.iter().zip(theirs).map(|(o, t)| o.rate / t.rate));
     format!(
         "| {label} | {} | {} | **{median:.2}** ({min:.2} to {max:.2}) | {} | {} |",

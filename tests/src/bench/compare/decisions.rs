@@ -20,12 +20,12 @@ use super::{
     chart::{self, Bar, micros},
     engine::{CONNECTIONS, Engine, Requests, WRITES_PER_SECOND, request_numbers, with_writes},
     opa::Opa,
-    tidegate::{Server, Tidegate, request},
+    tidegate::{HealthCheck, Server, Tidegate, request},
     workload::Workload,
 };
 use crate::{
     process::{Process, cpu_time, version},
-    stats::{Round, latency, min_median_max, percentile},
+    stats::{Round, latency, median_and_range, min_median_max, percentile},
 };
 
 const NODE: u64 = 1;
@@ -44,11 +44,15 @@ struct Samples {
 }
 
 impl Samples {
-    fn bar(&self, label: &'static str) -> Bar {
-        Bar { label, micros: min_median_max(self.cpu.iter().copied()).1 }
+    fn bar(&self, label: &'static str) -> Option<Bar> {
+        let micros = min_median_max(self.cpu.iter().copied()).1;
+        (!self.cpu.is_empty()).then_some(Bar { label, micros })
     }
 
     fn cells(&self) -> String {
+        if self.cpu.is_empty() {
+            return "|".to_owned();
+        }
         let (min, median, max) = min_median_max(self.cpu.iter().copied());
         let [min, median, max] = [min, median, max].map(micros);
         format!("**{median} µs** ({min} to {max}) | {}", latency(&self.latency))
@@ -76,6 +80,9 @@ impl System {
     ) -> Result<(), BoxError> {
         let engine = self.engine.as_ref();
         for ((size, in_flight), samples) in MODES.into_iter().zip(&mut self.samples) {
+            if size > 1 && !engine.has_batches() {
+                continue;
+            }
             let requests = Requests::prepare(engine, workload, round, size)?;
             let measurement = async {
                 // Warm up.
@@ -194,10 +201,10 @@ fn table(in_process: &Samples, systems: &[System]) -> String {
 }
 
 fn chart(in_process: &Samples, systems: &[System]) -> String {
-    let (mut unary_bars, mut batch_bars) = (vec![in_process.bar(IN_PROCESS)], Vec::new());
+    let (mut unary_bars, mut batch_bars) = (Vec::from_iter(in_process.bar(IN_PROCESS)), Vec::new());
     for System { name, samples: [unary, batch], .. } in systems {
-        unary_bars.push(unary.bar(name));
-        batch_bars.push(batch.bar(name));
+        unary_bars.extend(unary.bar(name));
+        batch_bars.extend(batch.bar(name));
     }
     chart::render(&[
         ("CPU time per unary decision (lower is better)".to_owned(), unary_bars),
@@ -221,6 +228,7 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
     let mut systems = [
         System::new("Tidegate agent, Unix socket", agent_process.id(), agent),
         System::new("Tidegate node, gRPC with TLS", cluster.pid(NODE)?, node.clone()),
+        System::new("the node's health check", cluster.pid(NODE)?, HealthCheck(node.clone())),
         System::new("tonic echo, gRPC with TLS", echo_process.id(), echo),
         System::new("OPA, HTTP", opa_process.id(), opa),
         System::new("Cerbos, gRPC", cerbos_process.id(), cerbos),
@@ -237,8 +245,11 @@ pub(super) async fn run(run: &Run<'_>, users: usize) -> Result<(String, String),
         in_process.cpu.push(1e6 / result.rate);
         in_process.latency.push(result);
     }
+    let [_, decision, health, ..] = systems.each_ref().map(|system| &system.samples[0].cpu);
+    let ratio = median_and_range(decision.iter().zip(health).map(|(a, b)| a / b), 2);
     let results = format!(
-        "{}\n{users} users, {WRITES_PER_SECOND} writes per second, OPA {opa_version}, \
+        "{}\nThe node's CPU time per unary decision, relative to its health check: {ratio}.\n\
+         {users} users, {WRITES_PER_SECOND} writes per second, OPA {opa_version}, \
          Cerbos {cerbos_version}.\n",
         table(&in_process, &systems),
     );

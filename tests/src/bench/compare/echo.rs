@@ -5,7 +5,6 @@ use std::{fs, path::PathBuf};
 
 use futures::{StreamExt, stream::Empty};
 use prost::Message;
-use tidegate_cluster::config::NodeConfig;
 use tidegate_proto::decision::v1::{
     AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, AuthorizeStreamResponse,
     BatchAuthorizeRequest, BatchAuthorizeResponse, ExplainRequest, ExplainResponse,
@@ -77,9 +76,12 @@ impl DecisionService for Echo {
 
 /// Prints the listen address and serves until killed.
 pub(crate) async fn run(args: Args) -> Result<(), BoxError> {
-    let config = NodeConfig::from_toml(&fs::read_to_string(&args.config)?)?;
-    let identity =
-        Identity::from_pem(fs::read(&config.tls.certificate)?, fs::read(&config.tls.key)?);
+    // The configuration may be from another version of Tidegate, so read only these two settings.
+    let config: toml::Table = toml::from_str(&fs::read_to_string(&args.config)?)?;
+    let path = |name: &str| {
+        config.get("tls").and_then(|tls| tls.get(name)?.as_str()).ok_or("a TLS setting is missing")
+    };
+    let identity = Identity::from_pem(fs::read(path("certificate")?)?, fs::read(path("key")?)?);
     let echo = Echo {
         unary: AuthorizeResponse::decode(fs::read(args.responses.join("one"))?.as_slice())?,
         batch: BatchAuthorizeResponse::decode(fs::read(args.responses.join("batch"))?.as_slice())?,

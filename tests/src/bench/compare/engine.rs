@@ -39,6 +39,11 @@ pub(super) trait Engine: Sync {
         Ok(())
     }
 
+    /// Returns false if the API has only unary requests.
+    fn has_batches(&self) -> bool {
+        true
+    }
+
     /// Returns true if the API allows only one user per batch.
     fn has_one_user_per_batch(&self) -> bool {
         false

@@ -1,4 +1,4 @@
-//! A local three-node etcd cluster and a minimal gRPC client for it.
+//! A local etcd cluster and a minimal gRPC client for it.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -42,7 +42,7 @@ struct EtcdResponse {
 #[derive(Clone, PartialEq, prost::Message)]
 struct StatusRequest {}
 
-/// Three etcd processes, which are killed on drop.
+/// The etcd processes, which are killed on drop.
 pub(super) struct Etcd {
     pub(super) processes: Vec<Process>,
     addresses: Vec<String>,
@@ -56,20 +56,18 @@ pub(super) async fn put(channel: Channel, message: Put) -> Result<(), BoxError> 
 }
 
 impl Etcd {
-    /// Starts three nodes with their data under `dir`.
-    pub(super) fn start(dir: &Path) -> Result<Self, BoxError> {
-        let pairs: [(u16, u16); 3] = {
-            let [c0, c1, c2, p0, p1, p2] = free_ports()?;
-            [(c0, p0), (c1, p1), (c2, p2)]
-        };
+    /// Starts up to five nodes with their data under `dir`.
+    pub(super) fn start(dir: &Path, nodes: usize) -> Result<Self, BoxError> {
+        let ports: [u16; 10] = free_ports()?;
+        let pairs = ports.as_chunks::<2>().0.get(..nodes).ok_or("too many etcd nodes")?;
         let initial_cluster: Vec<String> = pairs
             .iter()
             .enumerate()
-            .map(|(n, (_, peer))| format!("e{n}=http://127.0.0.1:{peer}"))
+            .map(|(n, [_, peer])| format!("e{n}=http://127.0.0.1:{peer}"))
             .collect();
         let initial_cluster = initial_cluster.join(",");
         let mut etcd = Self { processes: Vec::new(), addresses: Vec::new() };
-        for (n, (client, peer)) in pairs.iter().enumerate() {
+        for (n, [client, peer]) in pairs.iter().enumerate() {
             let (client, peer) =
                 (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
             let mut command = Command::new("etcd");

@@ -135,3 +135,33 @@ impl Engine for Tidegate {
         self.server != Server::Echo
     }
 }
+
+/// A node's gRPC health check. It uses the same connections as a decision, but has no signature and
+/// bypasses the request pipeline.
+pub(super) struct HealthCheck(pub(super) Tidegate);
+
+#[tonic::async_trait]
+impl Engine for HealthCheck {
+    fn prepare(&self, _: &[Case]) -> Result<Call, BoxError> {
+        let channels = Arc::clone(&self.0.channels);
+        Ok(Box::new(move |task| {
+            let channel = for_task(&channels, task);
+            Box::pin(async move {
+                unary::<(), ()>(channel?, "/grpc.health.v1.Health/Check", Request::new(())).await?;
+                Ok(vec![true])
+            })
+        }))
+    }
+
+    async fn write(&self, user: usize, revision: usize) -> Result<(), BoxError> {
+        self.0.write(user, revision).await
+    }
+
+    fn has_batches(&self) -> bool {
+        false
+    }
+
+    fn evaluates(&self) -> bool {
+        false
+    }
+}

@@ -127,7 +127,7 @@ async fn syncs_per_write(
 /// Measures both systems in alternating rounds and returns the results.
 pub(super) async fn run(run: &Run<'_>) -> Result<String, BoxError> {
     let etcd_version = version("etcd", "--version")?;
-    let (cluster, etcd) = (start_cluster(run, &NODES)?, Etcd::start(run.dir)?);
+    let (cluster, etcd) = (start_cluster(run, &NODES)?, Etcd::start(run.dir, NODES.len())?);
     let (accounts, _) = fill(&cluster.client(1).await?, ENTITIES, Duration::MAX).await?;
     let account = accounts.first().ok_or("no account")?;
     let mut rows = Vec::new();
