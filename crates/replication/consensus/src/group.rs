@@ -309,7 +309,7 @@ impl Group {
                     .await
                     .map_err(|e| StartError::Raft(e.to_string()))?;
             let _first = cell.set(raft.clone()).is_ok();
-            let ticks = Ticks::spawn(raft.clone(), timings);
+            let ticks = Ticks::spawn(raft.clone());
             let server =
                 Server::new(raft.clone(), store.clone(), Arc::clone(&history), ticks.clone());
             Ok(Self(Arc::new(Inner {

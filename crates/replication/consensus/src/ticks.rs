@@ -7,12 +7,12 @@
 //!
 //! The timer resumes well before an election can be due, so failover takes no longer.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use openraft::{Raft, async_runtime::WatchReceiver};
 use tokio::{sync::Notify, time::timeout};
 
-use crate::{group::Timings, machine::StateMachineDriver, types::Types};
+use crate::{machine::StateMachineDriver, types::Types};
 
 /// Controls the timer of one Raft group.
 #[derive(Clone)]
@@ -20,9 +20,11 @@ pub(crate) struct Ticks(Arc<Notify>);
 
 impl Ticks {
     /// Spawns a task that runs until the Raft group stops.
-    pub(crate) fn spawn(raft: Raft<Types, StateMachineDriver>, timings: Timings) -> Self {
+    pub(crate) fn spawn(raft: Raft<Types, StateMachineDriver>) -> Self {
+        let config = raft.config();
         // This is longer than the interval, so that ordinary heartbeats also keep followers quiet.
-        let pause = (timings.heartbeat * 3 / 2).min(timings.election_min / 2);
+        let millis = (config.heartbeat_interval * 3).min(config.election_timeout_min) / 2;
+        let pause = Duration::from_millis(millis);
         let contact = Arc::new(Notify::new());
         let ticks = Self(Arc::clone(&contact));
         tokio::spawn(async move {
