@@ -23,7 +23,10 @@ mod params;
 mod relay_header;
 mod relayed;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use aws_lc_rs::{digest, hmac};
 use parking_lot::Mutex;
@@ -140,9 +143,10 @@ impl core::fmt::Debug for RequestSignature {
     }
 }
 
-/// A signing key derived for one access key, day, region and service.
+/// A signing key derived for one access key, day, region and service. Clones share the HMAC state,
+/// which is too large to copy for every request.
 #[derive(Clone)]
-pub struct SigningKey(hmac::Key);
+pub struct SigningKey(Arc<hmac::Key>);
 
 impl core::fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
@@ -159,7 +163,7 @@ impl SigningKey {
     pub fn derive(secret: &Secret, request_signature: &RequestSignature) -> Self {
         if request_signature.kind.is_version_2() {
             let secret = secret.expose().as_bytes();
-            return Self(hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret));
+            return Self(Arc::new(hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret)));
         }
         Self::new(
             secret,
@@ -181,7 +185,7 @@ impl SigningKey {
     }
 
     fn from_bytes(bytes: &[u8]) -> Self {
-        Self(hmac::Key::new(hmac::HMAC_SHA256, bytes))
+        Self(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, bytes)))
     }
 
     /// Checks a signature in constant time.
@@ -347,18 +351,43 @@ impl RequestSigner<'_> {
         content_sha256: &str,
         now: UnixMillis,
     ) -> String {
+        let (last_key, time) = (LastSigningKey::default(), amz_date(now));
+        self.authorization_with(&last_key, (method, path, query), headers, content_sha256, &time)
+    }
+
+    /// Like [`Self::authorization`], but derives a key only if `last_key` is for another scope.
+    /// `time` is the value of `x-amz-date`.
+    pub fn authorization_with(
+        &self,
+        last_key: &LastSigningKey,
+        (method, path, query): (&str, &str, &Query),
+        headers: &[(&str, impl AsRef<[u8]>)],
+        content_sha256: &str,
+        time: &str,
+    ) -> String {
         let Self { access_key_id, secret, region, service } = *self;
-        let (path, time) = (canonical::path(path, service), amz_date(now));
-        let date = format!("{time:.8}");
+        let (path, date) = (canonical::path(path, service), time.get(..8).unwrap_or(time));
         let request = CanonicalRequest::new(method, &path, &query.canonical(false), headers);
-        let (names, scope) = (request.names.clone(), canonical::scope(&date, region, service));
-        let key = derive_key_bytes(secret, &date, region, service);
-        let text = request.string_to_sign(&time, &scope, content_sha256);
-        let signature = hex::encode(hmac_sha256(key.as_ref(), &text));
+        let (names, scope) = (request.names.clone(), canonical::scope(date, region, service));
+        let key = last_key.get(&scope, || SigningKey::new(secret, date, region, service));
+        let text = request.string_to_sign(time, &scope, content_sha256);
+        let signature = hex::encode(hmac::sign(&key.0, text.as_bytes()));
         format!(
             "{ALGORITHM} Credential={access_key_id}/{scope}, SignedHeaders={names}, \
              Signature={signature}"
         )
+    }
+}
+
+/// The key that a signer derived last, with its credential scope. Use it with only one secret.
+#[derive(Debug, Default)]
+pub struct LastSigningKey(Mutex<Option<(String, SigningKey)>>);
+
+impl LastSigningKey {
+    fn get(&self, scope: &str, derive: impl FnOnce() -> SigningKey) -> SigningKey {
+        let mut last = self.0.lock();
+        last.take_if(|(known, _)| known != scope);
+        last.get_or_insert_with(|| (scope.to_owned(), derive())).1.clone()
     }
 }
 

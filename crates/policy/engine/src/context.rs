@@ -193,6 +193,20 @@ impl Context {
         self.tag_variants.retain(|(key, _)| keep(key));
     }
 
+    /// Copies the entries whose lowercase key `keep` accepts, including those of the fallback.
+    /// Returns `None` if there are none.
+    pub(crate) fn select(&self, keep: impl Fn(&str) -> bool) -> Option<Self> {
+        let mut selected = Self::default();
+        for context in core::iter::successors(Some(self), |context| context.fallback.as_deref()) {
+            for (key, value) in &context.entries {
+                if keep(key) && selected.get_lower(key).is_none() {
+                    selected.entries.push((key.clone(), value.clone()));
+                }
+            }
+        }
+        (!selected.entries.is_empty()).then_some(selected)
+    }
+
     /// Returns the steps that looking up a key takes.
     pub(crate) fn lookup_cost(&self) -> usize {
         2 * (self.entries.len() + self.tag_variants.len()) + 16
@@ -303,6 +317,7 @@ mod tests {
         context.insert("aws:EpochTime", "8");
         assert_eq!(context.get_lower("aws:epochtime"), Some(&Value::from("8")));
         assert_eq!(context.iter().count(), 2);
+        assert!(context.select(|_| true).unwrap().iter().eq(context.iter()));
     }
 
     #[test]

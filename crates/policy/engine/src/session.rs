@@ -63,12 +63,7 @@ impl SessionContext {
     /// Extracts the session keys from `context`. Returns `None` if there are none, as for long-term
     /// credentials.
     pub fn from_context(context: &Context) -> Option<Self> {
-        context.keys().find(|key| Self::is_session_key(key))?;
-        let mut keys = Context::default();
-        for (key, value) in context.iter().filter(|(key, _)| Self::is_session_key(key)) {
-            keys.insert(key, value.clone());
-        }
-        Some(Self { keys })
+        context.select(Self::is_session_key).map(|keys| Self { keys })
     }
 
     /// Marks the session as authenticated with MFA `age` ago.

@@ -1,5 +1,7 @@
 //! Conversions between the decision API's messages and `service` types.
 
+use core::fmt::Write as _;
+
 use tidegate_base::UnixMillis;
 use tidegate_policy::{Decision, Effect, StatementRef};
 use tidegate_proto::decision::v1 as pb;
@@ -41,8 +43,14 @@ fn to_statement(statement: &StatementRef) -> pb::StatementRef {
     let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let (line, column) = statement.start();
     let source = statement.policy.source();
+    // `to_string` would grow the text piece by piece.
+    let describe = || {
+        let mut text = String::with_capacity(64);
+        let _ = write!(text, "{source}");
+        text
+    };
     pb::StatementRef {
-        policy: source.arn().map_or_else(|| source.to_string(), str::to_owned),
+        policy: source.arn().map_or_else(describe, str::to_owned),
         index: narrow(statement.index),
         sid: statement.sid().unwrap_or_default().to_owned(),
         line: narrow(line),

@@ -44,7 +44,8 @@ const AWS_REGIONS: &str = "af-south-1 ap-east-1 ap-east-2 ap-northeast-1 \
 /// A verified caller.
 #[derive(Debug)]
 pub(crate) struct Authenticated {
-    pub(crate) caller: Caller,
+    /// Boxed, because it is large and passes through several futures.
+    pub(crate) caller: Box<Caller>,
     /// `None` for a console session or a bearer token.
     pub(crate) signature: Option<RequestSignature>,
 }
@@ -62,9 +63,9 @@ pub(crate) async fn verify_head(
     if head.operation.has(Flag::Unsigned) {
         return Ok(None);
     }
-    if let Some(session) = &head.session {
+    if let Some(session) = head.session.as_deref() {
         let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
-        let caller = Caller { context, ..session.clone() };
+        let caller = Box::new(Caller { context, ..session.clone() });
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     if head.operation.has(Flag::Bearer)
@@ -72,7 +73,7 @@ pub(crate) async fn verify_head(
         && let Some(token) = bearer_token(&authorization)
     {
         let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
-        let caller = verify_bearer(api, token, tidegate_authzen::AUDIENCE, context)?;
+        let caller = Box::new(verify_bearer(api, token, tidegate_authzen::AUDIENCE, context)?);
         return Ok(Some(Authenticated { caller, signature: None }));
     }
     let (caller, signature) =
@@ -105,7 +106,7 @@ pub async fn verify_signature(
     head: &RequestHead,
     body: &Bytes,
     timeout: Duration,
-) -> Result<(Caller, RequestSignature), ApiError> {
+) -> Result<(Box<Caller>, RequestSignature), ApiError> {
     let (cluster, parts) = (&api.cluster, &head.parts);
     let grpc_header = |name: &str| header(parts, name);
     let aws_header = |name: &str| joined_header(parts, name);
@@ -131,6 +132,7 @@ pub async fn verify_signature(
     let look_up = || {
         let (view, context) = (cluster.views.load(), condition_keys(api, head, region));
         authenticate(&view, cluster.cluster_key(), &api.signing_keys, &signature, now, context)
+            .map(|(caller, key)| (Box::new(caller), key))
     };
     let verify = |key: &SigningKey| {
         let now = cluster.platform.real_wall();

@@ -153,9 +153,11 @@ impl ReadView {
         loop {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             let view = Self::for_groups(cluster, consistency, &groups, remaining).await?;
+            if !matches!(consistency, Consistency::Strong) {
+                return Ok(view);
+            }
             let current = view.groups_of(account);
-            let is_confirmed = current.iter().all(|group| groups.contains(group));
-            if is_confirmed || !matches!(consistency, Consistency::Strong) {
+            if current.iter().all(|group| groups.contains(group)) {
                 return Ok(view);
             }
             groups = current;

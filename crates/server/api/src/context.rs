@@ -69,7 +69,7 @@ pub struct Context {
     head: Arc<RequestHead>,
     /// On the platform's monotonic clock.
     deadline: Duration,
-    caller: OnceLock<Caller>,
+    caller: OnceLock<Box<Caller>>,
     cancellation: OnceLock<Cancellation>,
     audit: AuditRecord,
     state: Mutex<State>,
@@ -120,7 +120,7 @@ impl Context {
     /// # Errors
     /// `MissingAuthenticationToken` in an unsigned operation.
     pub fn caller(&self) -> Result<&Caller, ServiceError> {
-        self.caller.get().ok_or_else(|| {
+        self.caller.get().map(Box::as_ref).ok_or_else(|| {
             ServiceError::new(Reason::MissingAuthenticationToken, "the request is not signed")
         })
     }
@@ -415,7 +415,7 @@ impl ClusterContext {
 
 /// The pipeline's side of a context.
 impl Context {
-    pub(crate) fn set_caller(&self, caller: Caller, retry_key: Option<String>) -> &Caller {
+    pub(crate) fn set_caller(&self, caller: Box<Caller>, retry_key: Option<String>) -> &Caller {
         self.state.lock().retry_key = retry_key;
         self.caller.get_or_init(|| caller)
     }

@@ -105,7 +105,6 @@ impl Limits {
         B: http_body::Body<Data = Bytes>,
         B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
     {
-        let slot = self.bodies.try_acquire(source).ok_or_else(ApiError::throttled)?;
         let malformed = |message: String| ApiError::new(Code::MalformedInput, message);
         tokio::select! {
             biased;
@@ -117,10 +116,17 @@ impl Limits {
                 )),
                 Err(error) => Err(malformed(format!("the body is incomplete: {error}"))),
             },
-            () = slot.evicted() => Err(ApiError::throttled()),
-            () = tokio::time::sleep(timeout) => {
-                Err(malformed("the body did not arrive in time".to_owned()))
-            }
+            // A body that has already arrived needs neither a slot nor a timer.
+            error = async { Box::pin(self.interrupt_body(source, timeout)).await } => Err(error),
+        }
+    }
+
+    /// Holds a slot for a body that is still arriving, until it is evicted or `timeout` expires.
+    async fn interrupt_body(&self, source: IpAddr, timeout: Duration) -> ApiError {
+        let Some(slot) = self.bodies.try_acquire(source) else { return ApiError::throttled() };
+        match tokio::time::timeout(timeout, slot.evicted()).await {
+            Ok(()) => ApiError::throttled(),
+            Err(_) => ApiError::new(Code::MalformedInput, "the body did not arrive in time"),
         }
     }
 }

@@ -15,13 +15,14 @@
 
 mod admit;
 mod detach;
+mod message;
 mod metrics;
 mod observe;
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, poll_immediate};
 use http::HeaderMap;
 use tidegate_aws_protocol::Code;
 use tidegate_cluster::{attestation, clock_status};
@@ -29,6 +30,7 @@ use tidegate_net::fair_limiter::Permit;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, check_session};
 
+pub(crate) use self::message::{StreamedCall, UnaryHandler};
 pub use self::{
     admit::read_aws_body,
     metrics::{count_error, initialize_metrics},
@@ -166,9 +168,8 @@ async fn attempt<C: Codec>(
 /// Establishes the caller and buffers the body.
 async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<(), ApiError> {
     let head = cx.head();
-    let Some(Authenticated { mut caller, signature }) =
-        authenticate::verify_head(api, head, &payload.bytes(), cx.remaining()).await?
-    else {
+    let verified = authenticate::verify_head(api, head, &payload.bytes(), cx.remaining()).await?;
+    let Some(Authenticated { mut caller, signature }) = verified else {
         if head.protocol == Protocol::Grpc {
             authenticate::read_grpc_body(api, head, None, payload).await?;
         }
@@ -180,9 +181,12 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
         connection.assign_to_account(caller.account.as_u64());
     }
     if head.protocol == Protocol::Grpc {
-        authenticate::read_grpc_body(api, head, signature.as_ref(), payload).await?;
-        // The credentials may have been revoked while the body was arriving.
-        caller.revalidate(&api.cluster.views.load(), cx.now())?;
+        let mut read = pin!(authenticate::read_grpc_body(api, head, signature.as_ref(), payload));
+        if poll_immediate(&mut read).await.transpose()?.is_none() {
+            read.await?;
+            // The credentials may have been revoked while the body was arriving.
+            caller.revalidate(&api.cluster.views.load(), cx.now())?;
+        }
     }
     let retry_key = authenticate::retry_key(head, &caller, signature.as_ref(), &payload.bytes());
     cx.set_caller(caller, retry_key);
@@ -222,14 +226,14 @@ async fn execute<C: Codec>(
     cx.audit().check_share()?;
     if operation.kind == Kind::Session {
         // Other nodes accept a session only once they can know this node's signing key.
-        attestation::wait_until_registered(&api.cluster, cx.remaining()).await;
-        clock_status::check(&api.cluster).await?;
+        Box::pin(attestation::wait_until_registered(&api.cluster, cx.remaining())).await;
+        Box::pin(clock_status::check(&api.cluster)).await?;
     }
     let output = match operation.queue() {
         None => codec.dispatch(cx, input).await?,
         Some(queue) => {
             // Waiting for consistency must not occupy the queue.
-            cx.consistent_view().await?;
+            Box::pin(cx.consistent_view()).await?;
             let (account, cx) = (cx.caller()?.account, Arc::clone(cx));
             let job = api.limits.queues.run(queue, account, |cancellation| async move {
                 cx.set_cancellation(cancellation);
@@ -241,7 +245,7 @@ async fn execute<C: Codec>(
     cx.require_authorization()?;
     if operation.kind == Kind::Session {
         // The clock may have jumped while the handler was waiting.
-        clock_status::check(&api.cluster).await?;
+        Box::pin(clock_status::check(&api.cluster)).await?;
     }
     Ok(output)
 }
@@ -300,3 +304,6 @@ async fn record<T>(api: &Api, cx: &Context, mut outcome: Outcome<T>) -> Response
     }
     Response { outcome, headers, is_authenticated: cx.caller().is_ok(), redirect }
 }
+
+#[cfg(test)]
+mod tests;

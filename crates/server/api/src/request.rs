@@ -95,7 +95,7 @@ pub struct RequestHead {
     /// The client's timeout, if it specified one. The node's own limit also applies.
     pub timeout: Option<Duration>,
     /// The caller of a console session, whose cookie replaces a signature.
-    pub session: Option<Caller>,
+    pub session: Option<Box<Caller>>,
 }
 
 impl RequestHead {

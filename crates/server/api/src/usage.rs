@@ -15,7 +15,7 @@ use tidegate_model::{
     command::caller_kind,
     node_local::{FollowerReport, UNTRACKED_USE},
 };
-use tidegate_policy::Principal;
+use tidegate_policy::{Principal, catalog};
 use tidegate_service::Caller;
 
 pub(crate) use self::followers::FollowerStream;
@@ -176,7 +176,16 @@ impl Usage {
         uses: impl Iterator<Item = (&'a Principal, &'a str)> + Clone,
         now: UnixMillis,
     ) {
-        self.accesses.record_all(uses.clone(), now);
+        // A batch is usually about one service, and an application's own service is not tracked.
+        let mut last = ("", false);
+        let cataloged = uses.clone().filter(|&(_, service)| {
+            if service != last.0 {
+                let prefix = service.split(':').next().unwrap_or_default();
+                last = (service, catalog::service(prefix).is_some());
+            }
+            last.1
+        });
+        self.accesses.record_all(cataloged, now);
         let mut buffer = self.buffer.lock();
         for (account, id) in uses.filter_map(|(principal, _)| entity_of(principal)) {
             buffer.record(account, id, now.0 / 60_000, "", None);

@@ -73,6 +73,9 @@ pub(super) fn path(path: &str, service: &str) -> String {
     let encode = |segment: &str| percent_encode(segment.as_bytes(), URI_RESERVED).to_string();
     let segments: Vec<String> = match service {
         GRPC_SERVICE => return path.to_owned(),
+        "s3" if path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-._~".contains(&b)) => {
+            return path.to_owned();
+        }
         "s3" => path.split('/').map(reencode).collect(),
         _ => remove_dots(path).split('/').map(encode).collect(),
     };
@@ -125,7 +128,9 @@ impl CanonicalRequest {
             text.push(b'\n');
         }
         let names = names.join(";");
-        text.extend(["\n", &names, "\n"].concat().as_bytes());
+        for part in ["\n", &names, "\n"] {
+            text.extend(part.as_bytes());
+        }
         Self { text, names }
     }
 

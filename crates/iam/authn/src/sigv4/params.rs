@@ -167,8 +167,9 @@ impl RequestSignature {
         time: &str,
         token: Option<&str>,
     ) -> Result<Self, Malformed<'static>> {
+        let mut parts = credential.splitn(5, '/');
         let [id, date, region, service, "aws4_request"] =
-            *credential.splitn(5, '/').collect::<Vec<_>>()
+            core::array::from_fn(|_| parts.next().unwrap_or_default())
         else {
             return Err(Malformed::Credential);
         };

@@ -40,9 +40,10 @@ pub(super) fn owner(
     request: &AuthorizationRequest<'_>,
     registered: Option<&RegisteredResource>,
 ) -> Result<Option<AccountId>, ServiceError> {
-    let Some(owner) = request.stated_owner()?.filter(|_| !request.resource_owner.is_empty()) else {
+    if request.resource_owner.is_empty() {
         return Ok(None);
-    };
+    }
+    let Some(owner) = request.stated_owner()? else { return Ok(None) };
     let in_arn = AccountId::in_arn(request.resource);
     // This comes first, so that the error does not reveal whether the resource is registered.
     if let Some(named) = in_arn.filter(|named| *named != owner && *named != caller.account) {

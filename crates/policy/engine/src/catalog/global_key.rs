@@ -114,8 +114,14 @@ pub fn global_key(key: &str) -> Option<GlobalKey> {
         let start = |global: &GlobalKey| Some((global.key.name.split_once("${")?.0, *global));
         KEYS.iter().filter_map(start).collect()
     });
-    // Most names differ in length, so this compares few bytes.
-    let plain = KEYS.iter().find(|global| global.key.name.eq_ignore_ascii_case(key));
+    // Every key of every decision is looked up, and few names have the same length.
+    static BY_LENGTH: LazyLock<Vec<Vec<GlobalKey>>> = LazyLock::new(|| {
+        let longest = KEYS.iter().map(|global| global.key.name.len()).max().unwrap_or(0);
+        let keys = |length| KEYS.iter().filter(move |global| global.key.name.len() == length);
+        (0..=longest).map(|length| keys(length).copied().collect()).collect()
+    });
+    let candidates = BY_LENGTH.get(key.len()).map(Vec::as_slice).unwrap_or_default();
+    let plain = candidates.iter().find(|global| global.key.name.eq_ignore_ascii_case(key));
     plain.copied().or_else(|| {
         let found = WITH_PLACEHOLDER.iter().find(|(start, _)| {
             key.split_at_checked(start.len())

@@ -91,7 +91,8 @@ async fn decide_all(
     requests: Vec<AuthorizationRequest>,
     consistency: Option<&WireConsistency>,
 ) -> Result<Decisions, ServiceError> {
-    let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
+    // The box keeps this future small.
+    let (api, mut caller) = (cx.api()?, Box::new(cx.caller()?.clone()));
     let consistency = wire::consistency(&api.cluster, consistency)?;
     api.decide(&mut caller, requests, &consistency, cx.remaining()).await
 }

@@ -29,7 +29,7 @@ impl ConsoleAgent<'_> {
         codec: C,
     ) -> Result<C::Output, ConsoleError> {
         let head = RequestHead {
-            session: Some(self.user.caller.clone()),
+            session: Some(Box::new(self.user.caller.clone())),
             ..RequestHead::new(Protocol::Browser, operation, self.parts.clone(), self.source())
         };
         let payload = Payload::Buffered(bytes::Bytes::new());

@@ -142,7 +142,13 @@ pub fn install(
     let traces = provider.as_ref().map(|p| {
         tracing_opentelemetry::layer().with_tracer(p.tracer("tidegate")).with_filter(spans())
     });
-    if tracing_subscriber::registry().with(log).with(traces).try_init().is_err() {
+    let logs = tracing_subscriber::registry().with(log);
+    // A layer that is `None` has no filter, so it would make the registry build every span.
+    let installed = match traces {
+        Some(traces) => logs.with(traces).try_init(),
+        None => logs.try_init(),
+    };
+    if installed.is_err() {
         return Telemetry { provider: None };
     }
     Telemetry { provider }

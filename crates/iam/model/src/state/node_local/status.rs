@@ -83,6 +83,11 @@ pub fn find_quarantine<'a>(
     now: u64,
     is_trusted: ClaimFilter<'_>,
 ) -> Option<&'a Arc<Quarantine>> {
+    // Every request gets here, and the iterators below are costly to build even if they are empty.
+    let has_local = local.is_some_and(|l| l.quarantines.contains_key(&account.id().as_u64()));
+    if !has_local && account.imported.is_empty() {
+        return None;
+    }
     // Check trust last, because few quarantines cover any given subject.
     let matching = quarantine_claims(local, account).filter(|(q, claim)| {
         q.covers(subject) && q.is_active(now) && !account.has_lifted(&q.id) && is_trusted(*claim)

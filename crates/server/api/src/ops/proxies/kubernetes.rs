@@ -174,7 +174,7 @@ async fn authenticate(
         .await
         .inspect_err(|error| count_failure(cx, &claimed_access_key(&head.parts), error))?;
     api.usage.record_credentials(&caller, "eks", Some(signature.region.as_str()), cx.now());
-    Ok(caller)
+    Ok(*caller)
 }
 
 /// Returns the request that `token` must have signed to be valid for the cluster `name`.
