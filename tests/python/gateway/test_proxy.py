@@ -515,7 +515,8 @@ class ScriptedUpstream(http.server.BaseHTTPRequestHandler):
             self.close_connection = True
             return
         self.send_response(reply[0])
-        self.send_header("content-length", len(reply[1]))
+        self.close_connection = reply[1] == "truncated"
+        self.send_header("content-length", len(reply[1]) + self.close_connection)
         self.send_header("location", "http://upstream.test/")
         self.end_headers()
         self.wfile.write(reply[1].encode())
@@ -550,6 +551,7 @@ def test_failures_of_an_https_upstream_are_hidden(custom, shared_tenant, tmp_pat
             ("GET", [(403, error("Forbidden", store.admin.key_id))], 502),
             ("GET", [(403, error("AccessDenied", ""))], 502),
             ("GET", [(403, error("InvalidObjectState", ""))], 403),
+            ("GET", [(200, "truncated")], 503),
             ("GET", [(307, "")], 502),
             ("GET", [None, (200, "")], 200),
             ("DELETE", [None, (204, "")], 503),

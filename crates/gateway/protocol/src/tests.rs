@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Request, request::Parts};
-use tidegate_authn::Secret;
+use tidegate_authn::{Secret, sigv4::LastSigningKey};
 use tidegate_base::UnixMillis;
 
 use crate::{
@@ -23,7 +23,7 @@ fn sign(secret: &str, service: &str, request: Request<impl Into<UpstreamBody>>) 
     let secret = Secret::new(secret.into());
     let key = UpstreamKey { access_key_id: "key".into(), secret, session_token: None };
     let destination = Destination { host: "store", region: REGION, service };
-    key.sign(request, destination, NOW).unwrap().into_parts().0
+    key.sign(request, destination, NOW, &LastSigningKey::default()).unwrap().into_parts().0
 }
 
 fn require(is_met: bool, kind: ErrorKind) -> Result<(), Error> {

@@ -121,31 +121,29 @@ pub(crate) async fn decide(
     optional: Option<&Permission>,
 ) -> Result<Decisions, Error> {
     let permissions: Vec<&Permission> = required.iter().chain(optional).collect();
-    let facts = RequestFacts {
-        operation: &cx.record.operation,
-        signature,
-        is_secure: cx.peer.is_secure(),
-        tls_version: cx.peer.tls_version(),
-        now: now(),
-    };
-    let keys_of = |permission: &&Permission| cx.gateway.condition_keys.of(permission, &facts);
-    let mut keys: Vec<_> = permissions.iter().map(keys_of).collect();
-    let to_wire = |keys: &[PermissionKeys]| -> Vec<_> {
+    let time = now();
+    // Few requests need the keys twice, so those derive them again instead of keeping a copy.
+    let keys = |cx: &RequestContext| condition_keys(cx, signature, &permissions, time);
+    let to_wire = |keys: Vec<PermissionKeys>| -> Vec<_> {
         let all = permissions.iter().zip(keys).enumerate();
         all.map(|(index, (p, keys))| to_wire_permission(p, keys, index >= required.len())).collect()
     };
-    let mut response = call(cx, signature, to_wire(&keys), true).await?;
+    let mut response = call(cx, signature, to_wire(keys(cx)), true).await?;
     if was_just_registered(&cx.gateway, &permissions, &response).await? {
-        response = call(cx, signature, to_wire(&keys), true).await?;
+        response = call(cx, signature, to_wire(keys(cx)), true).await?;
     }
+    let mut completed = None;
     if !response.missing_keys.is_empty() {
-        tags::supply(&cx.gateway, &permissions, &mut keys, &response).await?;
-        response = call(cx, signature, to_wire(&keys), false).await?;
+        let mut keys = keys(cx);
+        Box::pin(tags::supply(&cx.gateway, &permissions, &mut keys, &response)).await?;
+        response = call(cx, signature, to_wire(keys.clone()), false).await?;
+        completed = Some(keys);
     }
     if let Some(signed) = cx.signed.take() {
         // The node reads a write to the registry from the signed body.
         let origin = pb::ClientRequest { document: String::new(), ..client_request(cx) };
-        let (client_request, permissions) = (Some(origin), to_wire(&keys));
+        let keys = completed.unwrap_or_else(|| keys(cx));
+        let (client_request, permissions) = (Some(origin), to_wire(keys));
         cx.signed = Some(pb::SignedRequest { client_request, permissions, ..signed });
     }
     let pb::AuthorizeSignedRequestResponse { signer, decisions, development, .. } = response;
@@ -178,6 +176,22 @@ pub(crate) async fn decide(
         note_outcome(cx, is_denied, is_missing, is_overridden);
     }
     Ok(Decisions { signer, is_development: development, verdicts })
+}
+
+fn condition_keys(
+    cx: &RequestContext,
+    signature: Option<&Signature>,
+    permissions: &[&Permission],
+    now: UnixMillis,
+) -> Vec<PermissionKeys> {
+    let facts = RequestFacts {
+        operation: &cx.record.operation,
+        signature,
+        is_secure: cx.peer.is_secure(),
+        tls_version: cx.peer.tls_version(),
+        now,
+    };
+    permissions.iter().map(|permission| cx.gateway.condition_keys.of(permission, &facts)).collect()
 }
 
 fn to_record(
@@ -222,7 +236,7 @@ pub(crate) async fn revalidate(gateway: &Gateway, signature: &Signature) -> Resu
         consistency: consistency(gateway),
         ..Default::default()
     };
-    let response = gateway.nodes.read(&request).await;
+    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
     let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
     match response.rejection {
         Some(error) => Err(rejection(&error, &credential)),
@@ -254,7 +268,7 @@ pub(crate) async fn verify_chunks(
         credential: Some(to_wire_credential(credential)),
         signed: batch.signatures().map(to_wire_signed).collect(),
     };
-    let response = gateway.nodes.read(&request).await;
+    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
     let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
     if response.valid {
         return Ok(());
@@ -281,7 +295,7 @@ async fn call(
         consistency: consistency(gateway),
     };
     let start = Instant::now();
-    let response = gateway.nodes.read(&request).await;
+    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
     gateway.metrics.decision_duration.observe(start.elapsed().as_secs_f64());
     let response = response.map_err(|error| match error.kind() {
         ErrorReason::TooLarge => {
@@ -381,7 +395,7 @@ async fn was_just_registered(
         return Ok(false);
     };
     let bucket = permission.resource.split('/').next().unwrap_or_default();
-    let resource = gateway.find_unknown_bucket(&signer.account_id, bucket).await?;
+    let resource = Box::pin(gateway.find_unknown_bucket(&signer.account_id, bucket)).await?;
     Ok(resource.is_some_and(|resource| resource.state == "ACTIVE"))
 }
 
@@ -398,7 +412,7 @@ async fn audit_only_permits(
     if let Some(owner) = permission.resource.split(':').nth(4).filter(|id| !id.is_empty()) {
         return Ok(owner == signer.account_id);
     }
-    let resource = gateway.nodes.resource(&permission.resource, true).await?;
+    let resource = Box::pin(gateway.nodes.resource(&permission.resource, true)).await?;
     Ok(resource.is_none_or(|resource| resource.account_id == signer.account_id))
 }
 
@@ -499,10 +513,10 @@ fn to_wire_signed(signed: SignedString) -> pb::SignedString {
 
 fn to_wire_permission(
     permission: &Permission,
-    keys: &PermissionKeys,
+    keys: PermissionKeys,
     optional: bool,
 ) -> pb::Permission {
-    let PermissionKeys { context, unknown, inherited } = keys.clone();
+    let PermissionKeys { context, unknown, inherited } = keys;
     let context = context.into_iter().map(|(key, values)| ContextEntry { key, values }).collect();
     pb::Permission {
         action: permission.action.clone(),

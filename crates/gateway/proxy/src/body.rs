@@ -16,6 +16,8 @@ use crate::quota::{Reservation, overloaded};
 pub(crate) const BUFFERED_BYTES_MAX: u32 = 256 << 20;
 /// Small bodies are exempt from the budget, so that large ones cannot starve ordinary requests.
 pub(crate) const UNBUDGETED_BYTES: usize = 64 << 10;
+/// Maximum size of an upstream's body that is read before the response to the client starts.
+const SMALL_RESPONSE_BYTES: u64 = 32 << 10;
 /// Maximum time in which a body or a connection makes no progress.
 pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to receive a body that is buffered.
@@ -65,6 +67,16 @@ pub(crate) async fn charge(
     reservation.grow_to(bytes.len().saturating_sub(UNBUDGETED_BYTES))?;
     let charged = Charged { bytes, _reservation: reservation };
     Ok(Response::from_parts(head, full(Bytes::from_owner(charged))))
+}
+
+/// Returns the body of an upstream's response. A small body is read first, so that it reaches the
+/// client in one write with the head. Any other is streamed.
+pub(crate) async fn receive(incoming: Incoming) -> io::Result<Body> {
+    if incoming.size_hint().exact().is_some_and(|size| size <= SMALL_RESPONSE_BYTES) {
+        let body = timeout(BUFFERING_TIMEOUT, incoming.collect()).await?;
+        return Ok(full(body.map_err(io::Error::other)?.to_bytes()));
+    }
+    Ok(streamed(incoming))
 }
 
 /// Returns a body that streams `incoming`, and fails if it stalls.

@@ -41,7 +41,8 @@ pub(crate) fn serve(
     let connections = gateway.metrics.connections.clone();
     let mut server = Server::new(Versions::Http1, move |request, peer| {
         let response = request::handle(Arc::clone(&gateway), PeerIdentity::clone(&peer), request);
-        tokio::spawn(response).map_err(io::Error::from)
+        // Spawning moves the future several times, and it is large.
+        tokio::spawn(Box::pin(response)).map_err(io::Error::from)
     });
     server
         .protocols

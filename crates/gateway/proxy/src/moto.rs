@@ -55,8 +55,8 @@ pub(crate) async fn route<B>(
     if gateway.namespace != Namespace::Separate {
         return Ok(request);
     }
-    match gateway.nodes.resource(&s3_arn(name), false).await? {
-        Some(resource) => route_owned(gateway, name, &resource.account_id, request).await,
+    match Box::pin(gateway.nodes.resource(&s3_arn(name), false)).await? {
+        Some(resource) => Box::pin(route_owned(gateway, name, &resource.account_id, request)).await,
         None => Ok(request),
     }
 }

@@ -1,4 +1,7 @@
 //! Authorizes S3 requests and forwards those that operate on objects.
+//!
+//! The futures of uncommon steps are boxed. Otherwise, every request would allocate and copy the
+//! space for the largest of them.
 
 mod kms;
 mod multipart;
@@ -11,7 +14,9 @@ use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission,
     access_log::{Effect, Outcome as Logged},
     registry,
-    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Request, StreamedCopy, acl},
+    s3::{
+        BodyKind, Forward, Handling, Head, Operation, Outcome, Profile, Request, StreamedCopy, acl,
+    },
     signature::Signature,
 };
 use tidegate_net::connection::PeerIdentity;
@@ -57,7 +62,7 @@ pub(crate) async fn handle(
     let existence = request.existence_permission().cloned();
     let decisions = authorize::decide(cx, signature, &permissions, existence.as_ref()).await?;
     if permissions.first().is_some_and(|first| decisions.is_missing(first)) {
-        return buckets::unregistered(cx, request, signature, &decisions).await;
+        return Box::pin(buckets::unregistered(cx, request, signature, &decisions)).await;
     }
 
     let outcome = request.authorize(|permission| decisions.permits(permission));
@@ -72,7 +77,7 @@ pub(crate) async fn handle(
     let mut forward = match outcome {
         Outcome::Denied(permission) => return Err(denial(&decisions, &permission)),
         Outcome::Local { head, body } => {
-            let result = buckets::local(cx, head, body, signature, &decisions).await;
+            let result = Box::pin(buckets::local(cx, head, body, signature, &decisions)).await;
             return hide_missing_key(cx, &decisions, existence, result);
         }
         Outcome::Respond(body) => return Ok(xml_response(body)),
@@ -84,11 +89,13 @@ pub(crate) async fn handle(
         Outcome::Forward(forward) => forward,
     };
     if forward.copies_tags() {
-        authorize_copied_tags(cx, signature, &mut forward, &permissions).await?;
+        Box::pin(authorize_copied_tags(cx, signature, &mut forward, &permissions)).await?;
     }
     forward.pin_copy_defaults();
     forward.pin_content_type();
-    Box::pin(kms::check(cx, signature, &decisions, &mut forward)).await?;
+    if gateway.upstream.profile == Profile::Moto {
+        Box::pin(kms::check(cx, signature, &decisions, &mut forward)).await?;
+    }
     let _turn = versions::check(cx, signature, &mut forward).await?;
     let operation = forward.head().operation();
     if operation.handling() == Handling::ChangesOwnership
@@ -97,11 +104,11 @@ pub(crate) async fn handle(
             Operation::ListBuckets | Operation::PutBucketNotificationConfiguration
         )
     {
-        return buckets::forward(cx, forward, signature, &decisions).await;
+        return Box::pin(buckets::forward(cx, forward, signature, &decisions)).await;
     }
     let region = region(&gateway, signature);
     let response = execute(&gateway, &cx.peer, &mut forward, &decisions, payload, region);
-    let response = Box::pin(response).await?;
+    let response = response.await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
     let result = filter(&gateway, &forward, response).await;
     match existence {
@@ -206,7 +213,7 @@ fn check_region(gateway: &Gateway, signature: Option<&Signature>) -> Result<(), 
 /// Checks pairs of a bucket and the account that the client expects to own it.
 async fn check_owners(gateway: &Gateway, expected: &[(String, String)]) -> Result<(), Error> {
     for (bucket, owner) in expected {
-        let resource = gateway.nodes.resource(&s3_arn(bucket), false).await?;
+        let resource = Box::pin(gateway.nodes.resource(&s3_arn(bucket), false)).await?;
         if resource.is_some_and(|resource| resource.account_id != *owner) {
             return Err(access_denied());
         }
@@ -225,14 +232,14 @@ async fn execute(
 ) -> Result<Response, Error> {
     multipart::check(gateway, forward, payload.algorithm()).await?;
     if let Some(copy) = forward.streamed_copy() {
-        return stream_copy(&gateway.upstream, forward, copy).await;
+        return Box::pin(stream_copy(&gateway.upstream, forward, copy)).await;
     }
     let (upstream, bucket) = (&gateway.upstream, forward.head().bucket().unwrap_or_default());
     let request = moto::route(gateway, bucket, forward.upstream_request()?).await?;
     match forward.head().operation() {
         _ if forward.head().body_kind() == BodyKind::Stream => {
             let target = buckets::UploadTarget::new(forward.head(), decisions);
-            payload.upload(forward, request, target).await
+            Box::pin(payload.upload(forward, request, target)).await
         }
         Operation::GetObject | Operation::HeadObject => {
             let mut response = upstream.send(request, upstream.s3()).await?;
@@ -247,7 +254,9 @@ async fn execute(
             }
             Ok(response)
         }
-        Operation::CreateMultipartUpload => multipart::create(gateway, forward, request).await,
+        Operation::CreateMultipartUpload => {
+            Box::pin(multipart::create(gateway, forward, request)).await
+        }
         Operation::CompleteMultipartUpload => {
             let location = format!("{}{}", gateway.origin(peer), request.uri().path());
             let response = upstream.fetch(request, upstream.s3()).await?;
@@ -306,7 +315,7 @@ async fn filter(
         *response.body_mut() = listing.finish();
     }
     let (head, body) = response.into_parts();
-    let owner = buckets::listed_owner(gateway, forward).await?;
+    let owner = Box::pin(buckets::listed_owner(gateway, forward)).await?;
     // The predicate applies only to `ListBuckets`.
     let body = forward.filter_response(head.status, body, &owner, |_| false)?;
     Ok(body::buffered(http::Response::from_parts(head, body)))

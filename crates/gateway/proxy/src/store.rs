@@ -71,7 +71,9 @@ impl Store {
         if self.latest.read().as_ref().is_some_and(is_bound) {
             return Ok(Status::Bound);
         }
-        let status = self.list_after(upstream, &bucket.account_id, restore).await?.status(expected);
+        let status = Box::pin(self.list_after(upstream, &bucket.account_id, restore))
+            .await?
+            .status(expected);
         if status == Status::Unlisted {
             let head = upstream.fetch(bucket::head_request(expected.name)?, upstream.s3()).await?;
             if bucket::exists(head.status())? {

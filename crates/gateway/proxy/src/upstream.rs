@@ -23,7 +23,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::{ClientConfig, RootCertStore};
-use tidegate_authn::Secret;
+use tidegate_authn::{Secret, sigv4::LastSigningKey};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, UpstreamBody,
     s3::Profile,
@@ -105,6 +105,7 @@ pub(crate) struct Upstream {
     scheme: Scheme,
     authority: Authority,
     key: UpstreamKey,
+    signing_key: LastSigningKey,
     client: Reloadable<HttpClient>,
     metrics: Arc<Metrics>,
     failure_log: LogThrottle,
@@ -129,6 +130,7 @@ impl Upstream {
             scheme,
             authority,
             key: config.key.clone().unwrap_or_else(placeholder),
+            signing_key: LastSigningKey::default(),
             client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
             metrics,
             failure_log: LogThrottle::default(),
@@ -198,7 +200,8 @@ impl Upstream {
         request: Request<impl Into<UpstreamBody>>,
         destination: Destination<'_>,
     ) -> Result<http::Response<Bytes>, Error> {
-        self.collect(self.send(request, destination).await?).await
+        // Boxed, because the common requests contain this future but do not run it.
+        self.collect(Box::pin(self.send(request, destination)).await?).await
     }
 
     /// Signs and sends an S3 request with a streamed body. The caller must limit the time.
@@ -235,7 +238,7 @@ impl Upstream {
         request: Request<impl Into<UpstreamBody>>,
         destination: Destination<'_>,
     ) -> Result<Request<UpstreamBody>, Error> {
-        let mut request = self.key.sign(request, destination, now())?;
+        let mut request = self.key.sign(request, destination, now(), &self.signing_key)?;
         let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
         *request.uri_mut() = self.uri(target).map_err(|error| self.failed(&error))?;
         Ok(request)

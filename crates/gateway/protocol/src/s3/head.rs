@@ -319,7 +319,8 @@ fn read_fields(parts: &Parts) -> Result<(Fields, Vec<(String, String)>), Error> 
             headers.push((name.as_str().to_owned(), value.trim_ascii().to_owned()));
         }
     }
-    let known = parts.method.is_safe().then(|| ignored::remove_unknown(query));
+    let known =
+        (parts.method.is_safe() && !query.is_empty()).then(|| ignored::remove_unknown(query));
     let mut parameters = uri::parse_query(known.as_deref().unwrap_or(query))?;
     // Some SDKs add the operation's name.
     parameters.remove("x-id");

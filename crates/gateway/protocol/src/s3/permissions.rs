@@ -197,14 +197,14 @@ impl Mapper<'_> {
         {
             set(name, head.value(name).filter(|value| !is_ignored(name, value)));
         }
-        for (key, element, owner) in [
-            ("object-lock-mode", "Mode", Op::PutObjectRetention),
-            ("object-lock-retain-until-date", "RetainUntilDate", Op::PutObjectRetention),
-            ("object-lock-legal-hold", "Status", Op::PutObjectLegalHold),
-            ("locationconstraint", "LocationConstraint", Op::CreateBucket),
+        for (header, element, owner) in [
+            ("x-amz-object-lock-mode", "Mode", Op::PutObjectRetention),
+            ("x-amz-object-lock-retain-until-date", "RetainUntilDate", Op::PutObjectRetention),
+            ("x-amz-object-lock-legal-hold", "Status", Op::PutObjectLegalHold),
+            ("x-amz-locationconstraint", "LocationConstraint", Op::CreateBucket),
         ] {
             let in_body = self.document.field(element).filter(|_| op == owner);
-            set(key, in_body.or_else(|| head.value(&format!("x-amz-{key}"))));
+            set(header.trim_start_matches("x-amz-"), in_body.or_else(|| head.value(header)));
         }
         let source = head.source.as_ref().map(|source| format!("{}/{}", source.bucket, source.key));
         set("x-amz-copy-source", source.as_deref());

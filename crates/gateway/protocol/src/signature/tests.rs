@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::Request;
 use proptest::{collection::vec, prelude::*, sample::select};
-use tidegate_authn::{HttpRequest, Secret, SigningKey};
+use tidegate_authn::{HttpRequest, Secret, SigningKey, sigv4::LastSigningKey};
 
 use super::*;
 use crate::UpstreamBody;
@@ -193,12 +193,35 @@ fn signs_the_published_example() {
     let host = "examplebucket.s3.amazonaws.com";
     let sign = |body: UpstreamBody| {
         let request = Request::from_parts(head("GET /?max-keys=2&prefix=J\nhost: client"), body);
-        key.sign(request, Destination { host, region: "us-east-1", service: "s3" }, NOW)
+        key.sign(
+            request,
+            Destination { host, region: "us-east-1", service: "s3" },
+            NOW,
+            &LastSigningKey::default(),
+        )
     };
     assert!(sign(UpstreamBody::Stream).is_err());
     let (head, _) = sign(Bytes::new().into()).unwrap().into_parts();
     let expected = "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7";
     assert!(head.headers["authorization"].to_str().unwrap().ends_with(expected));
+}
+
+#[test]
+fn derives_a_new_key_when_the_scope_changes() {
+    let (shared, tomorrow) = (LastSigningKey::default(), UnixMillis(NOW.0 + 86_400_000));
+    for (region, service, now) in [
+        ("a", "s3", NOW),
+        ("a", "s3", NOW),
+        ("a", "s3", tomorrow),
+        ("b", "s3", tomorrow),
+        ("b", "sqs", tomorrow),
+    ] {
+        let sign = |last_key: &LastSigningKey| {
+            let destination = Destination { host: "store", region, service };
+            upstream_key().sign(Request::new(Bytes::new()), destination, now, last_key).unwrap()
+        };
+        assert_eq!(sign(&shared).headers(), sign(&LastSigningKey::default()).headers());
+    }
 }
 
 proptest! {
@@ -211,7 +234,7 @@ proptest! {
         let head = head(&format!("POST {path}?{query}\nx-amz-target: a  b"));
         let request = Request::from_parts(head, Bytes::from("body"));
         let destination = Destination { host: "h", region: "r", service: "sqs" };
-        let (head, _) = upstream_key().sign(request, destination, NOW).unwrap().into_parts();
+        let (head, _) = upstream_key().sign(request, destination, NOW, &LastSigningKey::default()).unwrap().into_parts();
         prop_assert!(is_valid(SECRET, &signature(&head, b"body", NOW).unwrap().signed));
 
         let header = |name: &str| head.headers.get(name).map(|v| v.to_str().unwrap().to_owned());

@@ -4,7 +4,7 @@ use http::{
     HeaderName, HeaderValue, Method, Request,
     header::{CONTENT_LENGTH, HOST},
 };
-use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash};
+use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::LastSigningKey};
 use tidegate_base::UnixMillis;
 
 use super::{CONTENT_SHA256, DATE, S3, SECURITY_TOKEN, header_values, invalid, query, single};
@@ -40,6 +40,7 @@ impl UpstreamKey {
     /// Sets the host and length of a rebuilt request, and signs it in its `authorization` header.
     ///
     /// The signature covers `host`, `content-md5`, `content-type` and all `x-amz-*` headers.
+    /// `last_key` saves deriving the signing key again, and must be used with no other secret.
     ///
     /// # Errors
     ///
@@ -49,6 +50,7 @@ impl UpstreamKey {
         request: Request<impl Into<UpstreamBody>>,
         destination: Destination<'_>,
         now: UnixMillis,
+        last_key: &LastSigningKey,
     ) -> Result<Request<UpstreamBody>, Error> {
         let Destination { host, region, service } = destination;
         let (mut head, body) = request.map(Into::into).into_parts();
@@ -64,7 +66,8 @@ impl UpstreamKey {
                 .to_owned(),
         };
         head.headers.insert(HOST, value(host)?);
-        head.headers.insert(DATE, value(&amz_date(now))?);
+        let time = amz_date(now);
+        head.headers.insert(DATE, value(&time)?);
         head.headers.remove(CONTENT_SHA256);
         if service == S3 {
             head.headers.insert(CONTENT_SHA256, value(&hash)?);
@@ -83,7 +86,8 @@ impl UpstreamKey {
         let (method, path, query) = (head.method.as_str(), head.uri.path(), query(&head)?);
         let Self { access_key_id, secret, .. } = self;
         let signer = RequestSigner { access_key_id, secret, region, service };
-        let authorization = signer.authorization(method, path, &query, &headers, &hash, now);
+        let authorization =
+            signer.authorization_with(last_key, (method, path, &query), &headers, &hash, &time);
         head.headers.insert("authorization", sensitive(&authorization)?);
         Ok(Request::from_parts(head, body))
     }

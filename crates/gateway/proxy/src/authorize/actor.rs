@@ -98,7 +98,7 @@ async fn call(
     };
     let to_wire = |(permission, keys)| pb::Permission {
         actor: Some(actor.clone()),
-        ..to_wire_permission(permission, keys, true)
+        ..to_wire_permission(permission, PermissionKeys::clone(keys), true)
     };
     let request = pb::AuthorizeSignedRequestRequest {
         credential: signature.map(|signature| to_wire_credential(&signature.credential)),
@@ -108,7 +108,7 @@ async fn call(
         consistency: consistency(gateway),
         ..Default::default()
     };
-    let response = gateway.nodes.read(&request).await;
+    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
     let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
     if let Some(error) = &response.rejection {
         return Err(signature.map_or_else(slow_down, |found| rejection(error, &found.credential)));

@@ -50,11 +50,11 @@ impl<'a> UploadTarget<'a> {
             return Ok(());
         }
         if let Some(signature) = signature {
-            authorize::revalidate(gateway, signature).await?;
+            Box::pin(authorize::revalidate(gateway, signature)).await?;
         }
-        let resource = gateway.nodes.resource(&bucket_arn(self.head), false).await?;
+        let resource = Box::pin(gateway.nodes.resource(&bucket_arn(self.head), false)).await?;
         let resource = resource.filter(is_active).ok_or_else(no_such_bucket)?;
-        gateway.check_store(&resource).await?;
+        Box::pin(gateway.check_store(&resource)).await?;
         let created = resource.create_date.and_then(|date| {
             Some(
                 u64::try_from(date.seconds).ok()? * 1000

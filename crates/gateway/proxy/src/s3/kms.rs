@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use tidegate_gateway_protocol::{
     Error, Scope,
     s3::{
-        Forward, Profile, bucket,
+        Forward, bucket,
         kms::{Encryption, Object},
         notifications,
     },
@@ -30,9 +30,6 @@ pub(super) async fn check(
     decisions: &Decisions,
     forward: &mut Forward,
 ) -> Result<(), Error> {
-    if cx.gateway.upstream.profile != Profile::Moto {
-        return Ok(());
-    }
     let gateway = Arc::clone(&cx.gateway);
     let (upstream, client) = (&gateway.upstream, signature.zip(decisions.signer.as_ref()));
     if let Some(object) = forward.decrypted_object()

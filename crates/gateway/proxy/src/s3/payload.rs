@@ -189,7 +189,8 @@ impl<'a> Payload<'a> {
                     };
                 }
                 (Step::Verify(batch), Some(signature)) => {
-                    authorize::verify_chunks(self.gateway, &signature.credential, &batch).await?;
+                    Box::pin(authorize::verify_chunks(self.gateway, &signature.credential, &batch))
+                        .await?;
                     self.decoder.confirm(batch);
                 }
                 // The decoder fails at its next step, because the batch is not confirmed.

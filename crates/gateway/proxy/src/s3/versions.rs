@@ -44,7 +44,7 @@ pub(super) async fn check(
             if is_suspended(&upstream.fetch(request, upstream.s3()).await?)? {
                 let listing = upstream.fetch(forward.versions_request()?, upstream.s3()).await?;
                 let needed = forward.discarded_versions(&listing, PARTITION)?;
-                super::require_also(cx, signature, &needed).await?;
+                Box::pin(super::require_also(cx, signature, &needed)).await?;
             }
         }
     }
