@@ -19,8 +19,9 @@ const WRITE: &str = "TIDEGATE_GENERATE";
 
 /// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
 /// they cannot be logged.
-const SECRET_MESSAGES: [&str; 15] = [
+const SECRET_MESSAGES: [&str; 16] = [
     ".tidegate.gateway.v1.Credential",
+    ".tidegate.gateway.v1.MultiplexRequest",
     ".tidegate.gateway.v1.SignedString",
     ".tidegate.iam.v1.CreatedAccessKey",
     ".tidegate.iam.v1.PutSignInProviderRequest",

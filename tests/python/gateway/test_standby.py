@@ -36,6 +36,9 @@ def test_access_keys_work_and_the_gateway_is_ready_while_a_standby_is_up(cluster
                 connection.request("GET", "/readyz")
                 return connection.getresponse().status == 200
 
+        opened = {"operation": "Multiplex", "outcome": "success"}
+        wait_until(lambda: cluster.metric(3, "tidegate_requests_total", **opened), "the stream")
+
         cluster.tidegate("user", "create", "marker", "--wait")
         cluster.kill(VOTER)
         wait_until(lambda: send(root, "PUT", b"data") == 200, "a decision by the standby")

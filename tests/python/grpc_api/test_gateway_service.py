@@ -1,6 +1,7 @@
 """GatewayService, with signatures made by botocore."""
 
 import base64
+import contextlib
 import copy
 import datetime
 import hashlib
@@ -8,19 +9,30 @@ import json
 import secrets
 import types
 
+import grpc
 import pytest
 from botocore.auth import HmacV1Auth, S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
+from google.protobuf import message_factory
 
-from support.callers import Connection, policy_document
+from support.callers import (
+    Connection,
+    encode_request,
+    grpc_error,
+    grpc_methods,
+    policy_document,
+    rpc_path,
+    to_dict,
+)
 from support.cluster import ACCOUNT, dev_cluster
-from support.escalation import EVERYTHING, Environment, deny
+from support.escalation import EVERYTHING, Environment, OpenCall, deny
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
 AUTHORIZE = "GatewayService/AuthorizeSignedRequest"
 VERIFY = "GatewayService/VerifySignatures"
+MULTIPLEX = "GatewayService/Multiplex"
 GATEWAY = {"Action": ["tidegate:AuthorizeSignedRequest", "tidegate:VerifySignatures"]}
 CLIENT = {"source_ip": "203.0.113.7", "operation": "GetObject", "secure_transport": True}
 HASH = hashlib.sha256(b"").hexdigest()
@@ -471,3 +483,75 @@ def test_an_unsigned_decision_for_a_role_needs_development_mode(tidegate, world)
     with production_cluster(tidegate, ONE_VOTER) as cluster:
         response = decide(Connection(cluster).operator, role)
         assert response.code == "ACCESS_DENIED" and "signed request" in response.message
+
+
+def open_stream(gateway):
+    return contextlib.closing(OpenCall(gateway, MULTIPLEX))
+
+
+def streamed(client, **fields) -> dict:
+    """Returns the stream message that authenticates `client`."""
+    request = Signature(client).fields() if client else {"anonymous": True}
+    payload = base64.b64encode(encode_request(AUTHORIZE, request)).decode()
+    return {"method": rpc_path(AUTHORIZE), "payload": payload, **fields}
+
+
+def streamed_signer(response) -> str:
+    decode = message_factory.GetMessageClass(grpc_methods()[AUTHORIZE].output_type).FromString
+    return decode(base64.b64decode(response.body["payload"])).signer.arn
+
+
+@pytest.mark.parametrize("change", ["deactivate", "delete", "quarantine", "policy"])
+def test_revoking_a_gateway_ends_its_streams(world, change):
+    env, gateway = world.env, world.env.user(GATEWAY)
+    key = {"UserName": gateway.name, "AccessKeyId": gateway.key.id}
+    with open_stream(gateway) as busy, open_stream(gateway) as idle:
+        for stream in (busy, idle):
+            assert streamed_signer(stream.send(streamed(world.ada))) == world.ada.arn
+        if change == "deactivate":
+            env.as_root("UpdateAccessKey", **key, Status="Inactive")
+        elif change == "delete":
+            env.as_root("DeleteAccessKey", **key)
+        elif change == "quarantine":
+            env.cluster.tidegate("quarantine", "add", gateway.arn, "--reason", "test")
+        else:
+            env.set_policy(gateway, {"Action": "tidegate:VerifySignatures"})
+        env.connection.sync()
+        codes = {"quarantine": "QUARANTINED", "policy": "ACCESS_DENIED"}
+        expected = codes.get(change, "INVALID_CLIENT_TOKEN_ID")
+        assert busy.send(streamed(world.ada)).code == expected
+        with pytest.raises(grpc.RpcError) as ended:
+            next(idle.responses)
+        assert grpc_error(ended.value).code == expected
+
+
+def test_a_bad_message_fails_only_itself(world):
+    cases = [
+        ({"payload": "/w=="}, "VALIDATION_ERROR"),
+        ({"method": rpc_path("AccountService/ListAccounts")}, "VALIDATION_ERROR"),
+        ({"method": rpc_path(VERIFY), "payload": ""}, "ACCESS_DENIED"),
+        ({"tokens": "forged"}, "INVALID_TOKEN"),
+    ]
+    with open_stream(world.env.user({"Action": "tidegate:AuthorizeSignedRequest"})) as stream:
+        for fields, expected in cases * 2:
+            assert reason(stream.send(streamed(world.ada, **fields)).body["error"]) == expected
+        assert streamed_signer(stream.send(streamed(world.ada))) == world.ada.arn
+
+
+def test_a_waiting_message_delays_no_other(world):
+    user, replica = world.env.user(), world.env.connection.at("n5")
+    with open_stream(replica.caller(world.gateway.key)) as stream:
+        assert stream.send(streamed(user)).body == {"must_forward": True}
+        replica.operator.call_ok("ClusterService/FreezePropagation")
+        try:
+            token = world.env.root.call("iam CreateUser", {"UserName": "held"}).token
+            slow = streamed(None, correlation_id=1, tokens=token)
+            stream.messages.put(encode_request(MULTIPLEX, slow))
+            fast = stream.send(streamed(None, correlation_id=2)).body
+            assert fast["correlation_id"] == "2" and "payload" in fast
+            late = stream.send(slow | {"correlation_id": 3, "timeout_millis": 50}).body
+            assert late["correlation_id"] == "3" and late["error"]["retryable"]
+        finally:
+            replica.operator.call_ok("ClusterService/ThawPropagation")
+        last = to_dict(next(stream.responses))
+        assert last["correlation_id"] == "1" and "payload" in last

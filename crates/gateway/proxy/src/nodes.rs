@@ -12,7 +12,9 @@ use http::{
     uri::{Authority, Scheme},
 };
 use parking_lot::RwLock;
-use tidegate_client::{CallError, Client, ClientError, Member, Members, Operation, Retries};
+use tidegate_client::{
+    CallError, Client, ClientError, Member, Members, Multiplexer, Operation, Retries,
+};
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_net::{
     log_throttle::LogThrottle,
@@ -20,6 +22,7 @@ use tidegate_net::{
 };
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
+    gateway::v1::Credential,
     resource::v1::{GetResourceRequest, Resource},
 };
 use tokio::time::Instant;
@@ -33,6 +36,14 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum time that a node gets, however many there are.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
+/// The way that a call reaches a node.
+#[derive(Clone, Copy)]
+enum Transport<'a> {
+    Unary,
+    /// On the node's stream if possible, for the client with this credential.
+    Stream(Option<&'a Credential>),
+}
+
 pub(crate) struct Node {
     address: String,
     /// The AWS endpoint, for relayed requests.
@@ -41,6 +52,7 @@ pub(crate) struct Node {
     blank: Client,
     /// A client with the tokens of this gateway's writes.
     session: RwLock<Client>,
+    stream: Multiplexer,
 }
 
 fn https_authority(url: &str) -> Result<(Uri, Authority), StartError> {
@@ -62,23 +74,29 @@ impl Node {
             vec![(address.clone(), connector.channel(&url, tidegate_client::with_deadlines))];
         let blank = Client::from_channels(channels, config.credentials.clone())
             .map_err(|error| StartError::Config(error.to_string()))?;
-        Ok(Self { address: address.clone(), aws, session: RwLock::new(blank.session()), blank })
+        let (session, stream) = (RwLock::new(blank.session()), Multiplexer::default());
+        Ok(Self { address: address.clone(), aws, blank, session, stream })
     }
 
     async fn call<O: Operation>(
         &self,
         request: &O,
+        transport: Transport<'_>,
         retries: Retries,
     ) -> Result<O::Response, CallError> {
         let client = self.session.read().with_retries(retries);
-        match client.call(O::PATH, request).await {
+        let result = match transport {
+            Transport::Unary => Box::pin(client.call(O::PATH, request)).await,
+            Transport::Stream(credential) => self.stream.call(&client, request, credential).await,
+        };
+        match result {
             // The write behind a token was lost in a recovery or a restore, and will never appear.
             Err(error)
                 if [ErrorReason::PositionDropped, ErrorReason::InvalidToken]
                     .contains(&error.kind()) =>
             {
                 *self.session.write() = self.blank.session();
-                self.blank.with_retries(retries).call(O::PATH, request).await
+                Box::pin(self.blank.with_retries(retries).call(O::PATH, request)).await
             }
             result => result,
         }
@@ -204,7 +222,16 @@ impl Nodes {
 
     /// Sends a request that changes nothing. It observes this gateway's earlier writes.
     pub(crate) async fn read<O: Operation>(&self, request: &O) -> Result<O::Response, CallError> {
-        self.call(request, READ_TIMEOUT, 1).await
+        self.call(request, Transport::Unary, READ_TIMEOUT, 1).await
+    }
+
+    /// Like [`Self::read`], for a method of `GatewayService`. `credential` is the one in `request`.
+    pub(crate) async fn decide<O: Operation>(
+        &self,
+        request: &O,
+        credential: Option<&Credential>,
+    ) -> Result<O::Response, CallError> {
+        self.call(request, Transport::Stream(credential), READ_TIMEOUT, 1).await
     }
 
     /// Sends a registry write, which takes effect at most once.
@@ -217,8 +244,10 @@ impl Nodes {
         }
         let retries = Retries { total_timeout: WRITE_TIMEOUT, ..Retries::default() };
         let response = match &self.writer {
-            Some(writer) => writer.call(&request, retries).await?,
-            None => self.call(&request, WRITE_TIMEOUT, retries.max_attempts).await?,
+            Some(writer) => writer.call(&request, Transport::Unary, retries).await?,
+            None => {
+                self.call(&request, Transport::Unary, WRITE_TIMEOUT, retries.max_attempts).await?
+            }
         };
         for node in &self.selection.read().all {
             node.session.read().observe_token(O::token(&response).unwrap_or_default());
@@ -273,6 +302,7 @@ impl Nodes {
     async fn call<O: Operation>(
         &self,
         request: &O,
+        transport: Transport<'_>,
         timeout: Duration,
         max_attempts: u32,
     ) -> Result<O::Response, CallError> {
@@ -295,7 +325,7 @@ impl Nodes {
                 total_timeout: share,
                 ..Retries::default()
             };
-            match node.call(request, retries).await {
+            match node.call(request, transport, retries).await {
                 Err(error) if is_node_failure(&error) => {
                     tracing::debug!(node = node.address, %error, "node failed");
                     self.metrics.node_failures.inc();

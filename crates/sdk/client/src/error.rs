@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use tidegate_proto::common::v1::ErrorReason;
+use tidegate_proto::{common::v1::ErrorReason, decision::v1::DecisionError};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
@@ -162,6 +162,17 @@ impl CallError {
     /// Converts the status of a single attempt.
     pub fn from_status(status: Status) -> Self {
         Self::from_attempts(status, 1)
+    }
+
+    /// Converts the failure of one message on a stream, which has no gRPC code.
+    pub(crate) fn from_message(error: DecisionError) -> Self {
+        Self::Rpc {
+            reason: error.reason().as_str_name().trim_start_matches("ERROR_REASON_").to_owned(),
+            retryable: error.retryable,
+            attempts: 1,
+            details: BTreeMap::new(),
+            status: Box::new(Status::unknown(error.message)),
+        }
     }
 
     /// Converts the final status after `attempts` attempts.

@@ -32,6 +32,7 @@ mod decision;
 mod error;
 mod follow;
 mod members;
+mod multiplex;
 mod operation;
 mod propagation;
 mod quarantine;
@@ -47,6 +48,7 @@ pub use connect::with_deadlines;
 pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use members::{Member, Members};
+pub use multiplex::Multiplexer;
 pub use operation::Operation;
 pub use propagation::{
     Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope,
@@ -111,6 +113,10 @@ fn is_connect_error(status: &Status) -> bool {
     })
 }
 
+fn no_response(timeout: Duration) -> Status {
+    Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs_f32().ceil()))
+}
+
 impl Node {
     fn new(address: String, authority: String, channel: Channel) -> Self {
         Self { address, authority, channel, unreachable: Arc::default() }
@@ -137,10 +143,7 @@ impl Node {
             () = self.unreachable.notified() => {
                 Err(Status::unavailable(format!("failed to reach `{address}`: timed out")))
             }
-            () = tokio::time::sleep(timeout) => {
-                let timeout = timeout.as_secs_f32().ceil();
-                Err(Status::deadline_exceeded(format!("no response within {timeout} s")))
-            }
+            () = tokio::time::sleep(timeout) => Err(no_response(timeout)),
         }
     }
 

@@ -75,6 +75,12 @@ impl core::fmt::Debug for gateway::v1::Credential {
     }
 }
 
+impl core::fmt::Debug for gateway::v1::MultiplexRequest {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("MultiplexRequest").field("method", &self.method).finish_non_exhaustive()
+    }
+}
+
 impl core::fmt::Debug for gateway::v1::SignedString {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         // A chunk's string to sign contains the previous signature.

@@ -202,7 +202,12 @@ impl Api {
         if limit.budget().is_exhausted() { Ok(()) } else { result.map(drop) }
     }
 
-    fn revalidate_caller(&self, caller: &mut Caller, view: &View) -> Result<(), ServiceError> {
+    /// Fails if this node no longer serves requests, or the credentials are not valid in `view`.
+    pub(crate) fn revalidate_caller(
+        &self,
+        caller: &mut Caller,
+        view: &View,
+    ) -> Result<(), ServiceError> {
         self.check_running()?;
         self.cluster.check_ready()?;
         caller.revalidate(view, self.cluster.platform.wall())

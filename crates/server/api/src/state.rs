@@ -30,6 +30,9 @@ pub struct Api {
     pub limits: Limits,
     /// Derived Signature Version 4 signing keys.
     pub signing_keys: SigningKeyCache,
+    /// The signing keys of gateways' clients. They choose the region and service, and so could
+    /// evict all other keys from a shared cache.
+    pub(crate) relayed_signing_keys: SigningKeyCache,
     /// The public keys of OIDC providers.
     pub(crate) jwks: JwksCache,
     /// The condition keys that all requests in the current second share.
@@ -43,6 +46,7 @@ pub struct Api {
     /// The bearer tokens whose signatures have been verified.
     pub(crate) bearer_signatures: Mutex<VerifiedSignatures>,
     pub(crate) recovery_challenge: Challenge,
+    is_draining: watch::Sender<bool>,
     is_shut_down: watch::Sender<bool>,
 }
 
@@ -59,6 +63,7 @@ impl Api {
         Ok(Self {
             limits: Limits::new(&cluster),
             signing_keys: SigningKeyCache::default(),
+            relayed_signing_keys: SigningKeyCache::default(),
             jwks: JwksCache::new(
                 &cluster.config.federation,
                 Arc::clone(&cluster.platform),
@@ -70,11 +75,27 @@ impl Api {
             observer: OnceLock::new(),
             bearer_signatures: Mutex::default(),
             recovery_challenge: Challenge::default(),
+            is_draining: watch::Sender::new(false),
             is_shut_down: watch::Sender::new(false),
             cluster,
             controllers,
             audit_log,
         })
+    }
+
+    /// Makes decision streams answer the messages that they have read, and then end.
+    pub fn drain(&self) {
+        self.is_draining.send_replace(true);
+    }
+
+    /// Returns true once [`Self::drain`] has been called.
+    pub(crate) fn is_draining(&self) -> bool {
+        *self.is_draining.borrow()
+    }
+
+    /// Resolves once [`Self::drain`] has been called.
+    pub(crate) async fn draining(&self) {
+        let _ = self.is_draining.subscribe().wait_for(|is_draining| *is_draining).await;
     }
 
     /// Cancels the writes that are still running after their clients disconnected, and ends

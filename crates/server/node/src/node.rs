@@ -232,6 +232,7 @@ impl Node {
             decommission::before_stop(&self.cluster).await;
             self.supervisor.begin_shutdown();
             self.listeners.stop_clients();
+            self.api.drain();
             let drained = self.supervisor.drain_client_listeners();
             if tokio::time::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
                 tracing::info!("drain timed out; aborting in-flight requests");

@@ -40,7 +40,7 @@ NOT_FOUND = {
 }
 READ = re.compile(
     "Get|List|Describe|Lookup|Follow|Watch|Wait|Simulate|Decode|Explain|Validate|Check|Verify"
-    "|.*Authorize|Plan|Find"
+    "|.*Authorize|Plan|Find|Multiplex"
 )
 # Parameters that name an entity case-insensitively.
 NAMES = {"user_name", "group_name", "role_name", "instance_profile_name", "server_certificate_name"}

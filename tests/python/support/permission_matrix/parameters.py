@@ -453,6 +453,7 @@ def only_grpc(e: Entities) -> dict:
         },
         "FollowerService/Follow": lambda: {"start": {}},
         "GatewayService/AuthorizeSignedRequest": lambda: {"anonymous": True},
+        "GatewayService/Multiplex": dict,
         "GatewayService/VerifySignatures": lambda: {"credential": {}, "signed": [{}]},
         "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
         "PropagationService/WatchPropagation": dict,

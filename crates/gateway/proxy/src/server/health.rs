@@ -110,5 +110,6 @@ async fn missing_actions(gateway: &Gateway) -> Result<Vec<&'static str>, CallErr
 /// Makes the call that a signed request needs, which a read replica has to forward. The node
 /// authenticates the call with the same key, so a rejection in the response means only throttling.
 async fn probe(gateway: &Gateway) -> Result<(), CallError> {
-    gateway.nodes.read(&authorize::probe_request(gateway)).await.map(drop)
+    let request = authorize::probe_request(gateway);
+    gateway.nodes.decide(&request, request.credential.as_ref()).await.map(drop)
 }

@@ -285,6 +285,55 @@ pub struct VerifySignaturesResponse {
     #[prost(message, optional, tag = "2")]
     pub rejection: ::core::option::Option<super::super::decision::v1::DecisionError>,
 }
+/// Request message for `Multiplex`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct MultiplexRequest {
+    /// Echoed in the response.
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    /// The method's path, such as `/tidegate.gateway.v1.GatewayService/VerifySignatures`.
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// The method's encoded request message.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: ::prost::bytes::Bytes,
+    /// Consistency tokens that the node's view must cover, separated by commas.
+    #[prost(string, tag = "4")]
+    pub tokens: ::prost::alloc::string::String,
+    /// The time after which the call fails, in milliseconds. Zero selects the node's own limit.
+    #[prost(uint32, tag = "5")]
+    pub timeout_millis: u32,
+}
+/// Response message for `Multiplex`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MultiplexResponse {
+    /// The correlation ID of the request.
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    /// The result of the call.
+    #[prost(oneof = "multiplex_response::Outcome", tags = "2, 3, 4, 5")]
+    pub outcome: ::core::option::Option<multiplex_response::Outcome>,
+}
+/// Nested message and enum types in `MultiplexResponse`.
+pub mod multiplex_response {
+    /// The result of the call.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        /// The method's encoded response message.
+        #[prost(bytes, tag = "2")]
+        Payload(::prost::bytes::Bytes),
+        /// The call failed.
+        #[prost(message, tag = "3")]
+        Error(super::super::super::decision::v1::DecisionError),
+        /// The node lacks the client's secret. Repeat the call as a unary one, which it can forward.
+        #[prost(bool, tag = "4")]
+        MustForward(bool),
+        /// The response exceeds 256 KiB, and would delay others. Repeat the call as a unary one.
+        #[prost(bool, tag = "5")]
+        TooLarge(bool),
+    }
+}
 /// What a client signed, and with which algorithm. All kinds but the first are valid only for S3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -335,7 +384,8 @@ pub mod gateway_service_client {
     use tonic::codegen::http::Uri;
     /// Authenticates and authorizes requests that clients signed for other services. The caller must be
     /// in the operator account and needs `tidegate:AuthorizeSignedRequest` or
-    /// `tidegate:VerifySignatures`. It must sign the payload, so that a read replica can forward it.
+    /// `tidegate:VerifySignatures`. It must sign the payload of a unary call, so that a read replica can
+    /// forward it.
     #[derive(Debug, Clone)]
     pub struct GatewayServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -475,6 +525,38 @@ pub mod gateway_service_client {
                     ),
                 );
             self.inner.unary(req, path, codec).await
+        }
+        /// Carries calls to the other methods on one stream, which is signed once. Responses arrive in any
+        /// order. The stream ends when the caller's credentials stop being valid, or when it loses
+        /// `tidegate:AuthorizeSignedRequest`.
+        ///
+        /// The response header `x-tidegate-bytes-max` has the size limit of a message. The node stops
+        /// reading while 1,000 calls, or calls of that total size, are in progress.
+        pub async fn multiplex(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::MultiplexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::MultiplexResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.gateway.v1.GatewayService/Multiplex",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.gateway.v1.GatewayService", "Multiplex"),
+                );
+            self.inner.streaming(req, path, codec).await
         }
     }
 }

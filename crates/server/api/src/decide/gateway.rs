@@ -140,8 +140,7 @@ impl Client {
             return Err(Failure::Client(tidegate_service::unknown_key_error(&scope.access_key_id)));
         };
         let view = ReadView::for_account(cluster, consistency, account, cx.remaining()).await?;
-        // The key is never cached: clients choose the region and service that it is derived for.
-        let (keys, now) = (&api.signing_keys, cx.now());
+        let (keys, now) = (&api.relayed_signing_keys, cx.now());
         let found = authenticate(&view, cluster.cluster_key(), keys, scope, now, Keys::default());
         let (signer, key) = found.map_err(|error| match error.reason {
             Reason::NotReady => Failure::Node(match view.group_of(account) {
@@ -152,6 +151,7 @@ impl Client {
             _ => Failure::Client(error),
         })?;
         verify(&key.key)?;
+        keys.insert(key);
         let payer = account.as_u64();
         cx.hold(api.limits.signed_clients.try_acquire(payer).ok_or_else(throttled)?);
         api.usage.record_credentials(&signer, &scope.service, Some(scope.region.as_str()), now);
@@ -258,12 +258,8 @@ impl Client {
     ) -> Result<Batch, ServiceError> {
         let keys = Arc::new(origin.condition_keys(api));
         let mut batch = Batch { client: self, keys, requests, results: Vec::new() };
-        let limit = WorkLimit::new(INLINE_STEPS);
-        batch.evaluate(api, limit.budget());
-        if limit.budget().is_exhausted() {
-            batch = Box::pin(batch.evaluate_in_queue(api)).await?;
-        } else if limit.spent() > YIELD_STEPS {
-            tokio::task::yield_now().await;
+        if !batch.finish_within(api, YIELD_STEPS) {
+            batch = Box::pin(batch.evaluate_in_task(api)).await?;
         }
         Ok(batch)
     }
@@ -286,6 +282,25 @@ struct Batch {
 }
 
 impl Batch {
+    /// Returns true if `steps` were enough for the remaining requests.
+    fn finish_within(&mut self, api: &Api, steps: u64) -> bool {
+        let limit = WorkLimit::new(steps);
+        self.evaluate(api, limit.budget());
+        !limit.budget().is_exhausted()
+    }
+
+    /// Continues on another task, because the calls on a gateway's stream share the current one.
+    async fn evaluate_in_task(mut self, api: &Arc<Api>) -> Result<Self, ServiceError> {
+        let shared = Arc::clone(api);
+        let task = tokio::spawn(async move {
+            // A new task runs before all others on its thread, including the stream's writer.
+            tokio::task::yield_now().await;
+            (self.finish_within(&shared, INLINE_STEPS), self)
+        });
+        let (is_finished, batch) = task.await.map_err(ApiError::internal)?;
+        if is_finished { Ok(batch) } else { batch.evaluate_in_queue(api).await }
+    }
+
     async fn evaluate_in_queue(mut self, api: &Arc<Api>) -> Result<Self, ServiceError> {
         let (shared, payer) = (Arc::clone(api), self.client.payer);
         let job = api.limits.queues.run_as(Queue::Decisions, payer, |cancel| async move {

@@ -1,6 +1,7 @@
 //! The gRPC gateway service: converts between protobuf and [`crate::decide`].
 
 pub(super) mod signed_request;
+mod stream;
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -12,6 +13,7 @@ use tidegate_policy::UnknownKeys;
 use tidegate_proto::{decision::v1::DecisionError, gateway::v1 as pb};
 use tidegate_service::{Actor, Caller, Reason, ServiceError};
 
+pub(crate) use self::stream::multiplex;
 use super::wire;
 use crate::{
     consistency::Consistency,
@@ -23,6 +25,8 @@ use crate::{
     error::ApiError,
 };
 
+/// The permission to decide for clients, and to hold a stream.
+const AUTHORIZE_ACTION: &str = "tidegate:AuthorizeSignedRequest";
 /// Permissions in one call: two for each key of the largest `DeleteObjects` request.
 const PERMISSIONS_MAX: usize = 2_048;
 /// Signatures in one call: 1,024 chunks and a trailer.
@@ -34,7 +38,7 @@ pub(crate) async fn authorize_signed_request(
     cx: &ClusterContext,
     input: pb::AuthorizeSignedRequestRequest,
 ) -> Result<pb::AuthorizeSignedRequestResponse, ApiError> {
-    cx.authorize_operator("tidegate:AuthorizeSignedRequest", "*")?;
+    cx.authorize_operator(AUTHORIZE_ACTION, "*")?;
     if input.permissions.len() > PERMISSIONS_MAX {
         let message = format!("a request can have at most {PERMISSIONS_MAX} permissions");
         return Err(ServiceError::new(Reason::TooLarge, message).into());

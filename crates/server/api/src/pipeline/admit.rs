@@ -50,6 +50,16 @@ pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
         Protocol::Browser => return Ok(()),
     }
     let Some(tokens) = tokens(&head.parts) else { return Ok(()) };
+    wait_for_tokens(api, cx, tokens).await
+}
+
+/// Waits until the node's view covers `tokens`, which are separated by commas.
+pub(super) async fn wait_for_tokens(
+    api: &Api,
+    cx: &Context,
+    tokens: &str,
+) -> Result<(), ServiceError> {
+    let cluster = &api.cluster;
     let count = tokens.split(',').count();
     if count > TOKENS_MAX {
         let message = format!("the request has more than {TOKENS_MAX} consistency tokens");

@@ -1,17 +1,22 @@
 //! Tidegate's own gRPC methods, whose handlers take and return protobuf messages.
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::{
+    collections::BTreeMap,
+    future::{Ready, ready},
+    sync::LazyLock,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture};
 use prost::Message;
+use tidegate_proto::gateway::v1::{MultiplexRequest, MultiplexResponse};
 
 use super::{Route, operation};
 pub use crate::ops::wire::MessageStream;
 use crate::{
     context::ClusterContext,
     error::ApiError,
-    operation::Operation,
+    operation::{Kind, Operation},
     ops::{
         admin::{
             access_keys, accounts, backup, cluster, development, group_time, membership, node,
@@ -41,6 +46,21 @@ pub fn find(path: &str) -> Option<&'static Route<Handler>> {
     static INDEX: LazyLock<BTreeMap<&str, &Route<Handler>>> =
         LazyLock::new(|| ROUTES.iter().map(|(path, route)| (*path, route)).collect());
     INDEX.get(path).copied()
+}
+
+/// Opens a stream that carries the unary decisions of `GatewayService`.
+fn multiplex(
+    cx: &ClusterContext,
+    input: MessageStream<MultiplexRequest>,
+) -> Ready<Result<MessageStream<MultiplexResponse>, ApiError>> {
+    let methods = ROUTES.iter().filter_map(|(path, route)| {
+        let (operation, Handler::Unary(handler)) = (route.operation, route.handler) else {
+            return None;
+        };
+        let is_carried = operation.namespace == "gateway" && operation.kind == Kind::Decision;
+        is_carried.then_some((*path, operation, handler))
+    });
+    ready(gateway::multiplex(cx, input, methods))
 }
 
 fn decode<T: Message + Default>(message: Bytes) -> Result<T, ApiError> {
@@ -116,6 +136,8 @@ operations! {
         Tidegate AuthorizeSignedRequest => unary gateway::authorize_signed_request,
             Decision, Delegated;
         Tidegate VerifySignatures => unary gateway::verify_signatures, Decision, Delegated;
+        Tidegate Multiplex => bidirectional multiplex,
+            Decision, Delegated, UnsignedPayload, StreamingInput;
     }
     iam.AccountService {
         Tidegate CreateAccount => unary accounts::create, Write;

@@ -1,26 +1,26 @@
 //! `AuthorizeStream`. A request is decided once the node's view is fresh enough for it. One that
 //! waits for its view delays no other, and one that fails does not end the stream.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc};
 
-use futures::{Stream, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::Stream;
 use prost::Message as _;
 use tidegate_decision_protocol::{
     ResponseOrder, missing_request, to_requests, to_wire_decision_or_error,
 };
 use tidegate_proto::decision::v1::{AuthorizeStreamRequest, AuthorizeStreamResponse};
-use tidegate_service::{BATCH_REQUESTS_MAX, Caller, ServiceError};
+use tidegate_service::{Caller, ServiceError};
 
 use crate::{
     consistency::Consistency,
     decide::{AuthorizationRequest, DecisionView, Decisions},
     error::ApiError,
-    ops::wire::{self, MessageStream},
+    ops::{
+        inbox::{Event, Inbox},
+        wire::{self, MessageStream},
+    },
     state::Api,
 };
-
-/// How often the caller of an idle stream is revalidated.
-const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One message of the stream.
 struct StreamMessage {
@@ -33,26 +33,14 @@ struct StreamMessage {
 /// A message that has finished waiting for its view.
 struct ReadyMessage {
     sequence: u64,
-    bytes: usize,
     message: StreamMessage,
     view: Result<DecisionView, ServiceError>,
-}
-
-enum Event {
-    ViewReady(ReadyMessage),
-    Received(AuthorizeStreamRequest),
-    InputEnded,
-    Idle,
 }
 
 struct StreamState {
     api: Arc<Api>,
     caller: Caller,
-    input: MessageStream<AuthorizeStreamRequest>,
-    has_input_ended: bool,
-    waiting: FuturesUnordered<BoxFuture<'static, ReadyMessage>>,
-    /// The total size of the waiting messages. Reading pauses while it exceeds one message's limit.
-    waiting_bytes: usize,
+    inbox: Inbox<AuthorizeStreamRequest, ReadyMessage>,
     order: ResponseOrder<AuthorizeStreamResponse>,
     ready: VecDeque<AuthorizeStreamResponse>,
     /// The minute in which the caller's credentials were last recorded as used.
@@ -66,12 +54,9 @@ pub(super) fn responses(
     input: MessageStream<AuthorizeStreamRequest>,
 ) -> impl Stream<Item = Result<AuthorizeStreamResponse, ApiError>> + Send {
     let session = StreamState {
+        inbox: Inbox::new(&api, input),
         api,
         caller,
-        input,
-        has_input_ended: false,
-        waiting: FuturesUnordered::new(),
-        waiting_bytes: 0,
         order: ResponseOrder::default(),
         ready: VecDeque::new(),
         used_minute: 0,
@@ -90,35 +75,16 @@ impl StreamState {
             if let Some(response) = self.ready.pop_front() {
                 return Ok(Some(response));
             }
-            if self.has_input_ended && self.waiting.is_empty() {
-                return Ok(None);
-            }
-            // Buffered messages are always ready, and would otherwise monopolize the thread.
-            tokio::task::coop::consume_budget().await;
-            match self.next_event().await? {
+            let Some(event) = self.inbox.next(self.order.pending()).await? else { return Ok(None) };
+            match event {
                 Event::Received(received) => self.receive(received).await?,
-                Event::ViewReady(ReadyMessage { sequence, bytes, message, view }) => {
-                    self.waiting_bytes -= bytes;
+                Event::Finished(ReadyMessage { sequence, message, view }) => {
                     let in_order = message.in_order;
                     let response = self.respond(message, view).await?;
                     self.ready.extend(self.order.complete(sequence, response, in_order));
                 }
-                Event::InputEnded => self.has_input_ended = true,
                 Event::Idle => self.api.check_stream_caller(&mut self.caller)?,
             }
-        }
-    }
-
-    async fn next_event(&mut self) -> Result<Event, ApiError> {
-        let has_capacity = self.order.pending() < BATCH_REQUESTS_MAX
-            && self.waiting_bytes < self.api.cluster.config.limits.message_bytes_max;
-        tokio::select! {
-            biased;
-            Some(ready) = self.waiting.next() => Ok(Event::ViewReady(ready)),
-            received = self.input.next(), if has_capacity && !self.has_input_ended => {
-                Ok(received.transpose()?.map_or(Event::InputEnded, Event::Received))
-            }
-            () = tokio::time::sleep(REVALIDATE_INTERVAL) => Ok(Event::Idle),
         }
     }
 
@@ -134,14 +100,17 @@ impl StreamState {
                 self.api.decision_view(&self.caller, &message.requests, &consistency, timeout).await
             }
             Ok(consistency) => {
-                self.waiting_bytes += bytes;
                 let sequence = self.order.begin();
                 let (api, caller) = (Arc::clone(&self.api), self.caller.clone());
-                self.waiting.push(Box::pin(async move {
-                    let view =
-                        api.decision_view(&caller, &message.requests, &consistency, timeout).await;
-                    ReadyMessage { sequence, bytes, message, view }
-                }));
+                self.inbox.start(
+                    bytes,
+                    Box::pin(async move {
+                        let view = api
+                            .decision_view(&caller, &message.requests, &consistency, timeout)
+                            .await;
+                        ReadyMessage { sequence, message, view }
+                    }),
+                );
                 return Ok(());
             }
             Err(error) => Err(error),
