@@ -50,6 +50,8 @@ pub(super) async fn start_nginx(
         r#"
         daemon off;
         master_process off;
+        # A single process never changes its user, but the default group may not exist.
+        user root;
         pid nginx.pid;
         events {{}}
         http {{
