@@ -35,6 +35,7 @@ pub mod local_log;
 mod peer_activity;
 pub mod peers;
 pub mod propagation_delay;
+mod read_ahead;
 pub mod recovery;
 mod signing;
 pub mod state_machine;

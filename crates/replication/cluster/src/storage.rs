@@ -1,7 +1,6 @@
 //! Reads a node's keys, opens its store, verifies the store's owner and loads its records.
 
 mod load;
-mod pipeline;
 
 use std::{
     fs,
@@ -21,7 +20,6 @@ use tidegate_store::{
 use crate::{cluster_keys, config::NodeConfig, state_machine::StateHashes};
 
 pub(crate) use load::load;
-pub(crate) use pipeline::pipeline;
 
 /// Store key of the id of the node that owns the store.
 const OWNER_KEY: &str = "node";

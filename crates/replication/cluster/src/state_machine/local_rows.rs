@@ -7,7 +7,7 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Rows, StoreError, Tree};
 
 use super::{AnyGroupState, io_error};
-use crate::storage::pipeline;
+use crate::read_ahead::pipeline;
 
 /// Adds the group's stored rows to `state`. If `is_parallel`, a second thread reads them.
 pub(super) fn load(

@@ -6,8 +6,10 @@ use tidegate_replica::{GroupId, Origin, Record};
 use tidegate_service::View;
 use tidegate_store::{NodeStore, StoreError};
 
-use super::pipeline;
-use crate::state_machine::{StateHashes, joining};
+use crate::{
+    read_ahead::pipeline,
+    state_machine::{StateHashes, joining},
+};
 
 /// Records that are read and applied together.
 const PAGE_RECORDS: usize = 1_024;
