@@ -403,7 +403,10 @@ impl Group {
     /// it reflects all earlier writes.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
         let index = self.read_log_index().await?;
-        self.0.ticks.postpone();
+        // A sole voter confirms a read without sending anything, so its learners need heartbeats.
+        if !self.has_one_voter_and_learners() {
+            self.0.ticks.postpone();
+        }
         // The entries were truncated or purged just now, and the caller retries.
         self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
     }

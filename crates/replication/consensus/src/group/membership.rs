@@ -174,6 +174,13 @@ impl Group {
         let known = membership.nodes().map(|(n, _)| *n).collect();
         (membership.get_joint_config().clone(), known)
     }
+
+    pub(super) fn has_one_voter_and_learners(&self) -> bool {
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        membership.voter_ids().count() == 1 && membership.nodes().count() > 1
+    }
 }
 
 /// Metadata that is deleted with the log. The vote is kept so that the node never votes twice in a

@@ -39,3 +39,13 @@ async fn quiet_followers_elect_a_leader_on_time() {
     tokio::time::sleep(Duration::from_millis(1_200)).await;
     assert!(cluster.transport.0.lock().values().any(Group::is_leading));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_voter_sends_heartbeats_to_its_learners() {
+    let cluster = Cluster::start().await;
+    cluster.propose("first").await;
+    let leader = cluster.leader();
+    cluster.group(leader).change_voters(&[leader].into(), Duration::from_secs(5)).await.unwrap();
+    probe(&cluster).await;
+    assert!(probe(&cluster).await >= 40, "a heartbeat to each learner at least every 100 ms");
+}
