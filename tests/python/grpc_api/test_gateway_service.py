@@ -4,6 +4,7 @@ import base64
 import contextlib
 import copy
 import datetime
+import functools
 import hashlib
 import json
 import secrets
@@ -555,3 +556,12 @@ def test_a_waiting_message_delays_no_other(world):
             replica.operator.call_ok("ClusterService/ThawPropagation")
         last = to_dict(next(stream.responses))
         assert last["correlation_id"] == "1" and "payload" in last
+
+
+def test_a_stream_ends_when_its_signature_expires(world):
+    gateway = world.env.user(GATEWAY)
+    signed_at = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=292)
+    gateway.signer.metadata = functools.partial(gateway.signer.metadata, now=signed_at)
+    with open_stream(gateway) as stream:
+        assert streamed_signer(stream.send(streamed(world.ada))) == world.ada.arn
+        assert list(stream.responses) == []

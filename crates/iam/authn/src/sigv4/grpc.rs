@@ -1,5 +1,7 @@
 //! Verification of gRPC requests, as specified in `docs/reference/signing.md`.
 
+use core::time::Duration;
+
 use tidegate_base::UnixMillis;
 
 use super::{
@@ -47,6 +49,11 @@ impl RequestSignature {
     /// every other operation.
     pub fn is_status_only(&self) -> bool {
         self.service == STATUS_SERVICE
+    }
+
+    /// Returns how long after `now` [`Self::verify`] still accepts the signature.
+    pub fn remaining_validity(&self, now: UnixMillis) -> Duration {
+        Duration::from_millis((self.signed_at.0 + SKEW_MAX_MILLIS).saturating_sub(now.0))
     }
 
     /// Verifies the time and the signature. The caller must check that the payload matches its

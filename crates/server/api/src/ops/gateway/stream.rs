@@ -73,6 +73,9 @@ pub(crate) fn multiplex(
         Method { path, head: Arc::new(head), handler }
     };
     let signature = RequestSignature::parse(&|name: &str| header(parts, name))?;
+    // The signature covers no message, so a captured one must not give lasting access.
+    let validity = signature.remaining_validity(api.cluster.platform.real_wall());
+    let input = input.take_until(tokio::time::sleep(validity)).boxed();
     let state = StreamState {
         api: Arc::clone(api),
         caller: cx.caller()?.clone(),
