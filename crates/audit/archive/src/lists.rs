@@ -12,11 +12,13 @@ use rusqlite::{Connection, Row};
 use tidegate_audit::BlockIndex;
 
 use crate::{
-    Archive, Result, ids, reindex, run, summaries,
+    Archive, Result, ids, reindex, run,
     table::{self, LISTS},
     value,
 };
 
+/// The weight of a block in addition to its events.
+const BLOCK_WEIGHT: usize = 3;
 /// A block is staged only if it has at most this many terms per unit of its weight, which bounds
 /// the cost of a merge.
 const TERMS_PER_WEIGHT_MAX: usize = 8;
@@ -94,9 +96,14 @@ pub(crate) fn blocks_of(
     })
 }
 
+/// Returns a block's share of a segment's capacity.
+pub(crate) fn weight(index: &BlockIndex) -> usize {
+    index.ids.len() + BLOCK_WEIGHT
+}
+
 /// Returns false if a block has too many terms to be staged.
 pub(crate) fn can_stage(index: &BlockIndex) -> bool {
-    index.other_terms().count() <= TERMS_PER_WEIGHT_MAX * summaries::weight(index)
+    index.other_terms().count() <= TERMS_PER_WEIGHT_MAX * weight(index)
 }
 
 /// A staged block's row, ids and other terms.

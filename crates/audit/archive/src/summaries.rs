@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use rusqlite::Connection;
-use tidegate_audit::BlockIndex;
 
 use crate::{
     Archive, ArchiveError, Result, ids, lists, rows, run, runs,
@@ -17,7 +16,6 @@ use crate::{
 /// Capacity of a segment, counted as its events plus an overhead per block. A full segment's index
 /// is about a megabyte, and one merge can touch any page of it.
 pub(crate) const SEGMENT_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
-const BLOCK_WEIGHT: usize = 3;
 /// Each segment of a group has one bit in a `u32`.
 const SEGMENTS_PER_GROUP: u64 = if cfg!(test) { 2 } else { 32 };
 /// A summary stores no postings for a term with more events than this, a sixteenth of a full group.
@@ -27,11 +25,6 @@ const POSTINGS_MAX: usize = if cfg!(test) { 24 } else { 32_768 };
 const STEP_ROWS: u32 = if cfg!(test) { 16 } else { 1_024 };
 /// Ids that one step takes from buckets, plus any others with the same last term.
 const STEP_IDS: usize = if cfg!(test) { 4 } else { 40_000 };
-
-/// Returns a block's share of [`SEGMENT_WEIGHT`].
-pub(crate) fn weight(index: &BlockIndex) -> usize {
-    index.ids.len() + BLOCK_WEIGHT
-}
 
 /// An event: its segment's offset in the group, and a hash of its row and position.
 type Posting = [u8; 3];

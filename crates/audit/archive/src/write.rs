@@ -44,7 +44,7 @@ fn insert(archive: &Archive, db: &Connection, decoded: &DecodedBlock, now: u64) 
     let (oldest, newest) = index.times.unwrap_or((block.sealed, block.sealed));
     // This comes first because a merge can drop a damaged index, which closes the segment.
     lists::merge_if_full(archive, db)?;
-    let segment = assign_segment(archive, db, (oldest, newest), summaries::weight(index), now)?;
+    let segment = assign_segment(archive, db, (oldest, newest), lists::weight(index), now)?;
     run(
         db,
         "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
