@@ -161,7 +161,7 @@ fn staged_rows_and_lists_expire_with_segments() {
 fn block_with_many_terms_is_not_staged() {
     let archive = empty();
     let wide = |id: u16| {
-        let resources = (0..8).map(|n| format!("arn:aws:iam::1:role/{id}-{n}")).collect();
+        let resources = (0..12).map(|n| format!("arn:aws:iam::1:role/{id}-{n}")).collect();
         Event { resources, ..event(2 * id, 7) }
     };
     archive.append(&blocks(1, BlockKind::Requests, (0..8).map(wide).collect()), &[], 9).unwrap();

@@ -47,7 +47,8 @@ const BUGS: [(Bug, &str, u64); 34] = [
     (Bug::MigrateWithoutFence, "migration", 5),
     (Bug::PartialMigration, "migration", 5),
     (Bug::IdempotencyNotMigrated, "migration", 20),
-    (Bug::ReleasedTooEarly, "migration", 60),
+    // About one seed in 40 exposes this bug.
+    (Bug::ReleasedTooEarly, "migration", 200),
 ];
 
 /// Each invariant, a bug that it detects with all others disabled, and the maximum number of seeds
