@@ -234,7 +234,8 @@ proptest! {
         let head = head(&format!("POST {path}?{query}\nx-amz-target: a  b"));
         let request = Request::from_parts(head, Bytes::from("body"));
         let destination = Destination { host: "h", region: "r", service: "sqs" };
-        let (head, _) = upstream_key().sign(request, destination, NOW, &LastSigningKey::default()).unwrap().into_parts();
+        let signed = upstream_key().sign(request, destination, NOW, &LastSigningKey::default());
+        let (head, _) = signed.unwrap().into_parts();
         prop_assert!(is_valid(SECRET, &signature(&head, b"body", NOW).unwrap().signed));
 
         let header = |name: &str| head.headers.get(name).map(|v| v.to_str().unwrap().to_owned());
