@@ -18,19 +18,22 @@ use_integration() {
 
 # Builds the binary that is shipped, and makes the tests use it.
 use_release() {
-  cargo build --quiet --release --package tidegate
-  export TIDEGATE=$TARGET/release/tidegate TIDEGATE_PROGRAM=$TARGET/release/tidegate
+  cargo build --quiet --profile dist --package tidegate
+  export TIDEGATE=$TARGET/dist/tidegate TIDEGATE_PROGRAM=$TARGET/dist/tidegate
 }
 
 # Builds the benchmark driver, and the binary that it measures.
 use_bench() {
-  cargo build --quiet --release --package tidegate --package tidegate-tests
-  BENCH=$TARGET/release/bench
+  cargo build --quiet --profile dist --package tidegate --package tidegate-tests
+  BENCH=$TARGET/dist/bench
 }
 
-# Runs the ignored cluster tests that match the arguments, one at a time, on a release build.
+# Runs the ignored cluster tests that match the arguments, one at a time, on the shipped binary.
+# That binary rejects `fsync = false`, so only the integration tier runs the test that sets it.
 release_cluster_tests() {
-  cargo test --release --package tidegate --test cluster -- --ignored --test-threads=1 "$@"
+  use_release
+  cargo test --profile integration --workspace --test cluster -- --ignored --test-threads=1 \
+    --skip power_loss_without_fsync "$@"
 }
 
 # Checks that a crate outside the workspace compiles, and that its lock file is current.

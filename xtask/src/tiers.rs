@@ -2,7 +2,7 @@
 //!
 //! Cargo selects features from the packages that a command names, and compiles the dependencies
 //! again if they differ. The integration tier therefore always uses `--workspace`. The release
-//! checks never do, because they test the binary that is shipped, without test-only features.
+//! checks build the shipped binary without it, so that the binary has no test-only features.
 
 use crate::runner::{Requirement, Step};
 
