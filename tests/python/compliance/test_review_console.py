@@ -87,7 +87,7 @@ def test_review_is_completed_in_a_browser(cluster, account):
         console.expect_text(XSS, "tbody")
         console.check_page("review")
 
-        page.get_by_label("Search").fill("temp")
+        page.locator("main").get_by_label("Search").fill("temp")
         console.expect_text("2 identities", "#matching")
         page.get_by_label("Select this page").check()
         console.submit("Reassign selected")

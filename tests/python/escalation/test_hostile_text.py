@@ -134,6 +134,8 @@ PAGES = (
     "/who-can?action=s3:GetObject&resource={object}",
     "/audit?principal={text}",
     "/users?q={text}",
+    "/search?q={text}",
+    "/search?q=hostile",
     "/event?id={event}",
     "/roles/usage?name=hostile",
     "/versions?arn={policy}",

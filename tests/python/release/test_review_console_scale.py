@@ -73,11 +73,11 @@ def test_review_of_2000_identities(tidegate):
             console.check_page("review-administrators")
             with step("contractors"):
                 page.get_by_label("Administrators").uncheck()
-                page.get_by_label("Search").fill("contractor")
+                page.locator("main").get_by_label("Search").fill("contractor")
                 console.follow("Revoke all 298 undecided")
                 console.submit("Revoke 298 identities", fields={"Reason": "Contract ended"})
             with step("roles"):
-                page.get_by_label("Search").fill("")
+                page.locator("main").get_by_label("Search").fill("")
                 page.get_by_label("Kind").select_option("Role")
                 console.follow("Keep all 200 undecided")
                 console.submit("Keep 200 identities", fields={"Reason": "In use by applications"})

@@ -71,6 +71,15 @@ struct Layout<'a> {
 }
 
 impl Layout<'_> {
+    fn is_home(&self) -> bool {
+        self.ctx.request.path == "/"
+    }
+
+    /// Returns the text of the header's search box. Other pages use `q` for their own filters.
+    fn search_query(&self) -> &str {
+        if self.ctx.request.path == "/search" { self.ctx.query("q") } else { "" }
+    }
+
     fn role_bar(&self) -> Html {
         let (role, url) = (&self.ctx.viewer.switched_role, self.ctx.request.url_with("saved", ""));
         role.as_ref().map(|role| role.bar(&url, false)).unwrap_or_default()

@@ -1,6 +1,7 @@
 //! The console's pages.
 
 pub(crate) mod home;
+pub(crate) mod search;
 
 pub(crate) mod propagation;
 

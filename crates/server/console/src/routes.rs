@@ -12,7 +12,7 @@ use crate::{
     pages::{
         accounts, audit, cluster, compliance, controls, create, deletion, development, editor,
         entity, home, instance_profiles, list, organization, password_policy, policy, propagation,
-        providers, report, resources, reviews, services, simulator, suggestions, who_can,
+        providers, report, resources, reviews, search, services, simulator, suggestions, who_can,
     },
     submit,
 };
@@ -22,6 +22,7 @@ type PageHandler = for<'a> fn(&'a PageContext<'a>) -> BoxFuture<'a, Result<Page,
 /// Each page's path, menu entry and handler.
 const ROUTES: &[(&str, &str, PageHandler)] = &[
     ("/", "/", |v| Box::pin(home::page(v))),
+    ("/search", "", |v| Box::pin(search::page(v))),
     ("/propagation", "/propagation", |v| Box::pin(propagation::page(v))),
     ("/users", "/users", |v| Box::pin(list::page(v, Kind::User))),
     ("/groups", "/groups", |v| Box::pin(list::page(v, Kind::Group))),

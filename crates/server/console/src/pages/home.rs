@@ -1,4 +1,4 @@
-//! The home page: the user's identity and credentials, and recent changes in the account.
+//! The home page: common tasks, the user's identity and credentials, and recent changes.
 
 use askama::Template;
 use tidegate_policy::PrincipalKind;
@@ -15,8 +15,10 @@ use crate::{
     section::{Row, Section},
 };
 
-/// Links to common tasks: path, label and description.
-const SHORTCUTS: [(&str, &str, &str); 7] = [
+/// A task's path, label and description.
+type Task = (&'static str, &'static str, &'static str);
+
+const TASKS: [Task; 6] = [
     ("/users/new", "Add a user", "With a generated password, a sign-in link and MFA"),
     ("/roles/new", "Create a role", "For another account, a GitHub workflow or an instance"),
     ("/users", "Manage users", "Passwords, access keys, policies and quarantines"),
@@ -26,9 +28,14 @@ const SHORTCUTS: [(&str, &str, &str); 7] = [
         "See which statement allows or denies a request, and how to fix it",
     ),
     ("/who-can", "Find out who has access", "See who can read a bucket or assume a role"),
-    ("/propagation", "Track propagation", "See when a change reached each region"),
     ("/audit", "Search the audit log", "All changes and denied requests"),
 ];
+
+#[derive(Template)]
+#[template(path = "parts/common_tasks.html")]
+struct CommonTasks {
+    tasks: Vec<Task>,
+}
 
 #[derive(Template)]
 #[template(path = "parts/recent_changes.html")]
@@ -44,19 +51,17 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
             .linked_if_open(ctx, page_url_for_arn(&principal.principal_arn, account)),
     );
     identity.body = Html::render(&Command::new("aws sts get-caller-identity"));
-    let mut shortcuts = Section::new("Common tasks");
-    for (path, label, text) in SHORTCUTS {
-        if access::can_open(ctx, path) {
-            shortcuts.rows.push(Row::new(label, text).linked(path.to_owned()));
-        }
+    let tasks: Vec<_> = TASKS.into_iter().filter(|task| access::can_open(ctx, task.0)).collect();
+    let mut sections = Vec::new();
+    if !tasks.is_empty() {
+        sections.push(Html::render(&CommonTasks { tasks }));
     }
-    let mut sections = vec![identity.into_html()];
+    sections.push(identity.into_html());
     sections.extend(user_security::own_sections(ctx).await);
     if matches!(principal.kind, PrincipalKind::Root | PrincipalKind::User) {
         let user = principal.username.as_deref().unwrap_or_default();
         sections.push(credentials::keys(ctx, user, &principal.arn).await);
     }
-    sections.extend((!shortcuts.rows.is_empty()).then(|| shortcuts.into_html()));
     let lead = match principal.kind {
         PrincipalKind::Root => {
             "Policies do not restrict the root user. Create an IAM user for everyday work."

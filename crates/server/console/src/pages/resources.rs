@@ -56,27 +56,37 @@ pub(super) fn is_restricted(resource: &Resource) -> bool {
     resource.public_access_block.is_some_and(|block| block.restrict_public_buckets)
 }
 
-pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+/// Lists up to `page_size` resources. An empty `token` selects the first page.
+pub(super) async fn read_page(
+    ctx: &PageContext<'_>,
+    page_size: u32,
+    token: &str,
+) -> Result<ListResourcesResponse, ConsoleError> {
     let request = ListResourcesRequest {
-        page_size: ROWS_MAX,
-        page_token: ctx.query("after").to_owned(),
+        page_size,
+        page_token: token.to_owned(),
         ..ListResourcesRequest::default()
     };
-    let response: ListResourcesResponse =
-        ctx.grpc("/tidegate.resource.v1.ResourceService/ListResources", &request).await?;
+    ctx.grpc("/tidegate.resource.v1.ResourceService/ListResources", &request).await
+}
+
+/// Returns a list row with the resource's type, owner and status.
+pub(super) fn row(ctx: &PageContext<'_>, resource: &Resource) -> Row {
+    let (kind, name) = describe(&resource.arn);
+    let region = resource.arn.split(':').nth(3).filter(|region| !region.is_empty());
+    let region = region.map(|region| format!(" in {region}")).unwrap_or_default();
+    Row::new(name, format!("{kind}{region}, owned by {}", resource.account_id))
+        .linked_if_open(ctx, page_url(&resource.arn))
+        .error_if(resource.is_public, "Public")
+        .warning_if(resource.is_public && is_restricted(resource), "Public access blocked")
+        .warning_if(resource.state != ACTIVE, "Creation unfinished")
+}
+
+pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
+    let response = read_page(ctx, ROWS_MAX, ctx.query("after")).await?;
     let mut section =
         Section::new(if ctx.viewer.is_operator { "All accounts" } else { "This account" });
-    for resource in &response.resources {
-        let (kind, name) = describe(&resource.arn);
-        let region = resource.arn.split(':').nth(3).filter(|region| !region.is_empty());
-        let region = region.map(|region| format!(" in {region}")).unwrap_or_default();
-        let row = Row::new(name, format!("{kind}{region}, owned by {}", resource.account_id))
-            .linked_if_open(ctx, page_url(&resource.arn))
-            .error_if(resource.is_public, "Public")
-            .warning_if(resource.is_public && is_restricted(resource), "Public access blocked")
-            .warning_if(resource.state != ACTIVE, "Creation unfinished");
-        section.rows.push(row);
-    }
+    section.rows.extend(response.resources.iter().map(|resource| row(ctx, resource)));
     if !response.next_page_token.is_empty() {
         let url = link("/resources", &[("after", &response.next_page_token)]);
         section.actions.push(Link::new("Next page", url).into_html());
