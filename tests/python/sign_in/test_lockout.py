@@ -127,6 +127,18 @@ def test_password_change_revokes_known_browser_attempts(cluster):
     assert own.can_sign_in("xia", NEW_PASSWORD)
 
 
+def test_passwords_are_normalized(cluster):
+    name = cluster.create_user("renee", "iam:ChangePassword")
+    composed, decomposed = "\u00e9" * 15, "e\u0301" * 15
+    update = cluster.iam.update_login_profile
+    # This has 28 code points, but only 14 after normalization.
+    assert_error("PasswordPolicyViolation", 400, update, UserName=name, Password=decomposed[2:])
+    update(UserName=name, Password=decomposed)
+    own = Browser(cluster).signed_in(name, composed)
+    own.send("/me/password", {"old": decomposed, "new": composed * 2, "again": decomposed * 2})
+    assert Browser(cluster).can_sign_in(name, decomposed * 2)
+
+
 def test_modern_and_pci_password_rules(cluster):
     own, seed = user_with_mfa(cluster, "kim")
 

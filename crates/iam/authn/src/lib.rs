@@ -50,7 +50,7 @@ pub use oidc::{
     JwksCachePolicy, OidcError, certificate_thumbprint,
 };
 pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey, verify_rsa};
-pub use password::{PasswordError, hash_password, verify_password};
+pub use password::{PasswordError, hash_password, normalize_password, verify_password};
 pub use qr_code::{QrCodeError, qr_code_png};
 pub use recovery_key::{
     RECOVERY_PURPOSE, RECOVERY_REQUEST_PURPOSE, ROOT_RECOVERY_PURPOSE, RecoveryKey,

@@ -6,6 +6,7 @@ use argon2::{
     ARGON2ID_IDENT, Algorithm, Argon2, Block, Params, PasswordHash, Version,
     password_hash::{Output, ParamsString, Salt, SaltString},
 };
+use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 
 use crate::Secret;
@@ -15,6 +16,8 @@ const MEMORY_KIB: u32 = 19 << 10;
 const PASSES: u32 = 2;
 const PARALLELISM: u32 = 1;
 const VERSION: Version = Version::V0x13;
+/// Longer text exceeds the maximum password length of 128 characters in every normalization form.
+const NORMALIZE_BYTES_MAX: usize = 4096;
 
 /// An error hashing or verifying a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +34,21 @@ fn hash_error(error: impl Display) -> PasswordError {
     PasswordError::Hash(error.to_string())
 }
 
+/// Converts a password to Unicode Normalization Form C, as in RFC 8265, section 4.2.2. Keyboards
+/// differ in whether they send an accented letter as one code point or as several.
+///
+/// Call this before validating or comparing passwords. [`hash_password`] and [`verify_password`]
+/// call it themselves. Text longer than 4 KiB is never a valid password, and is returned unchanged.
+pub fn normalize_password(password: &str) -> Secret {
+    if password.len() > NORMALIZE_BYTES_MAX {
+        return Secret::new(password.to_owned());
+    }
+    // NFC at most triples the length. A reallocation would leave a copy that is never wiped.
+    let mut normalized = String::with_capacity(password.len() * 3);
+    normalized.extend(password.nfc());
+    Secret::new(normalized)
+}
+
 /// Runs Argon2id in a buffer that is wiped afterwards. `argon2` does not wipe the buffers that it
 /// allocates itself, and their contents would allow cheap guessing of the password.
 fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, PasswordError> {
@@ -38,7 +56,7 @@ fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, Pass
     let mut output = [0; Params::DEFAULT_OUTPUT_LEN];
     Argon2::new(Algorithm::Argon2id, VERSION, params)
         .hash_password_into_with_memory(
-            password.expose().as_bytes(),
+            normalize_password(password.expose()).expose().as_bytes(),
             salt,
             &mut output,
             &mut memory,
@@ -130,6 +148,17 @@ mod tests {
             let result = verify_password(&password, &hash.replace(from, to));
             assert!(matches!(result, Err(PasswordError::Hash(_))), "{from} -> {to}: {result:?}");
         }
+    }
+
+    #[test]
+    fn only_canonically_equivalent_passwords_match() {
+        let [composed, decomposed, compatible] =
+            ["caf\u{e9}2", "cafe\u{301}2", "caf\u{e9}\u{b2}"].map(|text| Secret::new(text.into()));
+        assert_eq!(normalize_password(decomposed.expose()), composed);
+        let hash = hash_password(&decomposed, &[7; 16]).unwrap();
+        assert_eq!(verify_password(&composed, &hash), Ok(()));
+        assert_eq!(verify_password(&decomposed, &hash), Ok(()));
+        assert_eq!(verify_password(&compatible, &hash), Err(PasswordError::Incorrect));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Hashes and verifies the passwords of authenticated callers.
 
-use tidegate_authn::{Secret, hash_password, verify_password};
+use tidegate_authn::{Secret, hash_password, normalize_password, verify_password};
 use tidegate_model::AccountState;
 
 use tidegate_service::{Reason, ServiceError};
@@ -25,6 +25,11 @@ async fn run_queued<T: Send + 'static>(
         work(&password)
     })
     .await
+}
+
+/// Returns true if a new password and its confirmation are the same after normalization.
+pub(crate) fn is_confirmed(password: &str, confirmation: &str) -> bool {
+    normalize_password(password) == normalize_password(confirmation)
 }
 
 /// Returns true if `password` is one of the user's last `count` passwords.
@@ -77,7 +82,8 @@ pub(crate) async fn hash(
     history_size: usize,
 ) -> Result<String, ServiceError> {
     let reject = |message| Err(ServiceError::new(Reason::PasswordPolicyViolation, message));
-    if let Some(violation) = account.password_violation(user, password) {
+    if let Some(violation) = account.password_violation(user, normalize_password(password).expose())
+    {
         return reject(violation);
     }
     if history_size > 0 && is_recent(cx, account, user, password, history_size).await? {

@@ -1,7 +1,7 @@
 //! Loads accounts with fixed IDs and keys into a development cluster, for test suites.
 
 use futures::future::try_join_all;
-use tidegate_authn::{Secret, hash_password};
+use tidegate_authn::{hash_password, normalize_password};
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_controllers::bootstrap::system_envelope;
@@ -196,11 +196,12 @@ pub(crate) async fn root_password(cluster: &Cluster, password: &str) -> Result<(
     if state.password("").is_some() {
         return Ok(());
     }
-    if let Some(violation) = state.password_violation("", password) {
+    let password = normalize_password(password);
+    if let Some(violation) = state.password_violation("", password.expose()) {
         return Err(ServiceError::new(Reason::PasswordPolicyViolation, violation));
     }
     let platform = cluster.platform.as_ref();
-    let (password, salt) = (Secret::new(password.to_owned()), random_id(platform));
+    let salt = random_id(platform);
     let hash = blocking::run(platform, move || hash_password(&password, &salt)).await;
     let hash = hash.map_err(ServiceError::internal)?.map_err(ServiceError::internal)?;
     let change = Some(SignInChange::SetRootPassword(hash));

@@ -221,7 +221,7 @@ pub(super) async fn change_password(req: &StepContext<'_>) -> HandlerResult {
         match passwords::is_current(req.cx, state, user, req.field("old")).await? {
             None => Err(invalid("Too many incorrect passwords. Try again in ten minutes")),
             Some(false) => Err(invalid("The current password is incorrect")),
-            Some(true) if req.field("new") != req.field("again") => {
+            Some(true) if !passwords::is_confirmed(req.field("new"), req.field("again")) => {
                 Err(invalid("The new passwords do not match"))
             }
             Some(true) => {

@@ -53,6 +53,10 @@ pub(super) fn form(req: &StepContext<'_>) -> impl Future<Output = HandlerResult>
 
 fn first_page(req: &Request<'_>, error_message: &str) -> HandlerResult {
     session::remember_next(req)?;
+    // A new sign-in must not enroll a seed that the browser's previous user has seen.
+    if req.cookie(Cookie::NEW_APP).is_some() {
+        req.set_cookie(Cookie::NEW_APP, "");
+    }
     let lead = match req.field("why") {
         "idle" => "You were signed out after 15 minutes of inactivity.",
         "ended" => "Your session has ended.",
@@ -270,7 +274,7 @@ pub(super) async fn enroll(req: &StepContext<'_>) -> HandlerResult {
     let Some(candidate) = eligible else { return expired() };
     audit::record_ticket_holder(req, &candidate.state, &candidate.user);
     let ticket = req.field("ticket");
-    let app = candidate.new_app(req, ticket)?;
+    let app = candidate.new_app(req)?;
     let verified = if req.field("with") == "passkey" {
         passkeys::register(req, &candidate.state, &candidate.user).map(|passkey| {
             let serial = candidate.state.passkey_arn(&candidate.user, &passkey);
@@ -346,7 +350,7 @@ pub(super) async fn new_password(req: &StepContext<'_>) -> HandlerResult {
         let form = candidate.new_password_form(req.field("ticket"), &error.message);
         fail_with(error, form)
     };
-    if req.field("new") != req.field("again") {
+    if !passwords::is_confirmed(req.field("new"), req.field("again")) {
         return retry_form(invalid("The passwords do not match"));
     }
     let remembered = candidate.state.password_history_len(&candidate.user).max(1);

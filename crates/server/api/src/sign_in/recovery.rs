@@ -101,7 +101,7 @@ pub(super) async fn complete(req: &StepContext<'_>) -> HandlerResult {
             "The waiting period ends at {due}. Try again after that"
         )));
     }
-    if req.field("new") != req.field("again") {
+    if !passwords::is_confirmed(req.field("new"), req.field("again")) {
         return retry_form(invalid("The passwords do not match"));
     }
     let password = match passwords::hash(req.cx, state, "", req.field("new"), 1).await {

@@ -1,5 +1,7 @@
 //! Checks the published constraints on values and formats violations as AWS does.
 
+use tidegate_authn::normalize_password;
+
 use crate::{
     AwsError, Code, Service, Value,
     api::{Api, Kind, Shape},
@@ -152,8 +154,15 @@ impl Violations {
     }
 
     /// Checks a value against its shape, including the elements of a list of strings. Other nested
-    /// values are checked separately.
+    /// values are checked separately. A password is checked in its normalized form.
     pub(super) fn check(&mut self, api: &Api, shape: &Shape, value: &Value, path: &str) {
+        let normalized = match value {
+            Value::Text(text) if shape.name == "passwordType" => {
+                Some(Value::Text(normalize_password(text).expose().to_owned()))
+            }
+            _ => None,
+        };
+        let value = normalized.as_ref().unwrap_or(value);
         let element = if let Kind::List(item) = shape.kind { api.shape(item) } else { None };
         // AWS omits sensitive and empty values.
         let quoted = || {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{header, request::Parts};
 use tidegate_api::{Api, Queue, request::Source, sign_in::ConsoleUser};
+use tidegate_authn::normalize_password;
 use tidegate_base::UnixMillis;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{
@@ -190,7 +191,7 @@ impl Node for ConsoleAgent<'_> {
     }
 
     fn password_violation(&self, user: &str, password: &str) -> Option<String> {
-        self.user.caller.state.password_violation(user, password)
+        self.user.caller.state.password_violation(user, normalize_password(password).expose())
     }
 
     fn system_time(&self) -> UnixMillis {
