@@ -88,6 +88,9 @@ pub struct GlobalOptions {
     /// Idempotency key; retries of the change take effect once
     #[arg(long, global = true, value_name = "NAME")]
     request_id: Option<String>,
+    /// Print the change's consistency token, which JSON and YAML output always include
+    #[arg(long, global = true, conflicts_with = "dry_run")]
+    show_token: bool,
     /// Save returned credentials to a new profile instead of printing them
     #[arg(long, global = true, value_name = "FILE")]
     save_profile: Option<PathBuf>,
@@ -107,7 +110,7 @@ pub struct GlobalOptions {
 /// The global options that apply to a read.
 const READ_OPTIONS: &[&str] = &["--consistency"];
 /// The global options that apply to a write.
-const WRITE_OPTIONS: &[&str] = &["--wait", "--dry-run", "--request-id"];
+const WRITE_OPTIONS: &[&str] = &["--wait", "--dry-run", "--request-id", "--show-token"];
 
 impl GlobalOptions {
     /// Returns the retry policy that `--timeout` selects.
@@ -122,6 +125,7 @@ impl GlobalOptions {
             (self.wait.is_some(), "--wait"),
             (self.dry_run, "--dry-run"),
             (self.request_id.is_some(), "--request-id"),
+            (self.show_token, "--show-token"),
             (self.save_profile.is_some(), "--save-profile"),
         ] {
             if is_set && !supported.contains(&option) {

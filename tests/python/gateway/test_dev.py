@@ -245,3 +245,26 @@ def test_other_upstream_keeps_its_data_and_leaves_no_stale_address(tidegate, sto
         dev.start(args=["--in-memory"])
         assert dev.exports()["AWS_ENDPOINT_URL"] == dev.endpoint("n1")["aws"]
         assert "--upstream" in dev.tidegate("dev", "env", "--http", code=1).stderr
+
+
+def test_detach_prints_a_summary_with_warnings(tidegate, tmp_path):
+    def run(*args):
+        command = [tidegate, "--profile", "data/profile.toml", "dev", *args]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+
+    with running_store("moto") as moto:
+        args = ["--in-memory", "--base-port", "0", "--upstream", moto.url, "--audit-only"]
+        summary = run(*args, "--detach").stderr
+        run("stop")
+    assert len(summary.splitlines()) <= 12, summary
+    for text in ("DEVELOPMENT MODE", "dev env", "initial password", "AUDIT-ONLY", "data/dev.log"):
+        assert text in summary
+    assert "Gateway ready" in (tmp_path / "data/dev.log").read_text()
+
+
+def test_authzen_url_is_the_node_instead_of_its_gateway(seeded):
+    for args in ([], ["--http"]):
+        assert (
+            seeded.exports("--at", "n1", *args)["TIDEGATE_AUTHZEN_URL"]
+            == seeded.endpoint("n1")["aws"]
+        )

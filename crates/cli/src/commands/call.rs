@@ -232,6 +232,9 @@ fn build_request(
     if globals.request_id.is_some() {
         require_field("request_id", "--request-id")?;
     }
+    if globals.show_token {
+        require_field("request_id", "--show-token")?;
+    }
     if globals.wait.is_some() {
         require_field("request_id", "--wait because it is read-only")?;
     }

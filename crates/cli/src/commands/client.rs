@@ -453,14 +453,18 @@ fn propagation_exit_code(result: &PropagationResult) -> ExitCode {
     if result.covered { ExitCode::SUCCESS } else { ExitCode::from(exit_code::NOT_PROPAGATED) }
 }
 
-/// Implements `--wait` for the change that `token` covers, if there was one. Exits with 3 if it
-/// does not propagate in time.
+/// Implements `--show-token` and `--wait` for the change that `token` covers, if there was one.
+/// Exits with 3 if it does not propagate in time.
 pub(crate) async fn wait(
     client: &Client,
     token: Option<String>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let (Some(scope), Some(token)) = (&globals.wait, token) else { return Ok(ExitCode::SUCCESS) };
+    let Some(token) = token else { return Ok(ExitCode::SUCCESS) };
+    if globals.show_token && matches!(globals.output, OutputFormat::Table) {
+        print(&format!("token  {token}\n"))?;
+    }
+    let Some(scope) = &globals.wait else { return Ok(ExitCode::SUCCESS) };
     let result = follow_propagation(client, &token, scope, globals).await?;
     eprint(&format!("{}\n", summarize(&result)));
     Ok(propagation_exit_code(&result))

@@ -68,6 +68,8 @@ fn shell_exports(profile: &Profile, endpoint: &Endpoint, ca: &Path, args: &EnvAr
         ("AWS_REGION", endpoint.region.clone()),
         ("AWS_DEFAULT_REGION", endpoint.region.clone()),
         ("TIDEGATE_ENDPOINTS", grpc_endpoints(profile, endpoint)),
+        // A gateway does not serve AuthZEN, so this is always the address of the node.
+        ("TIDEGATE_AUTHZEN_URL", endpoint.aws.clone()),
         ("TIDEGATE_ADMIN", admin.map(|a| format!("http://{}", a.address)).unwrap_or_default()),
         ("TIDEGATE_ADMIN_TOKEN", admin.map(|a| a.token.clone()).unwrap_or_default()),
     ];
@@ -175,6 +177,7 @@ mod tests {
             "export AWS_ENDPOINT_URL_S3_CONTROL='http://localhost:7491'",
             r"export AWS_SECRET_ACCESS_KEY='it'\''s'",
             "export AWS_REGION='eu-central-1'",
+            "export TIDEGATE_AUTHZEN_URL='https://127.0.0.1:7701'",
             "unset AWS_SESSION_TOKEN",
         ] {
             assert!(script.lines().any(|l| l == line), "{line} is missing from:\n{script}");

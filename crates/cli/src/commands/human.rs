@@ -149,7 +149,7 @@ pub(crate) fn print_list(items: &[Value], columns: &[&str]) -> Result<(), BoxErr
 }
 
 /// Prints each non-empty field on its own line, in protobuf order. Policy documents are
-/// pretty-printed. The serving node and the consistency token come last.
+/// pretty-printed. The serving node comes last, and the consistency token is omitted.
 pub(crate) fn print_fields(message: &DynamicMessage) -> Result<(), BoxError> {
     let (mut rows, mut footer) = (Vec::new(), Vec::new());
     flatten(message, &mut rows, &mut footer);
@@ -193,10 +193,7 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
                     ),
                 ));
             }
-            ("metadata", Value::Message(metadata)) => {
-                let token = metadata.get_field_by_name("token").map(|v| format_cell(&v));
-                footer.push(("token".to_owned(), token.unwrap_or_default()));
-            }
+            ("metadata", Value::Message(_)) => {}
             ("audit_share", Value::Message(share)) => {
                 let number = |name| share.get_field_by_name(name).and_then(|v| v.as_u64());
                 let size = |name| units::size(number(name).unwrap_or(0));

@@ -175,6 +175,7 @@ pub(crate) async fn run(
         (globals.wait.is_some(), "--wait"),
         (globals.dry_run && !supports_dry_run, "--dry-run"),
         (globals.request_id.is_some(), "--request-id"),
+        (globals.show_token, "--show-token"),
         (globals.save_profile.is_some(), "--save-profile"),
     ] {
         if is_set {

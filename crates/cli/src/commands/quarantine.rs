@@ -84,8 +84,11 @@ pub(crate) async fn run(
     command: QuarantineCommand,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let is_write = matches!(command, QuarantineCommand::Add(_) | QuarantineCommand::Lift { .. });
-    globals.allow_only(if is_write { &["--wait", "--request-id"] } else { &[] })?;
+    globals.allow_only(match command {
+        QuarantineCommand::Add(_) => &["--wait", "--request-id"],
+        QuarantineCommand::Lift { .. } => &["--wait", "--request-id", "--show-token"],
+        _ => &[],
+    })?;
     let client = &super::connect(globals).await?;
     match command {
         QuarantineCommand::Add(args) => add(client, args, globals).await,

@@ -296,7 +296,9 @@ fn check_idempotency_and_tokens(ok: &dyn Fn(&str) -> String) {
     assert_eq!(end["missing"], serde_json::json!([]));
     let fresh = format!("user get last --at n5 --consistency at-least-as-fresh:{token}");
     assert!(ok(&fresh).starts_with("user name    last\n"), "the name comes first");
-    ok("user put-policy last mine -");
+    assert_eq!(ok("user put-policy last mine -"), "");
+    let shown = ok("user put-policy last mine - --show-token");
+    ok(&format!("wait {} --scope quorum", shown.strip_prefix("token").unwrap().trim()));
     let policy = ok("user get-policy last mine --consistency strong");
     let is_effect_line = |line: &str| line.trim_start().starts_with("\"Effect\": \"Allow\"");
     assert!(policy.lines().any(is_effect_line), "{policy}");

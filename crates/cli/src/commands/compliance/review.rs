@@ -149,7 +149,7 @@ fn check_options(command: &ReviewCommand, globals: &GlobalOptions) -> Result<(),
     globals.allow_only(match command {
         List | Show { .. } | Items { .. } | Export { .. } | Verify(_) => READ_OPTIONS,
         // These send several requests, and repeating them is harmless.
-        Assign { .. } | Keep(_) | Revoke(_) => &["--wait", "--dry-run"],
+        Assign { .. } | Keep(_) | Revoke(_) => &["--wait", "--dry-run", "--show-token"],
         _ => WRITE_OPTIONS,
     })
 }

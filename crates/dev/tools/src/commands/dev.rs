@@ -78,12 +78,15 @@ pub struct DevArgs {
     in_memory: bool,
     /// Run in the background until `tidegate dev stop`
     ///
-    /// Returns once the cluster is ready.
+    /// Returns once the cluster is ready. `dev.log` in the data directory lists all addresses.
     #[arg(long)]
     detach: bool,
     /// Print `ready` once the cluster is ready
     #[arg(long)]
     print_ready: bool,
+    /// Print the summary for the parent process of --detach
+    #[arg(long, hide = true)]
+    print_summary: bool,
     #[command(flatten)]
     gateway: gateway::DevGatewayArgs,
     #[command(subcommand)]
@@ -145,10 +148,10 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             layout.create(&network)?;
             return Ok(ExitCode::SUCCESS);
         }
+        eprint!("{}", banner::warning(args.listen));
         if args.detach {
             detached::start(&args.data)?;
         } else {
-            eprint!("{}", banner::warning(args.listen));
             Box::pin(serve(&args, &network)).await?;
         }
         Ok(ExitCode::SUCCESS)
@@ -180,8 +183,11 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     let gateway_text = cluster.gateways().map(|gateways| {
         banner::gateway_summary(gateways, &cluster.layout().access_log_path(), is_in_memory)
     });
+    let password = cluster.layout().root_password()?;
+    let statement = cluster.gateways().map(DevGateways::statement).unwrap_or_default();
+    let summary = banner::summary(&profile, &path, args.propagation, &statement, &password);
     let text = banner::startup_banner(&profile, &path, args.propagation, gateway_text.as_deref())
-        + &banner::console_instructions(&profile, &cluster.layout().root_password()?);
+        + &banner::console_instructions(&profile, &password);
     let failed = cluster.failed();
     let cluster = Arc::new(Mutex::new(cluster));
     let (stop, mut stopped) = watch::channel(false);
@@ -191,6 +197,9 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     let admin_server = admin::serve(admin::bind(&admin).await?, state, &admin);
     tokio::pin!(admin_server);
     eprint!("{text}{import_summary}");
+    if args.print_summary {
+        print!("{summary}{import_summary}");
+    }
     if args.print_ready {
         println!("ready");
     }

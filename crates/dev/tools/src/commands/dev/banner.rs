@@ -40,6 +40,54 @@ fn program() -> String {
     }
 }
 
+/// Returns the two lines that set up a shell for the profile at `path`.
+fn shell_setup(path: &Path) -> String {
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
+    let export = shell::export("TIDEGATE_PROFILE", &path.display().to_string());
+    format!("  {export}\n  eval \"$({} dev env)\"\n", program())
+}
+
+/// Returns a paragraph about the propagation model, or an empty string if it has no delay.
+fn delay_notice(profile: &Profile, model: PropagationModel) -> String {
+    let Some(delayed) = profile.delayed.as_ref().filter(|_| model.has_delay()) else {
+        return String::new();
+    };
+    let node = &delayed.node;
+    format!(
+        "\nPropagation model: `{model}`. `dev env` selects {node}, where changes are delayed.\n"
+    )
+}
+
+/// Returns the short banner of `--detach`. It repeats only the warnings in the gateways'
+/// `statement`, which is empty if there are no gateways.
+pub(super) fn summary(
+    profile: &Profile,
+    path: &Path,
+    model: PropagationModel,
+    statement: &[String],
+    password: &str,
+) -> String {
+    let mut text = format!("Cluster ready. Set up your shell:\n\n{}\n", shell_setup(path));
+    if let Some(first) = profile.endpoints.first() {
+        if !statement.is_empty() {
+            let note = "requests sent directly to the upstream are not checked";
+            let _written = writeln!(text, "Gateway  {} ({note})", first.gateway);
+        }
+        if !first.console.is_empty() {
+            let _written = writeln!(
+                text,
+                "Console  {}/signin?as=root\n\
+                 Sign in  {OPERATOR_EMAIL}, initial password {password}",
+                first.console
+            );
+        }
+    }
+    for sentence in statement.iter().filter(|sentence| sentence.starts_with("WARNING")) {
+        let _written = writeln!(text, "{sentence}");
+    }
+    text + &delay_notice(profile, model)
+}
+
 /// Returns the gateways' addresses and their statement of what they enforce.
 pub(super) fn gateway_summary(gateways: &DevGateways, log: &Path, is_in_memory: bool) -> String {
     let mut text = String::from("\nGateway ready: each node decides the requests to its own.\n\n");
@@ -77,23 +125,14 @@ pub(super) fn startup_banner(
         );
     }
     startup_banner.push_str(gateways.unwrap_or_default());
-    if let Some(delayed) = profile.delayed.as_ref().filter(|_| model.has_delay()) {
-        let _written = writeln!(
-            startup_banner,
-            "\nPropagation model: `{model}`. `dev env` selects {}, where changes are delayed.",
-            delayed.node
-        );
-    }
-    let (program, path) = (program(), path.canonicalize().unwrap_or_else(|_| path.to_path_buf()));
-    let export = shell::export("TIDEGATE_PROFILE", &path.display().to_string());
+    startup_banner.push_str(&delay_notice(profile, model));
+    let (program, setup) = (program(), shell_setup(path));
     let _written = write!(
         startup_banner,
         r#"
 Run the first two lines to set up your shell, then try any of the examples:
 
-  {export}
-  eval "$({program} dev env)"
-
+{setup}
   aws iam create-user --user-name ada                            # AWS CLI
   python3 -c 'import boto3; print(boto3.client("iam").list_users()["Users"])'   # pip install boto3
   terraform apply                                                # with `provider "aws" {{}}`

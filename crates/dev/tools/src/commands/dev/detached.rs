@@ -13,6 +13,7 @@ use tidegate_cli::BoxError;
 const LOG_TAIL_LINES: usize = 12;
 
 /// Re-executes this program without `--detach`, and returns once the cluster is ready.
+/// Prints the child's summary; its full banner goes to the log.
 pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     fs::create_dir_all(data)?;
     let path = data.join("dev.log");
@@ -21,7 +22,12 @@ pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     let log_offset = usize::try_from(log.metadata()?.len())?;
     let args = std::env::args_os().skip(1).filter(|arg| arg != "--detach");
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
+    command
+        .args(args)
+        .arg("--print-summary")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(log);
     if !std::env::args_os().any(|arg| arg == "--print-ready") {
         command.arg("--print-ready");
     }
@@ -29,21 +35,18 @@ pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     let mut child = command.spawn()?;
-    let mut line = String::new();
-    if let Some(out) = child.stdout.take() {
-        BufReader::new(out).read_line(&mut line)?;
-    }
-    let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-    let output = output.get(log_offset..).unwrap_or(&output);
-    if line == "ready\n" {
-        eprint!("{output}");
-        eprintln!(
-            "\nRunning in the background; stop it with `tidegate dev stop`. Log: {}",
-            path.display()
-        );
-        return Ok(());
+    for line in child.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines()) {
+        let line = line?;
+        if line == "ready" {
+            let log = path.display();
+            eprintln!("\nStop it with `tidegate dev stop`. All addresses and examples: {log}");
+            return Ok(());
+        }
+        eprintln!("{line}");
     }
     child.wait()?;
+    let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
+    let output = output.get(log_offset..).unwrap_or(&output);
     let mut tail: Vec<&str> = output.lines().rev().take(LOG_TAIL_LINES).collect();
     tail.reverse();
     let mut message = format!("the cluster failed to start:\n{}", tail.join("\n"));
