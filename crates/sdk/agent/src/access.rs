@@ -42,7 +42,7 @@ impl Token {
                  spaces, such as the output of `openssl rand -hex 32`"
             ));
         }
-        Ok(Self(digest(&SHA256, token.as_ref())))
+        Ok(Self(digest(&SHA256, token)))
     }
 
     /// Checks the request's bearer token in constant time.

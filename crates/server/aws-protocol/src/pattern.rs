@@ -24,14 +24,16 @@ impl fmt::Debug for Pattern {
 /// hyphens), which the regex engine does not support.
 const ALIAS: &str = "^[a-z0-9]([a-z0-9]|-(?!-)){1,61}[a-z0-9]$";
 
-/// Translates a Java pattern to this engine's syntax. Java's `\w` and `\d` are ASCII-only, and the
-/// models write supplementary code points with five or more digits.
+/// Translates a Java pattern to this engine's syntax. Java's `\w`, `\d` and `\s` are ASCII-only,
+/// and the models write supplementary code points with five or more digits.
 fn translate(source: &str) -> String {
     let text = source
         .replace("[\\w]", "[A-Za-z0-9_]")
         .replace("\\w", "A-Za-z0-9_")
         .replace("[\\d]", "[0-9]")
         .replace("\\d", "[0-9]")
+        .replace("\\s", "[[:space:]]")
+        .replace("\\S", "[[:^space:]]")
         .replace("\\u10000-\\u10FFFF", "\\u{10000}-\\u{10FFFF}");
     format!("\\A(?:{})\\z", text.replace("\\/", "/"))
 }
@@ -62,9 +64,13 @@ impl Pattern {
         self.compiled().is_some_and(|r| r.is_match(text))
     }
 
+    /// Returns true if the pattern compiles in the shipped binary. Test dependencies enable more
+    /// Unicode tables, so this also rejects the syntax that could need one of them.
     #[cfg(test)]
     pub(crate) fn is_valid(&self) -> bool {
-        self.source == ALIAS || self.compiled().is_some()
+        let needs_table = Regex::new(r"\\[bBdDsSwW]|\\[pP]\{[^}]{3}|\(\?[a-z]*i").unwrap();
+        self.source == ALIAS
+            || (self.compiled().is_some() && !needs_table.is_match(&translate(&self.source)))
     }
 }
 
@@ -96,6 +102,8 @@ mod tests {
         check(r"[\w]+", &["AKIA1"], &["a-b"]);
         check(r"\d{12}", &["123456789012"], &["12345678901", "1234567890123", "a23456789012"]);
         check(r"(\u002F)|(\u002F[\u0021-\u007E]+\u002F)", &["/", "/a/b/"], &["", "a", "/a", "/ /"]);
+        check(r"[\s\S]*", &["", "a\n ä"], &[]);
+        check(r"[^\s@]+", &["ada", "a\u{a0}b"], &["a b", "a\tb", "a@b"]);
         check(ALIAS, &["abc", "a-b", "a1-2b"], &["ab", "-ab", "ab-", "a--b", "Abc"]);
         check(r"[\p{L}\p{Z}\p{N}_.:/=+\-@]*", &["", "Größe 1", "a:b"], &["a\u{7}", "{}"]);
         check(r"[\u0009\u000A\u000D\u0020-\u00FF]+", &["{ }\n", "ÿ"], &["Ā", "\u{1}"]);
