@@ -161,6 +161,23 @@ def test_console_shows_and_downloads_the_report(cluster):
     assert outsider.send("/compliance/report?format=csv").status == 403
 
 
+def test_console_links_failures_to_their_fixes(cluster):
+    def fixes(browser: Browser) -> dict[str, str]:
+        page = browser.send("/compliance/report")
+        assert page.status == 200, page
+        entries = page.text.split("<h3>")[1:]
+        return {e.split()[0]: url for e in entries for url in re.findall('<p><a href="(.*?)"', e)}
+
+    browser = Browser(cluster).signed_in(cluster.create_user("fixer", "*", "tidegate:*"))
+    found = fixes(browser)
+    assert found["7.2.4"] == "/compliance/reviews" and found["8.3.6"] == "/password-policy"
+    assert {found[n] for n in ("8.2.2", "8.2.6", "8.4.2", "8.6.3")} == {"/compliance/controls"}
+    assert found["8.4.1"].startswith("/user") and "7.2.2" not in found
+    assert all(browser.send(url).status == 200 for url in set(found.values()))
+    reader = cluster.create_user("assessor", "tidegate:GetComplianceReport")
+    assert "8.4.2" not in fixes(Browser(cluster).signed_in(reader))
+
+
 def test_reading_the_log_is_recorded(cluster):
     operator = Connection(cluster).operator
     operator.call_ok("AuditService/LookupEvents", page_size=777)

@@ -161,6 +161,31 @@ def test_public_access(account, mia, is_blocked):
     assert page.heading.startswith("No one matching" if is_blocked else "Anyone can read")
 
 
+@pytest.mark.parametrize(
+    ("name", "denied", "status", "wording"),
+    [
+        ("who-tls", {"Bool": {"aws:SecureTransport": "false"}}, "Allowed", "over TLS"),
+        ("who-http", {"Bool": {"aws:SecureTransport": "true"}}, "Conditional", "without TLS"),
+        (
+            "who-office",
+            {"NotIpAddress": {"aws:SourceIp": ["10.0.0.0/8", "192.0.2.0/24"]}},
+            "Conditional",
+            "from an IP address in 10.0.0.0/8, 192.0.2.0/24",
+        ),
+    ],
+)
+def test_words_conditions_and_marks_outsiders(account, mia, name, denied, status, wording):
+    arn = f"arn:aws:s3:::{name}"
+    public = OBJECTS | {"Principal": "*", "Resource": f"{arn}/*"}
+    account.bucket(arn, public, public | {"Effect": "Deny", "Condition": denied})
+    page = ask(mia, name, q="ada")
+    found = rows(page)
+    assert f"{status} s3:GetObject Only {wording}." in plain(found["ada"])
+    assert page.heading.startswith("Anyone can") == (status == "Allowed")
+    outside = [name for name, row in found.items() if "Outside this account" in row]
+    assert outside == ["Anyone", "Any account"]
+
+
 def test_organization_condition_includes_the_accounts_own_users(account, mia):
     arn, member = "arn:aws:s3:::who-org", {"Null": {"aws:PrincipalOrgID": "false"}}
     account.bucket(arn, OBJECTS | {"Principal": "*", "Resource": f"{arn}/*", "Condition": member})

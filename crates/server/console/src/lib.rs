@@ -27,6 +27,7 @@ mod access;
 mod audit_log;
 mod code;
 mod command;
+mod conditions;
 mod form;
 mod html;
 mod humanize;

@@ -5,9 +5,12 @@ use tidegate_compliance::{pci_dss, render};
 use tidegate_proto::compliance::v1::{self as pb, FindingStatus};
 
 use crate::{
+    access::can_open,
     command::Command,
     context::{PageContext, decode_error},
     html::Html,
+    humanize::short_name,
+    kind::Kind,
     layout::{DetailPage, Page},
     node::ConsoleError,
     request::link,
@@ -23,6 +26,8 @@ struct Entry<'a> {
     finding: &'a pb::ComplianceFinding,
     status: &'static str,
     status_class: &'static str,
+    /// The URL and label of the page that fixes a failure.
+    fix: Option<(String, &'static str)>,
     setting: String,
     identities: Vec<String>,
     exceptions: Vec<String>,
@@ -30,7 +35,30 @@ struct Entry<'a> {
     records: Vec<(String, String)>,
 }
 
-fn render_finding(finding: &pb::ComplianceFinding) -> Html {
+/// Returns the URL and label of the page that fixes a failed requirement. Audit sinks and node
+/// settings have no page.
+fn fix_page(finding: &pb::ComplianceFinding) -> Option<(String, &'static str)> {
+    let (path, label) = match (finding.requirement.as_str(), finding.identities.as_slice()) {
+        // Several requirements fail either because a control is off or because users violate it.
+        _ if finding.remediation.contains("compliance controls set") => {
+            ("/compliance/controls", "Change the controls")
+        }
+        ("7.2.4" | "7.2.5.1", _) => ("/compliance/reviews", "Start an access review"),
+        ("8.3.5" | "8.3.6" | "8.3.7" | "8.3.9", _) => ("/password-policy", "Change the rule set"),
+        ("10.6.1", _) => ("/cluster", "Check the nodes"),
+        (_, []) => return None,
+        (_, listed) if listed.iter().all(|identity| !identity.arn.contains('/')) => {
+            ("/", "Manage credentials on Home, as the root user")
+        }
+        (_, [user]) => {
+            return Some((Kind::User.page_url(short_name(&user.arn)), "Manage the user"));
+        }
+        _ => ("/users", "Manage the users"),
+    };
+    Some((path.to_owned(), label))
+}
+
+fn render_finding(ctx: &PageContext<'_>, finding: &pb::ComplianceFinding) -> Html {
     let status = render::status(finding);
     let record =
         |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
@@ -43,6 +71,8 @@ fn render_finding(finding: &pb::ComplianceFinding) -> Html {
             FindingStatus::Unknown | FindingStatus::Unspecified => "status-warning",
             FindingStatus::OutOfScope => "soft",
         },
+        fix: fix_page(finding)
+            .filter(|(url, _)| status == FindingStatus::Fail && can_open(ctx, url)),
         setting: render::setting(finding),
         identities: render::identities(finding),
         exceptions: finding.exceptions.iter().map(render::exception).collect(),
@@ -60,7 +90,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
         Page::download(name, content_type, body)
     };
     Ok(match ctx.query("format") {
-        "" => overview(&report).into(),
+        "" => overview(ctx, &report).into(),
         "html" => {
             let html = render::html(&report)
                 .map_err(|error| ConsoleError::new("InternalFailure", error.to_string()))?;
@@ -72,7 +102,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     })
 }
 
-fn overview(report: &pb::ComplianceReport) -> DetailPage {
+fn overview(ctx: &PageContext<'_>, report: &pb::ComplianceReport) -> DetailPage {
     let mut about = Section::new("About this report");
     about.notes.push(render::DISCLAIMER.to_owned());
     about.notes.extend_from_slice(&report.limitations);
@@ -82,7 +112,7 @@ fn overview(report: &pb::ComplianceReport) -> DetailPage {
         let count = render::count(report, status);
         let mut section = Section::new(&format!("{} ({count})", render::label(status)));
         let findings = report.findings.iter().filter(|finding| render::status(finding) == status);
-        section.body = findings.map(render_finding).collect();
+        section.body = findings.map(|finding| render_finding(ctx, finding)).collect();
         sections.extend((count > 0).then(|| section.into_html()));
     }
     let formats = [("html", "printable HTML"), ("csv", "CSV"), ("ocsf", "OCSF JSON")];

@@ -14,6 +14,7 @@ use super::resources;
 use crate::{
     access, code,
     command::Command,
+    conditions::phrase,
     context::PageContext,
     html::Html,
     humanize::{join_names, short_name},
@@ -364,7 +365,12 @@ fn statement_name(statement: &StatementRef) -> String {
 fn describe_mismatch(failed: &ElementComparison) -> String {
     let expected = join_names(failed.resolved.as_ref().unwrap_or(&failed.expected));
     match &failed.condition {
-        Some(condition) => format!("only if {condition} {expected}"),
+        Some(condition) => {
+            let values: Vec<&str> = failed.expected.iter().map(String::as_str).collect();
+            // `join_names` shortens a longer list.
+            let plain = phrase(condition, &values, true).filter(|_| values.len() <= 3);
+            format!("only {}", plain.unwrap_or_else(|| format!("if {condition} {expected}")))
+        }
         None if failed.negated => format!("not for {expected}"),
         None => format!("only for {expected}"),
     }

@@ -8,7 +8,7 @@ use tidegate_policy_analysis::reachability::{
 };
 
 use super::question::Check;
-use crate::humanize::short_name;
+use crate::{conditions::needs_only_tls, humanize::short_name};
 
 /// Principals per page.
 const ROWS_MAX: usize = 50;
@@ -55,7 +55,12 @@ impl Access {
     }
 
     pub(super) fn certainty(&self) -> Certainty {
-        let is_unconditional = self.result.verdict == Verdict::Always
+        // Any client can use TLS, so requiring it keeps no one out.
+        let is_open = match &self.result.verdict {
+            Verdict::When(formula) => needs_only_tls(formula),
+            verdict => *verdict == Verdict::Always,
+        };
+        let is_unconditional = is_open
             && !self.is_limited
             && self.session_name().is_none()
             && self.chain.as_ref().is_none_or(|chain| chain.conditions.is_empty());

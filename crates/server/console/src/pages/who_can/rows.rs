@@ -14,8 +14,8 @@ use super::{
     question::{Check, is_pattern},
 };
 use crate::{
-    access::link_if_open, context::PageContext, humanize::short_name, kind::Kind, pages::resources,
-    request::link,
+    access::link_if_open, conditions, context::PageContext, humanize::short_name, kind::Kind,
+    pages::resources, request::link,
 };
 
 /// Maximum number of characters of a condition that are shown.
@@ -27,6 +27,7 @@ pub(super) struct PrincipalRow {
     pub(super) name: String,
     pub(super) url: String,
     pub(super) kind: String,
+    pub(super) is_outside: bool,
     /// The reasons that the principal cannot use its access now.
     pub(super) marks: Vec<&'static str>,
     /// For a role, the page that lists who can assume it.
@@ -107,6 +108,7 @@ impl RowBuilder<'_> {
             name: name.to_owned(),
             url: String::new(),
             kind: if is_foreign { format!("{kind} in another account") } else { kind.to_owned() },
+            is_outside: !is_own,
             marks: Vec::new(),
             assume_url: String::new(),
             grants: Vec::new(),
@@ -146,7 +148,7 @@ impl RowBuilder<'_> {
         }
         conditions.extend(access.session_name().map(|name| sentence("Only as the session", name)));
         if let Verdict::When(formula) = &access.result.verdict {
-            conditions.push(sentence("Only when", &formula.to_string()));
+            conditions.push(sentence("Only", &conditions::describe(formula)));
         }
         if access.is_limited {
             conditions.push("The organization’s policies limit this access.".to_owned());
