@@ -13,6 +13,7 @@ from support.user_status import assume
 from support.wait import wait_until
 
 EXPIRED = "The page has expired"
+SEED_COOKIE = "__Host-tidegate-new-app"
 NEW_PASSWORDS = {"new": NEW_PASSWORD, "again": NEW_PASSWORD}
 
 
@@ -69,6 +70,38 @@ def test_a_user_without_a_device_can_only_enroll(account):
         ]
         == serial
     )
+
+
+def test_reloading_keeps_the_seed_within_one_sign_in(account):
+    account.create_user("ada")
+    account.create_user("bob")
+    account.set_controls(require_mfa=True)
+    browser, abandoned = account.begin("ada")
+    browser.send("/signin")
+    first, reloaded = (browser.sign_in("ada", account=account.id) for _ in range(2))
+    assert abandoned.codes != first.codes == reloaded.codes
+    assert browser.at("n1").sign_in("bob", account=account.id).codes[0] != first.codes[0]
+    other, _ = account.begin("ada")
+    other.cookies[SEED_COOKIE] = browser.cookies[SEED_COOKIE]
+    assert other.sign_in("ada", account=account.id).codes[0] != first.codes[0]
+    assert account.enroll(browser, reloaded).status == 303
+    assert browser.send("/me/app").codes[0] != first.codes[0]
+
+
+def test_reloading_keeps_the_seed_until_the_app_is_added(account):
+    account.create_user("ada")
+    (browser, _), (other, _) = account.begin("ada"), account.begin("ada")
+    page = browser.send("/me/app")
+    seed, cookie = page.codes[0], browser.cookies[SEED_COOKIE]
+    assert browser.send("/me/app").codes[0] == seed
+    other.cookies[SEED_COOKIE] = cookie
+    assert other.send("/me/app").codes[0] != seed
+    code = totp(seed, account.cluster.now())
+    assert browser.send("/me/app", page.hidden | {"code": code}).location == "/"
+    assert not browser.cookies[SEED_COOKIE]
+    browser.cookies[SEED_COOKIE] = cookie
+    assert seed not in browser.send("/me/app").text
+    assert seed not in browser.send("/me/app", page.hidden | {"code": "1"}).text
 
 
 def test_a_password_alone_cannot_add_a_second_device(account):

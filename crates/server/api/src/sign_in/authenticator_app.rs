@@ -9,7 +9,7 @@ use tidegate_service::ServiceError;
 
 use super::{
     reply::{HandlerResult, denied, internal, invalid, page_allowing, with_query},
-    request::hash,
+    request::{Cookie, hash},
     step::StepContext,
 };
 
@@ -20,13 +20,13 @@ pub(super) struct NewApp {
     /// The name that the app shows for this entry, percent-encoded.
     label: String,
     seed: Seed,
-    /// Binds the sealed seed to one session or sign-in.
+    /// Binds the sealed seed to one device name, and to one session or sign-in.
     purpose: String,
 }
 
 impl NewApp {
-    /// Returns an app with the seed that the form has posted back, or else with a new seed.
-    /// `binding` identifies the session or sign-in.
+    /// Returns an app with the seed that the form has posted back or that the browser was last
+    /// shown, or else with a new seed. `binding` identifies the session or sign-in.
     pub(super) fn from_form(
         req: &StepContext<'_>,
         state: &AccountState,
@@ -41,9 +41,11 @@ impl NewApp {
         let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
             denied("You have too many old MFA devices. Ask an administrator to delete some.")
         })?;
-        let purpose = format!("new seed of {binding}");
+        // Adding the device takes its name, so an old form or cookie cannot show its seed again.
+        let purpose = format!("new seed of {binding} for {name}");
         let submitted = req
             .open(&purpose, req.field("seed"))
+            .or_else(|| req.open(&purpose, req.cookie(Cookie::NEW_APP)?))
             .and_then(|text| Seed::from_base32(&Secret::new(text)));
         let generate = || Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect());
         let seed = submitted.map_or_else(generate, Ok).map_err(internal)?;
@@ -59,6 +61,7 @@ impl NewApp {
             invalid("Incorrect code. Check your device's clock and enter the next code")
         })?;
         let sealed_seed = req.cx.seal_secret(&self.arn, self.seed.expose())?;
+        req.set_cookie(Cookie::NEW_APP, "");
         Ok(NewDevice { name: self.name.clone(), sealed_seed, step })
     }
 
@@ -72,10 +75,12 @@ impl NewApp {
         let secret = self.seed.base32();
         let parameters = [("secret", secret.expose()), ("issuer", "Tidegate")];
         let url = with_query(&format!("otpauth://totp/{}", self.label), &parameters);
+        let sealed = req.seal(&self.purpose, &secret.expose())?;
+        req.set_cookie(Cookie::NEW_APP, &sealed);
         let form = AddAuthenticatorApp {
             error: error_message,
             secret: secret.expose(),
-            sealed: &req.seal(&self.purpose, &secret.expose())?,
+            sealed: &sealed,
             png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
             enrollment,
         };

@@ -242,7 +242,7 @@ impl Candidate {
         let Some(ticket) = self.issue_ticket(req, attempt, PendingSignIn::default()).await? else {
             return Ok(None);
         };
-        self.enrollment_form(req, &self.new_app(req, &ticket)?, &ticket, "").map(Some)
+        self.enrollment_form(req, &self.new_app(req)?, &ticket, "").map(Some)
     }
 
     async fn require_new_password(
@@ -286,13 +286,12 @@ impl Candidate {
         self.with_name(|name| page(&ReasonStep { name, ticket, reason, chars_max, error }))
     }
 
-    /// Returns the authenticator app that the sign-in with this ticket enrolls.
-    pub(super) fn new_app(
-        &self,
-        req: &StepContext<'_>,
-        ticket: &str,
-    ) -> Result<NewApp, ServiceError> {
-        NewApp::from_form(req, &self.state, &self.user, &hex::encode(ticket_hash(req, ticket)))
+    /// Returns the authenticator app that this sign-in enrolls. A reload posts the password again
+    /// and gets a new ticket, so the seed is bound to the browser, the user and the password.
+    pub(super) fn new_app(&self, req: &StepContext<'_>) -> Result<NewApp, ServiceError> {
+        let password = self.state.password(&self.user).map_or("", |login| login.hash.as_str());
+        let binding = req.flow_hash(&["new app", &self.entity, password]);
+        NewApp::from_form(req, &self.state, &self.user, &hex::encode(binding))
     }
 
     pub(super) fn enrollment_form(

@@ -44,6 +44,8 @@ impl Cookie {
         Self("__Host-tidegate-account", "SameSite=Lax; Max-Age=31536000");
     /// The page to show after the sign-in.
     pub(super) const NEXT: Self = Self("__Host-tidegate-next", "SameSite=None; Max-Age=600");
+    /// The sealed seed of an authenticator app that is being added, so that a reload keeps it.
+    pub(super) const NEW_APP: Self = Self("__Host-tidegate-new-app", "SameSite=Lax; Max-Age=300");
 
     /// Adds a `Set-Cookie` header. An empty value deletes the cookie.
     pub(super) fn set(self, headers: &mut HeaderMap, value: &str) {
