@@ -71,12 +71,19 @@ pub(crate) async fn charge(
 
 /// Returns the body of an upstream's response. A small body is read first, so that it reaches the
 /// client in one write with the head. Any other is streamed.
-pub(crate) async fn receive(incoming: Incoming) -> io::Result<Body> {
-    if incoming.size_hint().exact().is_some_and(|size| size <= SMALL_RESPONSE_BYTES) {
-        let body = timeout(BUFFERING_TIMEOUT, incoming.collect()).await?;
-        return Ok(full(body.map_err(io::Error::other)?.to_bytes()));
+///
+/// An error appears only when the body is used. The caller may replace the response after seeing
+/// its head, and the client must then learn nothing about the original.
+pub(crate) async fn receive(incoming: Incoming) -> Body {
+    if incoming.size_hint().exact().is_none_or(|size| size > SMALL_RESPONSE_BYTES) {
+        return streamed(incoming);
     }
-    Ok(streamed(incoming))
+    let error = match timeout(BUFFERING_TIMEOUT, incoming.collect()).await {
+        Ok(Ok(body)) => return full(body.to_bytes()),
+        Ok(Err(error)) => io::Error::other(error),
+        Err(elapsed) => elapsed.into(),
+    };
+    StreamBody::new(futures::stream::iter([Err(error)])).boxed_unsync()
 }
 
 /// Returns a body that streams `incoming`, and fails if it stalls.

@@ -91,8 +91,7 @@ impl Upstream {
         if status.is_redirection() && status != StatusCode::NOT_MODIFIED {
             return Err(self.misconfigured(status, "a redirect"));
         }
-        let body = body::receive(incoming).await.map_err(|error| self.failed(&error))?;
-        let mut response = Response::new(body);
+        let mut response = Response::new(body::receive(incoming).await);
         response.headers_mut().reserve(head.headers.len());
         *response.status_mut() = status;
         for (name, value) in head.headers.iter().filter(|(name, _)| is_public(name)) {
