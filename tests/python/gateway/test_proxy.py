@@ -551,7 +551,6 @@ def test_failures_of_an_https_upstream_are_hidden(custom, shared_tenant, tmp_pat
             ("GET", [(403, error("Forbidden", store.admin.key_id))], 502),
             ("GET", [(403, error("AccessDenied", ""))], 502),
             ("GET", [(403, error("InvalidObjectState", ""))], 403),
-            ("GET", [(200, "truncated")], 503),
             ("GET", [(307, "")], 502),
             ("GET", [None, (200, "")], 200),
             ("DELETE", [None, (204, "")], 503),
@@ -561,4 +560,7 @@ def test_failures_of_an_https_upstream_are_hidden(custom, shared_tenant, tmp_pat
             assert response.status == expected, replies
             assert store.admin.key_id.encode() not in response.body
             assert "location" not in response.headers
+        server.replies = [(200, "truncated")]
+        with pytest.raises((http.client.HTTPException, ConnectionError)):
+            gateway.request(root, "GET", target)
         server.shutdown()
