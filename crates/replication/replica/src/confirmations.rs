@@ -54,8 +54,8 @@ impl Confirmations {
         self.due_at(probe_interval).is_some_and(|due| now >= due)
     }
 
-    /// Returns the start of the next round, if a probe is queued. It waits a little for the nodes
-    /// of the previous round, because narrowly missing it would double a node's staleness bound.
+    /// Returns the start of the next round, if a probe is queued. The round waits briefly for the
+    /// previous round's nodes. A node that just missed it would have twice the staleness bound.
     pub(crate) fn due_at(&self, probe_interval: Duration) -> Option<Duration> {
         let interval = probe_interval.min(INTERVAL_MAX);
         let wait = if self.expected.is_empty() { interval } else { interval + interval / 4 };
