@@ -1,4 +1,4 @@
-# Lint of the protocol files: `npx --yes @bufbuild/buf lint`.
+# Rules for the protocol files. `cargo xtask integration buf` checks them.
 version: v2
 modules:
   - path: proto
@@ -6,3 +6,6 @@ lint:
   use:
     - STANDARD
     - COMMENTS
+breaking:
+  use:
+    - FILE

@@ -1,5 +1,5 @@
-# Builds the packages for a version tag and attaches them to a draft release. Publishes nothing to
-# a registry. Run `cargo xtask release-checks` and `cargo xtask soak` before you push the tag.
+# Tests a version tag, builds and attests its packages, and attaches them to a draft release.
+# Publishes nothing to a registry. See "Releasing" in CONTRIBUTING.md.
 name: Release
 
 on:
@@ -10,6 +10,29 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      image: rust:1.95-bookworm
+      # The tests use loop devices and network namespaces, and leave orphans for init to reap.
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Run the tests
+        run: |
+          git config --global --add safe.directory "$PWD"
+          rustup component add clippy rustfmt
+          .ci/run
+
   build:
     strategy:
       matrix:
@@ -49,14 +72,20 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-latest
     permissions:
+      attestations: write
       contents: write
+      id-token: write
     steps:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
+      - name: Attest the packages' provenance
+        uses: actions/attest-build-provenance@v2
+        with:
+          subject-path: tidegate-*
       - name: Create a draft release
         env:
           GH_REPO: ${{ github.repository }}

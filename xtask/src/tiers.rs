@@ -54,7 +54,8 @@ pub(crate) const QUICK: &[Step] = &[
     },
     Step {
         name: "buf",
-        script: "tests/python/node_modules/.bin/buf lint",
+        script: "PATH=$PWD/tests/python/node_modules/.bin:$PATH; buf lint
+                 for api in tests/compatibility/*/api.binpb; do buf breaking --against $api; done",
         requires: &[TEST_TOOLS],
     },
     Step {
