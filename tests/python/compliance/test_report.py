@@ -175,7 +175,13 @@ def test_console_links_failures_to_their_fixes(cluster):
     assert found["8.4.1"].startswith("/user") and "7.2.2" not in found
     assert all(browser.send(url).status == 200 for url in set(found.values()))
     reader = cluster.create_user("assessor", "tidegate:GetComplianceReport")
-    assert "8.4.2" not in fixes(Browser(cluster).signed_in(reader))
+    assessor = Browser(cluster).signed_in(reader)
+    assert "8.4.2" not in fixes(assessor)
+    for user in (browser, assessor):
+        entries = {e.split()[0]: e for e in user.send("/compliance/report").text.split("<h3>")[1:]}
+        failed = [e for e in entries.values() if "status-error" in e.partition("</h3>")[0]]
+        assert failed and all('<p><a href="' in e or "docs/guides/" in e for e in failed)
+        assert "audit.md#send-records-to-a-sink" in entries["10.3.3"]
 
 
 def test_reading_the_log_is_recorded(cluster):

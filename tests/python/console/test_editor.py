@@ -221,6 +221,14 @@ def gains(cluster, path: str, form: dict) -> str:
     return html.unescape(re.search('<section id="gains".*?</section>', page, re.S)[0])
 
 
+def test_preview_words_conditions_plainly(cluster):
+    cluster.client("iam", path="/read-your-writes").create_user(UserName="editor-tls")
+    tls = {"Bool": {"aws:SecureTransport": "true"}}
+    draft = policy({"Action": "s3:GetObject", "Resource": "*", "Condition": tls})
+    shown = gains(cluster, "/edit?kind=user&name=editor-tls", {"PolicyDocument": draft})
+    assert "can perform s3:GetObject over TLS" in shown and "SecureTransport" not in shown
+
+
 def test_preview_shows_that_trust_waives_identity_policies(cluster):
     def trust(principal: str, **more) -> str:
         return policy({"Action": "sts:AssumeRole", "Principal": {"AWS": principal}} | more)

@@ -93,6 +93,9 @@ def test_arn_is_searched_by_its_name(mia):
     role = f"arn:aws:iam::{ACCOUNT}:role/zoo/feed-zebra"
     assert names(search(mia, role)["Roles"]) == ["feed-zebra"]
     assert names(search(mia, "arn:aws:s3:::zebra-photos")[RESOURCES]) == ["zebra-photos"]
+    assert names(search(mia, "arn:aws:s3:::zebra-photos/a/*")[RESOURCES]) == ["zebra-photos"]
+    session = f"arn:aws:sts::{ACCOUNT}:assumed-role/feed-zebra/monday"
+    assert names(search(mia, session)["Roles"]) == ["feed-zebra"]
 
 
 def test_empty_query_lists_nothing(mia):
@@ -162,3 +165,11 @@ def test_empty_groups_and_tasks_are_omitted(cluster):
     text = browser.send("/").text
     assert re.findall('role="group" aria-label="(.*?)"', text) == ["Access"]
     assert "Common tasks" not in text
+
+
+def test_report_leads_to_fixes(shared_cluster, chromium):
+    user = shared_cluster.create_user("report-reader", "*", "tidegate:*")
+    with Console(shared_cluster, chromium, user) as console:
+        console.page.goto("/compliance/report")
+        console.expect_text("To add or repair a sink, see docs/guides/audit.md")
+        console.check_page("report")

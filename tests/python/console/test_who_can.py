@@ -172,6 +172,25 @@ def test_public_access(account, mia, is_blocked):
             "Conditional",
             "from an IP address in 10.0.0.0/8, 192.0.2.0/24",
         ),
+        # Keys and values that imitate the wording of other conditions.
+        (
+            "who-fake-list",
+            {"StringNotEquals": {"aws:RequestedRegion": "a`, `b"}},
+            "Conditional",
+            'when the region is "a`, `b"',
+        ),
+        (
+            "who-fake-value",
+            {"StringEquals": {"aws:UserAgent": 'a" or over TLS'}},
+            "Conditional",
+            r'when not StringEquals aws:UserAgent "a\" or over TLS"',
+        ),
+        (
+            "who-fake-key",
+            {"Bool": {"aws:SecureTransport/ or over TLS": "false"}},
+            "Conditional",
+            'when not Bool "aws:SecureTransport/ or over TLS" "false"',
+        ),
     ],
 )
 def test_words_conditions_and_marks_outsiders(account, mia, name, denied, status, wording):
@@ -350,6 +369,38 @@ def test_lists_access_through_role_chains(chains):
     assert list(rows(ask(chains[1], "role/reader"))) == [ACCOUNT, "ada", "careful", "direct", "hop"]
 
 
+def test_words_the_conditions_of_a_role_chain(account, mia):
+    trust = {"Action": "sts:AssumeRole", "Principal": {"AWS": account.user("commuter")}}
+    account.role("office", trust | {"Condition": {"IpAddress": {"aws:SourceIp": "10.1.2.3/32"}}})
+    grant = policy({"Action": "iam:CreateAccountAlias", "Resource": "*"})
+    account.iam.put_role_policy(RoleName="office", PolicyName="own", PolicyDocument=grant)
+    row = plain(rows(ask(mia, "", action="iam:CreateAccountAlias"))["commuter"])
+    assert "Conditional" in row and 'That needs an allowed IP address, such as "10.1.2.3".' in row
+
+
+def test_trust_conditions_do_not_hide_outsiders(shared_cluster):
+    account, assume = Account(shared_cluster, "who-outsiders"), {"Action": "sts:AssumeRole"}
+    browser, arn = account.browser("mia", EVERYTHING), "arn:aws:s3:::who-outsiders"
+    account.role("door", assume | {"Principal": {"AWS": account.id}})
+    door = {"Principal": {"AWS": f"{account.arn}:role/door"}}
+    account.role("inner", assume | door)
+    read = OBJECTS | {"Resource": f"{arn}/*", "Principal": {"AWS": f"{account.arn}:role/inner"}}
+    account.bucket(arn, read, read | door | {"Action": "s3:PutObject"})
+    for principal, key, value, expected in (
+        ("*", "aws:PrincipalAccount", OTHER, [OTHER]),
+        ("*", "aws:PrincipalOrgID", "o-abcdefghij", ["Any account"]),
+        (ACCOUNT, "aws:PrincipalArn", f"arn:aws:iam::{ACCOUNT}:role/ci", [ACCOUNT]),
+        ("*", "aws:PrincipalAccount", account.id, []),
+    ):
+        trust = {"Principal": {"AWS": principal}, "Condition": {"StringEquals": {key: value}}}
+        document = policy(assume | trust)
+        account.iam.update_assume_role_policy(RoleName="door", PolicyDocument=document)
+        for access, chain in (("read", "door , then inner"), ("write", "door")):
+            found = rows(ask(browser, arn, access=access))
+            assert [name for name in found if "Outside this account" in found[name]] == expected
+            assert all(f"assuming {chain} That needs" in plain(found[name]) for name in expected)
+
+
 def test_role_chains_in_a_browser(chains, chromium):
     with Console(chains[0].cluster, chromium, "mia", chains[0].id) as console:
         console.follow("Simulator", "Who can do this?")
@@ -384,6 +435,16 @@ def test_applies_scps_and_rcps_without_showing_their_text(chains):
     partner = {"StringNotEquals": {"aws:PrincipalAccount": "999988887777"}}
     found = ask_under("s3:*", "write", kind=rcp, Principal="*", Condition=partner)
     assert list(found) == ["Any account"] and "Conditional" in found["Any account"]
+
+    plaintext = {"BoolIfExists": {"aws:SecureTransport": "false"}}
+    for condition in ({"Bool": {"aws:SecureTransport": "true"}}, plaintext | network):
+        row = ask_under("s3:*", Condition=condition)["direct"]
+        assert "Conditional" in row and "policies limit this access" in row and "TLS" not in row
+    for elements in ({}, {"kind": rcp, "Principal": "*"}):
+        found = ask_under("s3:*", Condition=plaintext, **elements)
+        assert "Allowed s3:GetObject Only over TLS." in found["direct"]
+        assert "Allowed" in found["ada"] and "Conditional" in found["narrow"]
+        assert not any("policies limit this access" in row for row in found.values())
 
 
 def test_in_a_browser(account, mia, chromium):

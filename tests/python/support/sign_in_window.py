@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from support.chromium import TIMEOUT_MS, accessibility_violations, save_screenshot
+from support.chromium import SCREENSHOTS, TIMEOUT_MS, accessibility_violations, save_screenshot
 from support.cluster import ACCOUNT
 from support.sign_in import NEW_PASSWORD, Browser, ConsoleCluster, Page
 
@@ -49,7 +49,9 @@ class SignInWindow:
         for scheme in ("dark", "light") if name else ():
             self.page.emulate_media(color_scheme=scheme)
             assert not accessibility_violations(self.page), name
-            save_screenshot(self.page, f"{name}-{scheme}")
+            for width in (390, 1280) if SCREENSHOTS else ():
+                self.page.set_viewport_size({"width": width, "height": 800})
+                save_screenshot(self.page, f"{name}-{width}-{scheme}")
         assert all(f"status of {status} " in error for error in self.errors), self.errors
         self.errors.clear()
 

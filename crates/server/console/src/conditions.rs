@@ -2,31 +2,111 @@
 //!
 //! A phrase says so if a request without the key also passes. The exceptions are TLS and the time,
 //! which AWS includes in every request (AWS, "Global condition context keys").
+//!
+//! Keys and values come from tenants. They are quoted and escaped unless they are harmless, so that
+//! they cannot pass for another condition.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tidegate_base::parse_date;
 use tidegate_policy::{
-    Operator,
+    CompiledPolicy, ConditionEntry, Operator, PolicyDocument,
     internals::{Comparison, Network, Order, Qualifier},
 };
-use tidegate_policy_analysis::reachability::Formula;
+use tidegate_policy_analysis::{
+    escalation::{Condition, Step},
+    reachability::{Formula, Literal},
+};
 
-const OVER_TLS: &str = "over TLS";
+pub(crate) const TLS_KEY: &str = "aws:SecureTransport";
 
 /// Describes a formula. A test that has no plain wording keeps its operator and key.
 pub(crate) fn describe(formula: &Formula) -> String {
-    let (parts, separator) = match formula {
-        Formula::All(parts) => (parts, " and "),
-        Formula::Any(parts) => (parts, " or "),
-        _ => return literal_phrase(formula).unwrap_or_else(|| format!("when {formula}")),
-    };
-    let texts = parts.iter().map(|part| match part {
-        Formula::All(_) | Formula::Any(_) => format!("({})", describe(part)),
-        _ => describe(part),
+    Documents::default().describe(formula)
+}
+
+/// The policies that a formula refers to, each parsed once.
+#[derive(Default)]
+struct Documents(BTreeMap<*const CompiledPolicy, Option<PolicyDocument>>);
+
+impl Documents {
+    fn describe(&mut self, formula: &Formula) -> String {
+        let (parts, separator) = match formula {
+            Formula::All(parts) => (parts, " and "),
+            Formula::Any(parts) => (parts, " or "),
+            // An SCP or RCP must reveal no more than these words.
+            _ if is_tls_rule(formula) => return "over TLS".to_owned(),
+            Formula::Is(literal) => return self.describe_literal(literal, true),
+            Formula::Not(literal) => return self.describe_literal(literal, false),
+            Formula::True | Formula::False => return formula.to_string(),
+        };
+        let texts = parts.iter().map(|part| match part {
+            Formula::All(_) | Formula::Any(_) => format!("({})", self.describe(part)),
+            _ => self.describe(part),
+        });
+        let mut seen = BTreeSet::new();
+        texts.filter(|text| seen.insert(text.clone())).collect::<Vec<_>>().join(separator)
+    }
+
+    fn describe_literal(&mut self, literal: &Literal, outcome: bool) -> String {
+        let when = if outcome { "when" } else { "when not" };
+        if literal.condition_key().is_none() {
+            return format!("{when} {}", requote(&literal.to_string()));
+        }
+        let Some(ConditionEntry { operator, key, values }) = self.entry(literal) else {
+            return format!("{when} {:?}", literal.to_string());
+        };
+        let values: Vec<&str> = values.iter().map(|value| &**value).collect();
+        phrase(&format!("{operator} {key}"), &values, outcome).unwrap_or_else(|| {
+            let values: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
+            format!("{when} {operator} {} {}", quote_key(key), values.join(", "))
+        })
+    }
+
+    /// Returns the condition that a literal came from, or `None` if that is ambiguous.
+    fn entry(&mut self, literal: &Literal) -> Option<&ConditionEntry> {
+        let (source, text) = (literal.statement(), literal.to_string());
+        let document =
+            self.0.entry(Arc::as_ptr(&source.policy)).or_insert_with(|| source.policy.document());
+        let statement = document.as_ref()?.statements().get(source.index)?;
+        let mut entries = statement.conditions.iter().filter(|entry| {
+            literal.condition_key() == Some(&*entry.key)
+                && text.starts_with(&format!("{} ", entry.operator))
+        });
+        entries.next().filter(|_| entries.next().is_none())
+    }
+}
+
+/// Returns `true` if `text` needs no escaping between quotes.
+fn is_quotable(text: &str) -> bool {
+    format!("{text:?}") == format!("\"{text}\"")
+}
+
+fn quote_key(key: &str) -> String {
+    if is_quotable(key) && !key.contains(' ') { key.to_owned() } else { format!("{key:?}") }
+}
+
+/// Quotes and escapes the text between the first and the last backtick.
+fn requote(text: &str) -> String {
+    let quoted = text.split_once('`').and_then(|(start, rest)| {
+        rest.rsplit_once('`').map(|(value, end)| format!("{start}{value:?}{end}"))
     });
-    let mut seen = BTreeSet::new();
-    texts.filter(|text| seen.insert(text.clone())).collect::<Vec<_>>().join(separator)
+    quoted.unwrap_or_else(|| text.to_owned())
+}
+
+/// Returns `true` if the formula is a single condition that requires TLS.
+pub(crate) fn is_tls_rule(formula: &Formula) -> bool {
+    let (Formula::Is(literal) | Formula::Not(literal)) = formula else { return false };
+    let value = matches!(formula, Formula::Is(_));
+    // This runs for every principal, so it parses no policy. Given the key, only one operator and
+    // value are displayed as each of these texts.
+    literal.condition_key().is_some_and(|key| key.eq_ignore_ascii_case(TLS_KEY))
+        && ["Bool", "BoolIfExists"].iter().any(|operator| {
+            literal.to_string().eq_ignore_ascii_case(&format!("{operator} {TLS_KEY} `{value}`"))
+        })
 }
 
 /// Returns `true` if using TLS is enough to satisfy the formula.
@@ -34,17 +114,44 @@ pub(crate) fn needs_only_tls(formula: &Formula) -> bool {
     match formula {
         Formula::All(parts) => parts.iter().all(needs_only_tls),
         Formula::Any(parts) => parts.iter().any(needs_only_tls),
-        _ => literal_phrase(formula).is_some_and(|text| text == OVER_TLS),
+        _ => is_tls_rule(formula),
     }
 }
 
-fn literal_phrase(formula: &Formula) -> Option<String> {
-    let (Formula::Is(literal) | Formula::Not(literal)) = formula else { return None };
-    literal.condition_key().filter(|key| !key.contains('`'))?;
-    // A condition is displayed as its operator and key, followed by its values in backticks.
-    let text = literal.to_string();
-    let (condition, values) = text.strip_suffix('`')?.split_once(" `")?;
-    phrase(condition, &values.split("`, `").collect::<Vec<_>>(), matches!(formula, Formula::Is(_)))
+/// Describes a condition of a step in a role chain, as a phrase that can follow "needs". The search
+/// finds one value that works, and not the whole range.
+pub(crate) fn requirement(step: &Step, condition: &Condition) -> String {
+    let found = step.context.iter().find_map(|(key, value)| {
+        let (start, end) = match value {
+            Some(value) => ("a value of ", format!(" such as `{value}`")),
+            None => ("a request without ", String::new()),
+        };
+        let written = condition.text.strip_prefix(start)?.strip_suffix(&end)?;
+        written.eq_ignore_ascii_case(key).then_some((key.as_str(), written, value))
+    });
+    let Some((key, written, value)) = found else { return requote(&condition.text) };
+    let name = subject(written).unwrap_or_else(|| quote_key(written));
+    match (key, value) {
+        ("aws:sourceip", Some(value)) => format!("an allowed IP address, such as {value:?}"),
+        ("aws:sourceip", None) => "a request with no source IP address".to_owned(),
+        ("aws:currenttime", Some(value)) => format!("an allowed time, such as {value:?}"),
+        (_, Some(value)) => format!("{name} to have a value such as {value:?}"),
+        (_, None) => format!("{name} not to be set"),
+    }
+}
+
+/// Returns the plain name of a key whose values are text.
+fn subject(key: &str) -> Option<String> {
+    let (name, tag) = key.split_once('/').map_or((key, None), |(name, tag)| (name, Some(tag)));
+    Some(match (name.to_ascii_lowercase().as_str(), tag) {
+        ("aws:requestedregion", None) => "the region".to_owned(),
+        ("aws:principalorgid", None) => "the caller’s organization".to_owned(),
+        ("aws:resourceorgid", None) => "the resource’s organization".to_owned(),
+        ("aws:principaltag", Some(tag)) => format!("the caller’s tag {tag:?}"),
+        ("aws:resourcetag", Some(tag)) => format!("the resource’s tag {tag:?}"),
+        ("aws:requesttag", Some(tag)) => format!("the request’s tag {tag:?}"),
+        _ => return None,
+    })
 }
 
 /// Describes the requests for which a condition evaluates to `outcome`. `condition` is an operator
@@ -52,8 +159,7 @@ fn literal_phrase(formula: &Formula) -> Option<String> {
 pub(crate) fn phrase(condition: &str, values: &[&str], outcome: bool) -> Option<String> {
     let (operator, key) = condition.split_once(' ')?;
     let operator = Operator::parse(operator)?;
-    let is_plain =
-        |text: &&str| !(text.is_empty() || text.contains("${") || text.contains(['"', '`']));
+    let is_plain = |text: &&str| !text.is_empty() && !text.contains("${") && is_quotable(text);
     if operator.qualifier != Qualifier::None
         || values.is_empty()
         || !values.iter().chain([&key]).all(is_plain)
@@ -66,22 +172,15 @@ pub(crate) fn phrase(condition: &str, values: &[&str], outcome: bool) -> Option<
         must_match: operator.negated != outcome,
         passes_if_absent: (operator.if_exists || operator.negated) == outcome,
     };
-    let (name, tag) = key.split_once('/').map_or((key, None), |(name, tag)| (name, Some(tag)));
-    match (name.to_ascii_lowercase().as_str(), tag) {
-        ("aws:securetransport", None) => {
-            Some(if test.flag(Comparison::Bool)? { OVER_TLS } else { "without TLS" }.to_owned())
+    match key.to_ascii_lowercase().as_str() {
+        "aws:securetransport" => {
+            Some(if test.flag(Comparison::Bool)? { "over TLS" } else { "without TLS" }.to_owned())
         }
-        ("aws:multifactorauthpresent", None) => test.mfa().map(str::to_owned),
-        ("aws:multifactorauthage", None) => test.mfa_age(),
-        ("aws:sourceip", None) => test.source_ip(),
-        ("aws:currenttime", None) => test.time(),
-        ("aws:requestedregion", None) => test.text("the region"),
-        ("aws:principalorgid", None) => test.text("the caller’s organization"),
-        ("aws:resourceorgid", None) => test.text("the resource’s organization"),
-        ("aws:principaltag", Some(tag)) => test.text(&format!("the caller’s tag \"{tag}\"")),
-        ("aws:resourcetag", Some(tag)) => test.text(&format!("the resource’s tag \"{tag}\"")),
-        ("aws:requesttag", Some(tag)) => test.text(&format!("the request’s tag \"{tag}\"")),
-        _ => None,
+        "aws:multifactorauthpresent" => test.mfa().map(str::to_owned),
+        "aws:multifactorauthage" => test.mfa_age(),
+        "aws:sourceip" => test.source_ip(),
+        "aws:currenttime" => test.time(),
+        _ => test.text(&subject(key)?),
     }
 }
 

@@ -28,6 +28,8 @@ struct Entry<'a> {
     status_class: &'static str,
     /// The URL and label of the page that fixes a failure.
     fix: Option<(String, &'static str)>,
+    /// The instructions to read if no page can fix it. See [`guide`].
+    guide: Option<(&'static str, &'static str)>,
     setting: String,
     identities: Vec<String>,
     exceptions: Vec<String>,
@@ -58,10 +60,31 @@ fn fix_page(finding: &pb::ComplianceFinding) -> Option<(String, &'static str)> {
     Some((path.to_owned(), label))
 }
 
+/// Returns a task that meets the requirement, and the section of the guide that explains it.
+fn guide(requirement: &str, status: FindingStatus) -> Option<(&'static str, &'static str)> {
+    const SETTINGS: &str = "docs/guides/audit.md#settings";
+    Some(match (requirement, status) {
+        ("10.3.3" | "10.3.4" | "10.4.1.1", FindingStatus::Fail | FindingStatus::Unknown) => {
+            ("add or repair a sink", "docs/guides/audit.md#send-records-to-a-sink")
+        }
+        // The remediation names the setting. With the wrong one, 10.7.2 is unknown.
+        ("10.5.1", FindingStatus::Fail)
+        | ("10.7.2", FindingStatus::Fail | FindingStatus::Unknown) => {
+            ("change this setting on every node", SETTINGS)
+        }
+        (_, FindingStatus::Fail) => {
+            ("fix this", "docs/guides/compliance-report.md#make-an-account-pass")
+        }
+        _ => return None,
+    })
+}
+
 fn render_finding(ctx: &PageContext<'_>, finding: &pb::ComplianceFinding) -> Html {
     let status = render::status(finding);
     let record =
         |r: &pb::FindingRecord| (link("/event", &[("id", &r.event_id)]), render::record(r));
+    let fix =
+        fix_page(finding).filter(|(url, _)| status == FindingStatus::Fail && can_open(ctx, url));
     Html::render(&Entry {
         finding,
         status: render::label(status),
@@ -71,8 +94,8 @@ fn render_finding(ctx: &PageContext<'_>, finding: &pb::ComplianceFinding) -> Htm
             FindingStatus::Unknown | FindingStatus::Unspecified => "status-warning",
             FindingStatus::OutOfScope => "soft",
         },
-        fix: fix_page(finding)
-            .filter(|(url, _)| status == FindingStatus::Fail && can_open(ctx, url)),
+        guide: guide(&finding.requirement, status).filter(|_| fix.is_none()),
+        fix,
         setting: render::setting(finding),
         identities: render::identities(finding),
         exceptions: finding.exceptions.iter().map(render::exception).collect(),

@@ -15,6 +15,7 @@ use tidegate_policy_analysis::reachability::{
 
 use super::{comparison, target::Target, usage::Usage};
 use crate::{
+    conditions,
     context::PageContext,
     humanize::{count, join_names, short_name},
     node::ConsoleError,
@@ -233,18 +234,18 @@ fn access_change(names: &str, difference: &Difference) -> ImpactRow {
         _ => join_names(&difference.actions),
     };
     let sentence = match (difference.change, &difference.after) {
-        (AccessChange::Widened, when @ Verdict::When(_)) => {
-            format!("{names} can perform {actions} {when}")
+        (AccessChange::Widened, Verdict::When(formula)) => {
+            format!("{names} can perform {actions} {}", conditions::describe(formula))
         }
         (AccessChange::Widened, _) => format!("{names} can perform {actions}"),
-        (AccessChange::Narrowed, when @ Verdict::When(_)) => {
-            format!("{names} can perform {actions} only {when}")
+        (AccessChange::Narrowed, Verdict::When(formula)) => {
+            format!("{names} can perform {actions} only {}", conditions::describe(formula))
         }
         (AccessChange::Narrowed, _) => format!("{names} can no longer perform {actions}"),
     };
     let assumption = difference.assumption.map(|text| format!(", {text}")).unwrap_or_default();
     ImpactRow {
-        summary: sentence.replace('`', "") + &assumption,
+        summary: sentence + &assumption,
         example: format!("Example: {} on {}.", witness.action, witness.resource),
         usage: String::new(),
         uses: 0,

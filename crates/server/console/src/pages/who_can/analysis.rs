@@ -11,8 +11,8 @@ use tidegate_policy::{
     Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
 };
 use tidegate_policy_analysis::reachability::{
-    Account, Caller, CallerKind, Member, Outcome, PrincipalAccess, Registered, Target, Verdict,
-    who_can_while,
+    Account, Caller, CallerKind, Formula, Member, Outcome, PrincipalAccess, Registered, Target,
+    Verdict, who_can_while,
 };
 use tidegate_service::guardrails;
 
@@ -21,7 +21,7 @@ use super::{
     findings::{Access, Findings, outsider},
     question::{Check, Question, is_pattern},
 };
-use crate::{humanize::short_name, node::Snapshot};
+use crate::{conditions::is_tls_rule, humanize::short_name, node::Snapshot};
 
 /// The available information about a resource's owner and policy.
 pub(super) enum Ownership {
@@ -83,6 +83,29 @@ impl Analysis {
         findings
     }
 
+    /// Returns the principals of other accounts that may assume the role with this ARN directly.
+    pub(super) fn trusted_outsiders(
+        &self,
+        role: &str,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Vec<Access> {
+        let check = Check { action: "sts:AssumeRole".to_owned(), resource: role.to_owned() };
+        let analysis = Self {
+            snapshot: self.snapshot.clone(),
+            question: Question { resource: role.into(), phrase: String::new(), checks: Vec::new() },
+            ownership: Ownership::Iam,
+            name_filter: String::new(),
+            after: String::new(),
+        };
+        let mut account = analysis.account(core::iter::empty(), should_continue);
+        let (mut found, _) = analysis.evaluate(&mut account, &check, should_continue);
+        found.retain(|access| {
+            let caller = access.caller();
+            caller.kind != CallerKind::Service && !self.is_own(caller) && self.passes_filter(caller)
+        });
+        found
+    }
+
     /// Returns those who may pass `check` directly, and whether the time limit left any out.
     fn evaluate(
         &self,
@@ -136,7 +159,7 @@ impl Analysis {
         let unguarded: BTreeMap<_, _> = rows.iter().map(|row| (&*row.caller.name, row)).collect();
         for Access { result, is_limited, .. } in found {
             let replacement = unguarded.get(&*result.caller.name);
-            *is_limited = depends_on_guardrail(&result.verdict);
+            *is_limited = matches!(&result.verdict, Verdict::When(when) if has_hidden_test(when));
             if replacement.is_none() && !self.is_own(&result.caller) {
                 result.caller = outsider(CallerKind::AnyAccount, "*", Principal::anonymous());
                 *is_limited = true;
@@ -239,12 +262,17 @@ fn set_guardrails(account: &mut Account, membership: Option<&Membership>, action
     account.resource_control = guardrails.resource_control.to_vec();
 }
 
-fn depends_on_guardrail(verdict: &Verdict) -> bool {
-    let Verdict::When(formula) = verdict else { return false };
-    formula.literals().iter().any(|literal| {
-        let source = literal.statement().policy.source();
-        matches!(source, PolicySource::ServiceControl(_) | PolicySource::ResourceControl(_))
-    })
+/// Returns `true` if the formula has a test from an SCP or RCP, other than one that requires TLS.
+fn has_hidden_test(formula: &Formula) -> bool {
+    match formula {
+        Formula::True | Formula::False => false,
+        Formula::All(parts) | Formula::Any(parts) => parts.iter().any(has_hidden_test),
+        Formula::Is(literal) | Formula::Not(literal) => {
+            let source = literal.statement().policy.source();
+            matches!(source, PolicySource::ServiceControl(_) | PolicySource::ResourceControl(_))
+                && !is_tls_rule(formula)
+        }
+    }
 }
 
 /// Returns `false` if `action` belongs to another service than the resource, whose policy then does

@@ -8,14 +8,20 @@ use std::{
 use tidegate_policy::Principal;
 use tidegate_policy_analysis::{
     escalation::{Finding, Goal, Input, Options, Outcome, Path, StartKind, search},
-    reachability::{Caller, CallerKind},
+    reachability::{Caller, CallerKind, Verdict},
 };
 
 use super::{
     analysis::Analysis,
     findings::{Access, Certainty, Chain, Findings, outsider},
 };
-use crate::humanize::short_name;
+use crate::{
+    conditions::{describe, requirement},
+    humanize::short_name,
+};
+
+/// The start of each chain that was found, with its paths, by name.
+type Paths = BTreeMap<Arc<str>, (Caller, Vec<Path>)>;
 
 /// The principals that pass one check without assuming a role.
 #[derive(Default)]
@@ -72,7 +78,7 @@ impl Analysis {
             return;
         };
         for (goals, checks) in checks_by_goals {
-            let mut paths = BTreeMap::<Arc<str>, (Caller, Vec<Path>)>::new();
+            let (mut paths, mut exposed) = (Paths::new(), BTreeSet::new());
             for roles in goals {
                 if !should_continue() {
                     findings.are_chains_unknown = true;
@@ -80,8 +86,10 @@ impl Analysis {
                 }
                 let options = Options::new(Goal::Principals(roles), self.snapshot.now);
                 let options = Options { roles_only: true, hide_guardrails: true, ..options };
-                let found = search(&input, &options, should_continue).findings;
-                for finding in found.into_iter().filter(|f| f.outcome != Outcome::NoPath) {
+                let report = search(&input, &options, should_continue);
+                exposed.extend(report.not_examined.into_iter().map(|step| step.to));
+                for finding in report.findings.into_iter().filter(|f| f.outcome != Outcome::NoPath)
+                {
                     let (Some(path), Some(caller)) = (finding.outcome.path(), self.start(&finding))
                     else {
                         findings.are_chains_unknown = true;
@@ -96,7 +104,57 @@ impl Analysis {
                     findings.add(&self.after, self.is_own(caller), access);
                 }
             }
+            self.add_outsiders(&exposed, &checks, &paths, findings, should_continue);
         }
+    }
+
+    /// Adds the outsiders that the search misses. It tries one example principal per account, which
+    /// fails conditions on keys such as `aws:PrincipalArn` and `aws:PrincipalOrgID`. `exposed`
+    /// includes the ARNs of the roles that trust another account or `*`.
+    fn add_outsiders(
+        &self,
+        exposed: &BTreeSet<String>,
+        checks: &[&DirectAccess],
+        paths: &Paths,
+        findings: &mut Findings,
+        should_continue: &dyn Fn() -> bool,
+    ) {
+        let (partition, mut added) = (self.snapshot.account.partition(), BTreeSet::new());
+        let searched = |check: &DirectAccess, name: &str| {
+            paths.get(name).and_then(|(caller, paths)| best_chain(check, caller, paths))
+        };
+        for role in exposed.iter().take_while(|_| should_continue()) {
+            let onward = checks.iter().enumerate().filter_map(|(index, check)| {
+                let access = check.roles.get(role).cloned().or_else(|| searched(check, role))?;
+                let is_circular =
+                    access.check.action == "sts:AssumeRole" && access.check.resource == *role;
+                (!is_circular).then_some((index, *check, access))
+            });
+            let onward: Vec<_> = onward.collect();
+            if onward.is_empty() {
+                continue;
+            }
+            for trusted in self.trusted_outsiders(role, should_continue) {
+                // A policy can name an account in two ways. The search uses its root user's ARN.
+                let caller = trusted.caller();
+                let name = match (caller.kind, caller.principal.account) {
+                    (CallerKind::Account, Some(id)) => format!("arn:{partition}:iam::{id}:root"),
+                    (CallerKind::AnyAccount, _) => "*".to_owned(),
+                    _ => caller.name.to_string(),
+                };
+                for (index, check, access) in &onward {
+                    if check.certain.contains(&caller.name) || searched(check, &name).is_some() {
+                        continue;
+                    }
+                    if trusted.certainty() == Certainty::Unknown {
+                        findings.are_chains_unknown = true;
+                    } else if added.insert((*index, name.clone())) {
+                        findings.add(&self.after, false, prepend_role(&trusted, access.clone()));
+                    }
+                }
+            }
+        }
+        findings.are_chains_unknown |= !exposed.is_empty() && !should_continue();
     }
 
     /// Returns the input of the searches, or `None` if the account is too large.
@@ -131,6 +189,25 @@ impl Analysis {
     }
 }
 
+/// Gives a role's `access` to the outsider that `trusted` allows to assume the role.
+fn prepend_role(trusted: &Access, mut access: Access) -> Access {
+    let role = &trusted.check.resource;
+    let when = match &trusted.result.verdict {
+        Verdict::When(formula) => format!(", only {}", describe(formula)),
+        Verdict::Always | Verdict::Never => String::new(),
+    };
+    let mut chain = Chain {
+        caller: trusted.caller().clone(),
+        roles: vec![role.clone()],
+        conditions: vec![format!("credentials that {} trusts{when}", short_name(role))],
+    };
+    if let Some(rest) = access.chain.take() {
+        chain.roles.extend(rest.roles);
+        chain.conditions.extend(rest.conditions);
+    }
+    Access { chain: Some(chain), is_limited: access.is_limited || trusted.is_limited, ..access }
+}
+
 /// Returns the most certain access that `paths` give `caller`, with the fewest roles.
 fn best_chain(direct: &DirectAccess, caller: &Caller, paths: &[Path]) -> Option<Access> {
     if direct.certain.contains(&caller.name) {
@@ -143,7 +220,11 @@ fn best_chain(direct: &DirectAccess, caller: &Caller, paths: &[Path]) -> Option<
         if last.check.action == "sts:AssumeRole" && roles.contains(&last.check.resource) {
             return None;
         }
-        let conditions = path.conditions().into_iter().map(ToString::to_string).collect();
+        let steps = path.steps.iter().chain([&*path.end]);
+        let conditions: BTreeMap<_, _> = steps
+            .flat_map(|step| step.conditions.iter().map(move |c| (c, requirement(step, c))))
+            .collect();
+        let conditions = conditions.into_values().collect();
         let chain = Chain { caller: caller.clone(), roles, conditions };
         Some((Access { chain: Some(chain), ..last.clone() }, path.steps.len()))
     });

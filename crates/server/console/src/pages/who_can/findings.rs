@@ -13,13 +13,14 @@ use crate::{conditions::needs_only_tls, humanize::short_name};
 /// Principals per page.
 const ROWS_MAX: usize = 50;
 
-/// One way in which a principal may pass a check. It contains no text from SCPs and RCPs.
+/// One way in which a principal may pass a check. It contains no text from SCPs and RCPs, except
+/// for a condition that requires TLS.
 #[derive(Clone)]
 pub(super) struct Access {
     pub(super) check: Check,
     /// The access of the principal itself, or of the last role in `chain`.
     pub(super) result: PrincipalAccess,
-    /// True if an SCP or RCP adds conditions, which `result` omits.
+    /// True if an SCP or RCP adds other conditions, which `result` omits.
     pub(super) is_limited: bool,
     pub(super) chain: Option<Chain>,
 }

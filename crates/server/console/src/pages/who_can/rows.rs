@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_model::AccountState;
 use tidegate_policy::{PolicySource, StatementRef};
 use tidegate_policy_analysis::reachability::{
-    Caller, CallerKind, PrincipalAccess, Verdict, Witness,
+    Caller, CallerKind, Formula, PrincipalAccess, Verdict, Witness,
 };
 use tidegate_service::ANONYMOUS;
 
@@ -138,7 +138,6 @@ impl RowBuilder<'_> {
 
     fn conditions(&self, access: &Access) -> Vec<String> {
         let sentence = |start: &str, text: &str| {
-            let text = text.replace('`', "\"");
             let end = if text.chars().count() > CONDITION_CHARS_MAX { "…" } else { "." };
             format!("{start} {text:.CONDITION_CHARS_MAX$}{end}")
         };
@@ -251,6 +250,16 @@ impl RowBuilder<'_> {
             {
                 context.extend(values.as_slice().iter().map(|value| format!("{key}={value}")));
             }
+        }
+        // The example ignores SCPs and RCPs, which may require TLS.
+        let requires_tls = match &access.verdict {
+            Verdict::When(Formula::All(parts)) => parts.iter().any(conditions::is_tls_rule),
+            Verdict::When(formula) => conditions::is_tls_rule(formula),
+            Verdict::Always | Verdict::Never => false,
+        };
+        let tls = format!("{}=true", conditions::TLS_KEY);
+        if requires_tls && !context.iter().any(|entry| entry.eq_ignore_ascii_case(&tls)) {
+            context.push(tls);
         }
         context.retain(|entry| !entry.contains(char::is_whitespace));
         let fields = [
