@@ -14,8 +14,9 @@ from support.tools import REPOSITORY  # noqa: E402
 
 def pytest_configure():
     """Keeps the developer's AWS and Tidegate settings away from every client."""
+    kept = "TIDEGATE_GOLDEN", "TIDEGATE_TEST_SEED"
     for name in list(os.environ):
-        if name.startswith(("AWS_", "TIDEGATE_")) and name != "TIDEGATE_GOLDEN":
+        if name.startswith(("AWS_", "TIDEGATE_")) and name not in kept:
             del os.environ[name]
     os.environ["AWS_CONFIG_FILE"] = os.environ["AWS_SHARED_CREDENTIALS_FILE"] = os.devnull
 
