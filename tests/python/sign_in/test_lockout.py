@@ -5,6 +5,7 @@ import re
 
 from support.aws import assert_error
 from support.cluster import ACCOUNT, NODES
+from support.controlled_account import ControlledAccount
 from support.sign_in import (
     NEW_PASSWORD,
     PASSWORD,
@@ -125,6 +126,16 @@ def test_password_change_revokes_known_browser_attempts(cluster):
         fail_sign_ins(attacker, name, 7)
         assert cluster.failed_attempts(name) == 5
     assert own.can_sign_in("xia", NEW_PASSWORD)
+
+
+def test_a_copied_seed_cookie_expires(cluster):
+    account = ControlledAccount(cluster)
+    account.create_user("ada")
+    account.set_controls(require_mfa=True)
+    browser, first = account.begin("ada")
+    assert browser.sign_in("ada", account=account.id).codes[0] == first.codes[0]
+    cluster.advance_clock(301)
+    assert browser.sign_in("ada", account=account.id).codes[0] != first.codes[0]
 
 
 def test_passwords_are_normalized(cluster):

@@ -4,7 +4,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{Secret, Seed, qr_code_png};
 use tidegate_aws_protocol::percent_encode;
 use tidegate_console::sign_in::{AddAuthenticatorApp, Enrollment};
-use tidegate_model::{AccountState, ResourceKind, mfa::MfaDevice, sign_in::NewDevice};
+use tidegate_model::{
+    AccountState, ResourceKind,
+    mfa::MfaDevice,
+    sign_in::{FRESH_MILLIS, NewDevice},
+};
 use tidegate_service::ServiceError;
 
 use super::{
@@ -43,9 +47,13 @@ impl NewApp {
         })?;
         // Adding the device takes its name, so an old form or cookie cannot show its seed again.
         let purpose = format!("new seed of {binding} for {name}");
-        let submitted = req
-            .open(&purpose, req.field("seed"))
-            .or_else(|| req.open(&purpose, req.cookie(Cookie::NEW_APP)?))
+        // A copy of the cookie outlives its `Max-Age`, so the sealed value has its own time.
+        let open = |sealed: &str| {
+            let (text, shown): (String, u64) = req.open(&purpose, sealed)?;
+            (req.now().abs_diff(shown) < FRESH_MILLIS).then_some(text)
+        };
+        let submitted = open(req.field("seed"))
+            .or_else(|| open(req.cookie(Cookie::NEW_APP)?))
             .and_then(|text| Seed::from_base32(&Secret::new(text)));
         let generate = || Seed::new(hash(&[&req.random_secret()]).into_iter().take(20).collect());
         let seed = submitted.map_or_else(generate, Ok).map_err(internal)?;
@@ -75,7 +83,7 @@ impl NewApp {
         let secret = self.seed.base32();
         let parameters = [("secret", secret.expose()), ("issuer", "Tidegate")];
         let url = with_query(&format!("otpauth://totp/{}", self.label), &parameters);
-        let sealed = req.seal(&self.purpose, &secret.expose())?;
+        let sealed = req.seal(&self.purpose, &(secret.expose(), req.now()))?;
         req.set_cookie(Cookie::NEW_APP, &sealed);
         let form = AddAuthenticatorApp {
             error: error_message,
