@@ -381,11 +381,11 @@ def test_words_the_conditions_of_a_role_chain(account, mia):
 def test_trust_conditions_do_not_hide_outsiders(shared_cluster):
     account, assume = Account(shared_cluster, "who-outsiders"), {"Action": "sts:AssumeRole"}
     browser, arn = account.browser("mia", EVERYTHING), "arn:aws:s3:::who-outsiders"
-    account.role("door", assume | {"Principal": {"AWS": account.id}})
-    door = {"Principal": {"AWS": f"{account.arn}:role/door"}}
-    account.role("inner", assume | door)
+    account.role("outer", assume | {"Principal": {"AWS": account.id}})
+    outer = {"Principal": {"AWS": f"{account.arn}:role/outer"}}
+    account.role("inner", assume | outer)
     read = OBJECTS | {"Resource": f"{arn}/*", "Principal": {"AWS": f"{account.arn}:role/inner"}}
-    account.bucket(arn, read, read | door | {"Action": "s3:PutObject"})
+    account.bucket(arn, read, read | outer | {"Action": "s3:PutObject"})
     for principal, key, value, expected in (
         ("*", "aws:PrincipalAccount", OTHER, [OTHER]),
         ("*", "aws:PrincipalOrgID", "o-abcdefghij", ["Any account"]),
@@ -394,8 +394,8 @@ def test_trust_conditions_do_not_hide_outsiders(shared_cluster):
     ):
         trust = {"Principal": {"AWS": principal}, "Condition": {"StringEquals": {key: value}}}
         document = policy(assume | trust)
-        account.iam.update_assume_role_policy(RoleName="door", PolicyDocument=document)
-        for access, chain in (("read", "door , then inner"), ("write", "door")):
+        account.iam.update_assume_role_policy(RoleName="outer", PolicyDocument=document)
+        for access, chain in (("read", "outer , then inner"), ("write", "outer")):
             found = rows(ask(browser, arn, access=access))
             assert [name for name in found if "Outside this account" in found[name]] == expected
             assert all(f"assuming {chain} That needs" in plain(found[name]) for name in expected)

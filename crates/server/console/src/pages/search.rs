@@ -3,7 +3,7 @@
 //! Each kind requires the permission of its list page. Its section reports "No matches" only if
 //! every name was examined.
 
-use tidegate_model::AccountState;
+use tidegate_model::{AccountState, registered_resource::ResourceArn};
 
 use super::{
     listing::{self, Manager},
@@ -50,11 +50,15 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     Ok(page.into())
 }
 
-/// Returns the name in an ARN, or any other query unchanged.
+/// Returns the name in an ARN, or any other query unchanged. A session stands for its role, and an
+/// object for its bucket.
 fn search_text(query: &str) -> &str {
     match query.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(1)) {
         Some("iam") => humanize::short_name(query),
-        Some(_) => resources::describe(query).1,
+        Some("sts") => query.split('/').nth(1).unwrap_or(query),
+        Some(_) => {
+            resources::describe(ResourceArn::containing(query).map_or(query, |arn| arn.as_str())).1
+        }
         None => query,
     }
 }
