@@ -59,7 +59,7 @@ fn search_text(query: &str) -> &str {
         Some(_) => {
             resources::describe(ResourceArn::containing(query).map_or(query, |arn| arn.as_str())).1
         }
-        None => query,
+        None => query.strip_prefix("s3://").and_then(|uri| uri.split('/').next()).unwrap_or(query),
     }
 }
 
