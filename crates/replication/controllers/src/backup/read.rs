@@ -275,7 +275,7 @@ impl Backup {
                 if record.value.is_none() {
                     continue;
                 }
-                match Key::decode(&record.key) {
+                match Key::decode_at(&record.key).map(|(_, key)| key) {
                     Some(Key::Account(_)) => contents.accounts += 1,
                     Some(Key::User(..)) => contents.users += 1,
                     Some(Key::Role(..)) => contents.roles += 1,

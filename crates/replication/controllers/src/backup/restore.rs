@@ -20,7 +20,7 @@ use tidegate_cluster::{
 };
 use tidegate_consensus::reinitialize_at;
 use tidegate_model::{
-    DirectoryState, Key,
+    DirectoryState, Key, ResourceKind,
     record::{AccountPlacement, AuditGap, Cluster, Placement},
     registered_resource::Registration,
 };
@@ -207,8 +207,8 @@ async fn write_group(
     }
     // Sessions do not carry over to the new cluster.
     let is_session =
-        |key| matches!(key, Some(Key::Resource(_, tidegate_model::ResourceKind::SignInSession, _)));
-    records.retain(|record| record.value.is_some() && !is_session(Key::decode(&record.key)));
+        |key| matches!(key, Some((_, Key::Resource(_, ResourceKind::SignInSession, _))));
+    records.retain(|record| record.value.is_some() && !is_session(Key::decode_at(&record.key)));
     let is_known =
         |candidate| candidate == origin || past.iter().any(|(past, _)| *past == candidate);
     if let Some(record) = records.iter().find(|record| !is_known(record.dot.origin)) {
