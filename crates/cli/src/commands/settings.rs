@@ -182,6 +182,11 @@ fn merge(sources: &Sources<'_>) -> Result<Value, BoxError> {
     derive_node(&mut table, sources.hostname)?;
     let node = table.get("node").and_then(Value::as_integer).unwrap_or_default().to_string();
     let mut settings = Value::Table(table);
+    let base_of = |key: &str| {
+        let is_override =
+            overrides.iter().any(|(k, _)| key == k || key.starts_with(&format!("{k}.")));
+        if is_override { Path::new("") } else { sources.directory }
+    };
     visit_strings("", &mut settings, &mut |key, text| {
         let is_path = FILES.contains(&key) || DIRECTORIES.contains(&key);
         if is_path || ADDRESSES.contains(&key) {
@@ -191,16 +196,28 @@ fn merge(sources: &Sources<'_>) -> Result<Value, BoxError> {
                 *text = text.replace("{hostname}", sources.hostname.ok_or_else(unknown)?);
             }
         }
-        let is_override =
-            overrides.iter().any(|(k, _)| key == k || key.starts_with(&format!("{k}.")));
-        let base = if is_override { Path::new("") } else { sources.directory };
+        let base = base_of(key);
         reject_secret(key, text, base)?;
         if is_path {
             *text = base.join(&*text).display().to_string();
         }
         Ok(())
     })?;
+    resolve_folder_sinks(&mut settings, base_of("audit.sinks.address"));
     Ok(settings)
+}
+
+/// Resolves the addresses of folder sinks against `base`. Other sinks' addresses are not paths.
+fn resolve_folder_sinks(settings: &mut Value, base: &Path) {
+    let sinks = settings.get_mut("audit").and_then(|audit| audit.get_mut("sinks")?.as_array_mut());
+    for sink in sinks.into_iter().flatten() {
+        if sink.get("kind").and_then(Value::as_str) == Some("folder")
+            && let Some(Value::String(address)) = sink.get_mut("address")
+            && !address.is_empty()
+        {
+            *address = base.join(&*address).display().to_string();
+        }
+    }
 }
 
 fn reject_secret(key: &str, text: &str, base: &Path) -> Result<(), String> {

@@ -40,6 +40,21 @@ fn load(hostname: &str, variables: &[(&str, &str)], flags: &[&str]) -> Result<No
 }
 
 #[test]
+fn only_a_folder_sink_has_an_address_relative_to_the_file() {
+    let sources = Sources {
+        file: "audit.sinks = [{ kind = 'folder', address = 'trail' }, \
+               { kind = 'syslog', address = 'logs:6514' }]",
+        directory: Path::new("/conf"),
+        environment: &[],
+        flags: &[],
+        hostname: None,
+    };
+    let sinks = &merge(&sources).unwrap()["audit"]["sinks"];
+    assert_eq!(sinks[0]["address"].as_str(), Some("/conf/trail"));
+    assert_eq!(sinks[1]["address"].as_str(), Some("logs:6514"));
+}
+
+#[test]
 fn one_file_serves_every_pod() {
     let first = load("iam-0", &[], &[]).unwrap();
     assert_eq!((first.node, first.bootstrap.is_some()), (1, true));
