@@ -60,8 +60,8 @@ pub(crate) const QUICK: &[Step] = &[
     },
     Step {
         name: "ruff",
-        script: "cd tests/python; ruff format --check --quiet . ../../examples ../../deploy \
-                 ../../clients; ruff check --quiet . ../../examples ../../deploy ../../clients; \
+        script: "cd tests/python; folders=(. ../compatibility ../../{examples,deploy,clients})
+                 ruff format --check --quiet ${folders[@]}; ruff check --quiet ${folders[@]}
                  cd ../../clients/python; mypy --cache-dir /dev/null",
         requires: &[TEST_TOOLS],
     },
