@@ -5,6 +5,7 @@
 mod analysis;
 mod client;
 mod common;
+mod compatibility;
 mod escalation;
 mod organization;
 mod policy;

@@ -1,0 +1,3 @@
+# The compatibility fixtures contain throwaway keys.
+paths-ignore:
+  - "tests/compatibility/*/cluster/**"
