@@ -363,7 +363,7 @@ def test_lists_access_through_role_chains(chains):
     # The shorter chain through `narrow` gives only conditional access.
     assert f"Allowed {chain} reader (inline in role reader)" in found["ada"]
     assert all(f"Conditional {chain} That needs" in found[name] for name in ("careful", ACCOUNT))
-    assert "by assuming narrow Only when" in found["intern"]
+    assert "by assuming narrow Only for resources that match" in found["intern"]
     assert "by assuming" not in found["direct"]
     assert list(rows(ask(chains[1], LEDGER, q="ada"))) == ["ada"]
     assert list(rows(ask(chains[1], "role/reader"))) == [ACCOUNT, "ada", "careful", "direct", "hop"]

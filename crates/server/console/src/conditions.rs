@@ -54,7 +54,12 @@ impl Documents {
     fn describe_literal(&mut self, literal: &Literal, outcome: bool) -> String {
         let when = if outcome { "when" } else { "when not" };
         if literal.condition_key().is_none() {
-            return format!("{when} {}", requote(&literal.to_string()));
+            let text = requote(&literal.to_string());
+            return match text.strip_prefix("resource ") {
+                Some(pattern) if outcome => format!("for resources that match {pattern}"),
+                Some(pattern) => format!("for resources that do not match {pattern}"),
+                None => format!("{when} {text}"),
+            };
         }
         let Some(ConditionEntry { operator, key, values }) = self.entry(literal) else {
             return format!("{when} {:?}", literal.to_string());
