@@ -134,12 +134,14 @@ pub(crate) const RELEASE: &[Step] = &[
     Step { name: "peers", script: "check_crate tests/peers", requires: &[] },
     Step {
         name: "policy-analysis",
-        script: "cargo test --release -p tidegate-policy-analysis --lib -- --ignored --nocapture",
+        script: "cargo test --profile integration -p tidegate-policy-analysis --lib -- \
+                   --ignored --nocapture",
         requires: &[],
     },
     Step {
         name: "escalation-walk",
-        script: "cargo test --release -p tidegate-escalation-replay --lib -- --ignored --nocapture",
+        script: "cargo test --profile integration -p tidegate-escalation-replay --lib -- \
+                   --ignored --nocapture",
         requires: &[],
     },
     Step {
@@ -156,6 +158,14 @@ pub(crate) const RELEASE: &[Step] = &[
         name: "python",
         script: "use_release; cd tests/python
                  pytest -n 3 --durations 20 -m 'not timing and not soak' release",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "shipped-features",
+        // The integration tier's binary also has the features that test dependencies enable. These
+        // suites call every operation, so they notice if the shipped binary lacks one of those.
+        script: "use_release; cd tests/python
+                 pytest -n 3 --dist loadfile organizations permissions",
         requires: &[TEST_TOOLS],
     },
     Step {
