@@ -84,6 +84,7 @@ class Workload:
         self.do(
             root.attach_user_policy,
             "root_account_usage",
+            "iam_attach_critical_managed_policy",
             UserName="ada",
             PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess",
         )
@@ -268,6 +269,9 @@ def run_tools(cluster: Cluster, workload: Workload, s3) -> None:
         if record["recipientAccountId"] == workload.account
     ]
     found = sigma(records)
+    # Only some versions of the rule set have this rule.
+    if (optional := "aws_iam_attach_critical_managed_policy") not in found:
+        del workload.attacks[optional]
     assert {rule: events for rule, events in found.items() if events} == workload.attacks, (
         found,
         workload.attacks,
