@@ -4,8 +4,8 @@
 //! every field and variant. [`check`] compares them with a golden file, which has one line per
 //! sample: the format's name and the bytes in hexadecimal.
 //!
-//! Until the first tagged release, formats change in place and the files are regenerated in the
-//! same commit: `TIDEGATE_GOLDEN=update cargo test --workspace --tests golden`.
+//! After a compatible change, such as a new field, regenerate the files in the same commit:
+//! `TIDEGATE_GOLDEN=update cargo test --workspace --tests golden`.
 
 mod schema;
 

@@ -4,8 +4,8 @@
 //! log entry raises the version once every voter has announced support for the next one. All voters
 //! therefore apply each entry by the same rules, even if they run different builds.
 //!
-//! Until the first tagged release, version 1 changes in place. After that, any change to a
-//! command's behavior requires a new version, and [`TEST_VERSION`] increases by one.
+//! Tidegate 0.1 has version 1. Any change to a command's behavior requires a new version, and
+//! [`TEST_VERSION`] then increases by one.
 //!
 //! A build preserves record fields that it does not know ([`preserve_unknown_fields`]). New fields
 //! go last in their message, so that a build that knows a field and one that preserves it write the

@@ -18,7 +18,7 @@ use crate::cluster::{
 /// Returns the security warnings printed before startup.
 pub(super) fn warning(listen: Option<IpAddr>) -> String {
     let mut startup_banner = String::from(
-        "DEVELOPMENT MODE: fault injection is enabled and keys are stored unprotected on disk. \
+        "DEVELOPMENT MODE: clients can inject faults, and keys are stored unprotected on disk. \
          Do not use in production.\n",
     );
     if let Some(address) = listen.filter(|a| !a.is_loopback()) {

@@ -1,8 +1,10 @@
 //! Repairs the timestamps that were written while a Raft group's time was ahead.
 //!
-//! A repair moves a future timestamp back to the time of the reset, which is no earlier than the
-//! event that it records. Nothing that was revoked, consumed or locked is released early. The
-//! clocks may be behind instead, so everything that had expired by the group's time is ended. See
+//! A repair moves each future timestamp back to the time of the reset. The recorded event really
+//! happened before the reset, so a revocation or lockout still lasts for its full duration.
+//!
+//! The operator may be mistaken: the group's time may be right, and the nodes' clocks behind. A
+//! repair therefore also ends everything that had expired by the group's time. See
 //! `docs/adr/0026-confirm-clocks-with-a-majority-of-voters.md`.
 
 use super::{ApplyToGroup, Changes, GroupResult, LogEntry, origin, records};
