@@ -5,6 +5,8 @@ import os
 import subprocess
 import threading
 import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -80,19 +82,27 @@ def test_another_node_takes_over_a_quarantine(cluster):
     assert listed.count("user/bob") == 1, listed
 
 
+def shows_a_write(cluster, watch_prints) -> bool:
+    """Writes until `propagation watch` shows a change, because it does not say when it is ready."""
+    with ThreadPoolExecutor() as pool:
+        shown = pool.submit(watch_prints, "revision")
+        while not shown.done():
+            cluster.tidegate("user", "create", uuid.uuid4().hex)
+        return shown.result()
+
+
 def test_streams_continue_on_another_node(cluster):
     with (
         command(cluster, "--at", "n4,n2", "propagation", "watch") as watch_prints,
         command(cluster, "--at", "n4,n2", "audit", "follow") as follow_prints,
     ):
         assert follow_prints("following the audit log")
-        cluster.tidegate("user", "create", "before")
-        assert watch_prints("revision")
+        assert shows_a_write(cluster, watch_prints)
         with cluster.frozen("n4"), within(15):
             assert watch_prints("reconnecting") and follow_prints("reconnecting")
             assert follow_prints("following the audit log")
             cluster.tidegate("group", "create", "after")
-            assert follow_prints("CreateGroup") and watch_prints("revision")
+            assert follow_prints("CreateGroup") and shows_a_write(cluster, watch_prints)
 
 
 def test_login_skips_a_frozen_console(cluster):
