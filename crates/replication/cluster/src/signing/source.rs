@@ -100,11 +100,10 @@ impl Records for AttestedStore<'_> {
                     || self.attestation.may_sign_during_recovery(&view, group, node)
             })
         };
-        // No peer would accept the signature of a former voter.
-        match read_state_proof(self.store, origin, group, position).filter(is_signer_valid) {
-            Some(proof) => Proof::Present(proof),
-            None if Attestation::requires_signatures(&view, group) => Proof::Missing,
-            None => Proof::NotRequired,
-        }
+        // No peer would accept the signature of a former voter. An unsigned state is not served
+        // even while the cluster forms, because the peer may already know a voter's key.
+        read_state_proof(self.store, origin, group, position)
+            .filter(is_signer_valid)
+            .map_or(Proof::Missing, Proof::Present)
     }
 }

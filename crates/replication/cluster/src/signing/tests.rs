@@ -219,6 +219,31 @@ fn state_proof_is_bound_to_position() {
     assert_eq!(forgery_reason(&victim, page(forged)), "g1.0:1 has the stamp of another write");
 }
 
+/// The keys that a node can know while the cluster forms, before it knows the voter's.
+const BEFORE_VOTER_KEY: [&[u64]; 2] = [&[], &[VICTIM]];
+
+#[test]
+fn only_signed_frames_are_relayed() {
+    for known in BEFORE_VOTER_KEY {
+        for (frame, is_relayed) in [(frame(0, "ada"), false), (signed_frames().remove(0), true)] {
+            let mut message = Message::Push { frame, hops: 0 };
+            attestation(2, known).check(NodeId(VOTER), &mut message).unwrap();
+            assert_eq!(matches!(message, Message::Push { hops: 0, .. }), is_relayed, "{known:?}");
+        }
+    }
+}
+
+#[test]
+fn frame_that_arrives_before_its_key_still_attests_the_state() {
+    for known in BEFORE_VOTER_KEY {
+        let mut message = push(signed_frames().remove(1));
+        attestation(2, known).check(NodeId(VOTER), &mut message).unwrap();
+        let Message::Push { frame, .. } = message else { panic!("unexpected message") };
+        let served = page(Frame { proof: frame.proof, ..frame_upto(2) });
+        assert_eq!(rejection(&attestation(VICTIM, &ALL), served), None, "{known:?}");
+    }
+}
+
 #[test]
 fn rejects_tombstone_in_future_epoch() {
     let key = Key::User(7, "ghost".to_owned()).encode_at(999);

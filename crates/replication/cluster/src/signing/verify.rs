@@ -70,9 +70,29 @@ fn check_stamp(view: &View, record: &Record) -> Result<(), VerifyError> {
     }
 }
 
+/// Adds what the signer left out of a pushed frame's proof, so that it attests the state without
+/// the frame.
+fn complete_proof(proof: &mut BatchProof, frame: &Frame) {
+    proof.after = frame.after;
+    proof.records = Bytes::copy_from_slice(&records_hash(&frame.records));
+}
+
+/// Prepares a push that is accepted before this node knows a key of the group's voters. Peers may
+/// know one already, and report a forgery if this node passes on data that they cannot verify.
+fn prepare_unverified_push(frame: &mut Frame, hops: &mut u32) {
+    match frame.proof.take().and_then(|bytes| BatchProof::decode(bytes).ok()) {
+        Some(mut proof) => {
+            complete_proof(&mut proof, frame);
+            frame.proof = Some(proof.encode_to_vec().into());
+        }
+        // Only the first hop is relayed.
+        None => *hops = 1,
+    }
+}
+
 impl Attestation {
-    /// Verifies a message from a peer. Completes the proof of a valid frame, so that it attests the
-    /// state without the frame.
+    /// Verifies a message from a peer. Completes the proof of an accepted frame, and prevents an
+    /// unsigned one from being relayed.
     pub fn check(&self, from: NodeId, message: &mut Message) -> Result<(), RejectedFrame> {
         let (frame, page) = match message {
             Message::Push { frame, .. } => (frame, None),
@@ -81,7 +101,13 @@ impl Attestation {
         };
         let view = self.views.load();
         // Nothing is signed until the first key is registered.
-        if !view.directory.has_signing_keys() {
+        let is_unsigned = |group| {
+            view.directory.placement(group).is_some() && !Self::requires_signatures(&view, group)
+        };
+        if !view.directory.has_signing_keys() || frame.origin.group().is_some_and(is_unsigned) {
+            if let Message::Push { frame, hops } = message {
+                prepare_unverified_push(frame, hops);
+            }
             return Ok(());
         }
         let checked = match frame.origin {
@@ -123,11 +149,9 @@ impl Attestation {
     ) -> Result<(), VerifyError> {
         let is_bootstrap =
             group == GroupId::DIRECTORY && page.is_some() && self.is_bootstrap_peer(from);
-        match view.directory.placement(group) {
-            Some(_) if !Self::requires_signatures(view, group) => return Ok(()),
-            // The local directory does not list this group yet.
-            None if !is_bootstrap => return Err(None),
-            _ => {}
+        // The local directory does not list this group yet.
+        if view.directory.placement(group).is_none() && !is_bootstrap {
+            return Err(None);
         }
         if page.is_some() {
             for record in &frame.records {
@@ -140,8 +164,8 @@ impl Attestation {
             return Ok(());
         }
         let Some(bytes) = &frame.proof else {
-            // A voter signs only once it has seen its key registered. A replica can relay a state
-            // from that time, which the receiver has passed if it knows the key.
+            // A voter signs only once it has seen its key registered. A learner that replays the
+            // log can serve a state from that time.
             let is_old = (group == GroupId::DIRECTORY || page.is_some())
                 && view.positions.covers(Dot { origin: frame.origin, sequence: frame.upto });
             return if is_old || self.may_sign(view, group, from.0) {
@@ -165,8 +189,7 @@ impl Attestation {
             return Err(self.is_directory_fresh().then_some(reason));
         }
         if page.is_none() {
-            proof.after = frame.after;
-            proof.records = Bytes::copy_from_slice(&records_hash(&frame.records));
+            complete_proof(&mut proof, frame);
         }
         let (upto, state) = (frame.upto, &proof.state);
         let leaf = frame_leaf(frame.origin, proof.after, upto, &proof.records, state);

@@ -323,3 +323,15 @@ async fn only_mismatch_at_startup_counts_as_corruption() {
         assert_eq!(found, Some(SelfCheck { signer: HOME, verdict }));
     }
 }
+
+#[tokio::test]
+async fn only_voters_serve_unsigned_state() {
+    let (driver, ..) = driver().await;
+    driver.views.publish(|view| view.directory = keys::view_with_keys(&[]).directory);
+    let attestation = keys::attestation_with(HOME, &driver.views, &driver.platform);
+    attestation.record_state_hashes(GROUP, [(1, [1; 32])]);
+    let voter = AttestedStore { store: &driver.store, attestation: &attestation };
+    assert_eq!(voter.proof(ORIGIN, 1), Proof::NotRequired);
+    let replica = AttestedStore { store: &driver.store, attestation: &driver.attestation };
+    assert_eq!(replica.proof(ORIGIN, 1), Proof::Missing);
+}
