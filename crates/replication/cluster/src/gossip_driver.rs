@@ -198,6 +198,9 @@ impl GossipDriver {
                 {
                     self.store.committer().fail(&error);
                 }
+                for (from, forgery) in self.attestation.take_confirmed_forgeries() {
+                    self.replica.rejected(now, from, forgery.dot, forgery.reason);
+                }
                 self.export_last_heard(now);
                 self.self_check_all(now);
                 self.maintain_local_log(now).await;

@@ -41,12 +41,12 @@ use proof::{
 };
 pub(crate) use source::{AttestedStore, put_state_proof};
 pub use verify::RejectedFrame;
+use verify::SuspectFrame;
 
 /// The number of recent state hashes kept per group for signing. Catch-ups end at one of the latest
 /// positions.
 const STATES_MAX: usize = 1_024;
-/// While the directory is at most this stale, a signer that it does not list is definitely not a
-/// voter.
+/// While the directory is at most this stale, a signer that it does not list is suspect.
 const DIRECTORY_MAX_STALENESS: Duration = Duration::from_secs(2);
 /// How long unknown nodes may sign the directory before an error is logged. A returning node sees
 /// their signatures before it learns who they are.
@@ -87,6 +87,8 @@ pub struct Attestation {
     /// When an unknown signer of the directory was first seen, and whether that was logged. Cleared
     /// once the directory is fresh.
     unknown_signer: Mutex<Option<(Duration, bool)>>,
+    /// The oldest suspect frame of each sender and Raft group.
+    suspects: Mutex<BTreeMap<(NodeId, GroupId), SuspectFrame>>,
     /// Set once during startup.
     context: OnceLock<AttestationContext>,
 }
@@ -121,6 +123,7 @@ impl Attestation {
             verified: Mutex::default(),
             bootstrap_peers: Mutex::default(),
             unknown_signer: Mutex::default(),
+            suspects: Mutex::default(),
             context: OnceLock::new(),
         }
     }

@@ -8,6 +8,7 @@ use std::{fs, sync::Arc};
 use prost::bytes::Bytes;
 use tidegate_authn::{ClusterKey, NodeKey, Secret, Session, SessionAttributes, SessionKind};
 use tidegate_client::{Client, Credentials};
+use tidegate_cluster::attestation::BatchProof;
 use tidegate_model::{
     Key,
     node_local::{NodeLocalKey, Quarantine, Target, target_kind},
@@ -55,6 +56,14 @@ fn forged_user(account: u64, group: u32, after: u64) -> Message {
         after,
         vec![record(origin, after + 1, Key::User(account, "eve".to_owned()).encode(), &user)],
     )
+}
+
+/// Adds a proof that names the compromised node as the signer.
+fn self_signed(mut message: Message) -> Message {
+    let Message::Push { frame, .. } = &mut message else { panic!("not a push") };
+    let proof = BatchProof { node: COMPROMISED, ..BatchProof::default() };
+    frame.proof = Some(prost::Message::encode_to_vec(&proof).into());
+    message
 }
 
 /// Forges a quarantine of the operator's root user in n2's name.
@@ -165,7 +174,8 @@ async fn compromised_replica_cannot_forge_data() {
     let (account, group, published) = operator_position(&cluster).await;
     for node in OTHERS {
         let alarms = cluster.metric(node, ALARMS);
-        let bulk = [forged_user(account, group, published), forged_user(account, group, 0)];
+        let next = forged_user(account, group, published);
+        let bulk = [next.clone(), forged_user(account, group, 0)];
         send_gossip(&cluster, node, Channel::Bulk, &bulk).await;
         let urgent = [forged_quarantine(account), forged_empty_range(1), forged_empty_range(2)];
         send_gossip(&cluster, node, Channel::Urgent, &urgent).await;
@@ -175,6 +185,13 @@ async fn compromised_replica_cannot_forge_data() {
         .await;
         let log = fs::read_to_string(cluster.log(node)).unwrap();
         assert!(log.contains("n5 sent a forgery of n2.77:1"), "the log names the sender");
+        // This one is reported only while the node's directory is fresh.
+        eventually("a signature of a non-voter raises an alarm", async || {
+            send_gossip(&cluster, node, Channel::Bulk, &[self_signed(next.clone())]).await;
+            let log = fs::read_to_string(cluster.log(node)).unwrap();
+            log.contains("signed by n5, which is not a voter of g1")
+        })
+        .await;
         let client = cluster.client(node).await;
         assert!(!users(&client, None).await.unwrap().contains("eve"));
         authorize(&client, any_authorize_request()).await.expect("the operator is not quarantined");

@@ -5,7 +5,7 @@ use tidegate_model::{
     command::{CallerRef, CreateCluster, caller_kind},
     membership::AddSigningKey,
     node_local::NodeLocalKey,
-    record::{Cluster, Node, Placement},
+    record::{Cluster, FormerVoter, Node, Placement},
 };
 use tidegate_replica::{Continuation, Dot, Message, Stamp};
 
@@ -167,6 +167,34 @@ fn rejects_altered_frame() {
     assert_eq!(alter(&|f| f.proof = Some("x".into())), "malformed signature");
 }
 
+/// Marks the directory as current, and returns the reasons of the forgeries that this confirms.
+fn forgeries_once_fresh(victim: &Attestation) -> Vec<String> {
+    let since = victim.platform.monotonic() + Duration::from_millis(1);
+    victim.freshness.store(Arc::new(BTreeMap::from([(GroupId::DIRECTORY, since)])));
+    victim.take_confirmed_forgeries().into_iter().map(|(_, f)| f.reason.unwrap()).collect()
+}
+
+#[test]
+fn frame_that_races_with_a_voter_change_is_not_a_forgery() {
+    let place = |victim: &Attestation, voter, former_voters| {
+        let placement =
+            Placement { group: 1, voters: vec![voter], former_voters, ..Placement::default() };
+        let (key, value) = (Key::Placement(1).encode(), Some(placement.encode_to_vec().into()));
+        let record = Record { key, value, ..record(1, "") };
+        victim.views.publish(|view| view.directory.apply_record(&record).unwrap());
+    };
+    let former = FormerVoter { node: VOTER, ..FormerVoter::default() };
+    for (voter, former_voters, forgeries) in
+        [(VOTER, vec![], 0), (VICTIM, vec![former], 0), (VICTIM, vec![], 1)]
+    {
+        let victim = attestation(VICTIM, &ALL);
+        place(&victim, VICTIM, former_voters.clone());
+        assert_eq!(rejection(&victim, push(signed_frames().remove(0))).unwrap().reason, None);
+        place(&victim, voter, former_voters);
+        assert_eq!(forgeries_once_fresh(&victim).len(), forgeries);
+    }
+}
+
 /// The attacker signs with its own key, or claims that a voter signed.
 #[test]
 fn rejects_frame_signed_by_non_voter() {
@@ -177,7 +205,10 @@ fn rejects_frame_signed_by_non_voter() {
     compromised.sign_frames(GROUP, &mut frames);
     let [forged] = frames;
     let expected = "signed by n3, which is not a voter of g1";
-    assert_eq!(forgery_reason(&victim, push(forged.clone())), expected);
+    assert_eq!(rejection(&victim, push(forged.clone())).unwrap().reason, None);
+    assert_eq!(victim.take_confirmed_forgeries(), [], "the directory predates the frame");
+    assert_eq!(forgeries_once_fresh(&victim), [expected]);
+    assert_eq!(victim.take_confirmed_forgeries(), [], "it is reported once");
     let mut proof = BatchProof::decode(forged.proof.clone().unwrap()).unwrap();
     proof.node = VOTER;
     let impersonated = Frame { proof: Some(proof.encode_to_vec().into()), ..forged.clone() };
@@ -221,6 +252,17 @@ fn state_proof_is_bound_to_position() {
 
 /// The keys that a node can know while the cluster forms, before it knows the voter's.
 const BEFORE_VOTER_KEY: [&[u64]; 2] = [&[], &[VICTIM]];
+
+#[test]
+fn data_that_cannot_be_verified_is_accepted_only_from_voters() {
+    for known in BEFORE_VOTER_KEY {
+        let victim = attestation(VICTIM, known);
+        for mut message in [push(frame(0, "eve")), page(frame(0, "eve"))] {
+            assert_eq!(rejection(&victim, message.clone()).unwrap().reason, None);
+            assert_eq!(victim.check(NodeId(VOTER), &mut message), Ok(()));
+        }
+    }
+}
 
 #[test]
 fn only_signed_frames_are_relayed() {
@@ -346,12 +388,6 @@ fn accepts_unsigned_records_from_their_writer() {
     );
     let error = victim.check(NodeId(2), &mut page(frame)).unwrap_err();
     assert!(error.reason.unwrap().ends_with("is not signed"), "other nodes may not relay it");
-    let without_keys = attestation(VICTIM, &[]);
-    assert_eq!(
-        rejection(&without_keys, push(self::frame(0, "ada"))),
-        None,
-        "signing is not enabled yet"
-    );
 }
 
 #[test]

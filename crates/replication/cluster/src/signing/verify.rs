@@ -1,5 +1,7 @@
 //! Verifies the signatures of a gossip message, on the task of the peer's stream.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::{
@@ -25,6 +27,16 @@ pub struct RejectedFrame {
     pub dot: Dot,
     /// Why the frame is a forgery, or `None` if its signer is not known to this node yet.
     pub reason: Option<String>,
+}
+
+/// A frame that was rejected because its signer is not a voter. It is not a forgery if the signer
+/// became one in a change that has not arrived yet.
+#[derive(Debug)]
+pub(super) struct SuspectFrame {
+    dot: Dot,
+    signer: u64,
+    /// The monotonic time of its arrival.
+    received: Duration,
 }
 
 /// The reason for a forgery, or `None` if verification is not possible yet.
@@ -100,11 +112,19 @@ impl Attestation {
             _ => return Ok(()),
         };
         let view = self.views.load();
-        // Nothing is signed until the first key is registered.
-        let is_unsigned = |group| {
-            view.directory.placement(group).is_some() && !Self::requires_signatures(&view, group)
+        let dot = Dot { origin: frame.origin, sequence: frame.upto };
+        // A Raft group's data cannot be verified until one of its voters has registered a key.
+        let keyless_group = frame.origin.group().filter(|group| {
+            view.directory.placement(*group).is_some() && !Self::requires_signatures(&view, *group)
+        });
+        let is_trusted = |group| {
+            self.may_sign(&view, group, from.0)
+                || (group == GroupId::DIRECTORY && self.is_bootstrap_peer(from))
         };
-        if !view.directory.has_signing_keys() || frame.origin.group().is_some_and(is_unsigned) {
+        if !keyless_group.is_none_or(is_trusted) {
+            return Err(RejectedFrame { dot, reason: None });
+        }
+        if keyless_group.is_some() || !view.directory.has_signing_keys() {
             if let Message::Push { frame, hops } = message {
                 prepare_unverified_push(frame, hops);
             }
@@ -116,8 +136,32 @@ impl Attestation {
                 self.check_local_records(&view, from, node, frame, page.is_none())
             }
         };
-        let dot = Dot { origin: frame.origin, sequence: frame.upto };
         checked.map_err(|reason| RejectedFrame { dot, reason })
+    }
+
+    /// Returns the suspect frames that a newer directory shows to be forgeries, with their senders.
+    pub(crate) fn take_confirmed_forgeries(&self) -> Vec<(NodeId, RejectedFrame)> {
+        // Load the view second, so that it is at least this fresh.
+        let fresh_since = self.freshness.load().get(&GroupId::DIRECTORY).copied();
+        let view = self.views.load();
+        let mut forgeries = Vec::new();
+        self.suspects.lock().retain(
+            |&(from, group), &mut SuspectFrame { dot, signer, received }| {
+                if fresh_since.is_none_or(|since| since <= received) {
+                    return true;
+                }
+                // A voter's frames can still be in flight when it leaves or is revoked.
+                let has_voted = view.directory.placement(group).is_some_and(|p| {
+                    p.members().chain(p.former_voters.iter().map(|f| f.node)).any(|n| n == signer)
+                });
+                if !has_voted && !self.may_sign(&view, group, signer) {
+                    let reason = format!("signed by n{signer}, which is not a voter of {group}");
+                    forgeries.push((from, RejectedFrame { dot, reason: Some(reason) }));
+                }
+                false
+            },
+        );
+        forgeries
     }
 
     /// Returns true if a rejoining node may upload this frame. Its own frames are accepted whole;
@@ -163,11 +207,12 @@ impl Attestation {
             frame.proof = None;
             return Ok(());
         }
+        let dot = Dot { origin: frame.origin, sequence: frame.upto };
         let Some(bytes) = &frame.proof else {
             // A voter signs only once it has seen its key registered. A learner that replays the
             // log can serve a state from that time.
-            let is_old = (group == GroupId::DIRECTORY || page.is_some())
-                && view.positions.covers(Dot { origin: frame.origin, sequence: frame.upto });
+            let is_old =
+                (group == GroupId::DIRECTORY || page.is_some()) && view.positions.covers(dot);
             return if is_old || self.may_sign(view, group, from.0) {
                 Err(None)
             } else {
@@ -184,9 +229,12 @@ impl Attestation {
             if group == GroupId::DIRECTORY && page.is_some() {
                 self.report_unknown_signer(from, proof.node);
             }
-            // The signer may have become a voter in a change that has not arrived yet.
-            let reason = format!("signed by n{}, which is not a voter of {group}", proof.node);
-            return Err(self.is_directory_fresh().then_some(reason));
+            if self.is_directory_fresh() {
+                let (signer, received) = (proof.node, self.platform.monotonic());
+                let suspect = SuspectFrame { dot, signer, received };
+                self.suspects.lock().entry((from, group)).or_insert(suspect);
+            }
+            return Err(None);
         }
         if page.is_none() {
             complete_proof(&mut proof, frame);
