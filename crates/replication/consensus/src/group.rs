@@ -24,6 +24,7 @@ mod membership;
 pub use membership::{MembershipError, delete_group_state, has_stored_state, stored_groups};
 
 use crate::{
+    elections::{Elections, read_required_index},
     history::SharedHistory,
     log::GroupLog,
     machine::{RaftControl, Running, SnapshotData, StateMachine, StateMachineDriver},
@@ -284,7 +285,9 @@ impl Group {
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let GroupConfig { me, group, timings, now } = config;
-            let raft_config = Arc::new(self::config(group, timings)?);
+            let required_index = read_required_index(group, &store)?;
+            let enable_elect = required_index == 0;
+            let raft_config = Arc::new(Config { enable_elect, ..self::config(group, timings)? });
             let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
             let log = GroupLog::open(group, store.clone())?;
             let running = Some(Running {
@@ -310,8 +313,14 @@ impl Group {
                     .map_err(|e| StartError::Raft(e.to_string()))?;
             let _first = cell.set(raft.clone()).is_ok();
             let ticks = Ticks::spawn(raft.clone());
-            let server =
-                Server::new(raft.clone(), store.clone(), Arc::clone(&history), ticks.clone());
+            let elections = Elections::spawn(raft.clone(), group, store.clone(), required_index);
+            let server = Server::new(
+                raft.clone(),
+                store.clone(),
+                Arc::clone(&history),
+                ticks.clone(),
+                elections,
+            );
             Ok(Self(Arc::new(Inner {
                 raft,
                 me,
@@ -519,7 +528,7 @@ impl Group {
 
     /// Sets whether this node campaigns when the leader fails. It votes for others either way.
     pub fn set_campaigning(&self, enabled: bool) {
-        self.0.raft.runtime_config().elect(enabled);
+        self.0.server.elections.set_campaigning(enabled);
     }
 
     /// Records that the stored state includes everything that this node has published. Once the

@@ -19,6 +19,7 @@
 //! - Every request to a peer has a deadline.
 
 mod durability;
+mod elections;
 #[cfg(test)]
 mod golden;
 mod group;

@@ -17,6 +17,7 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
+    elections::REQUIRED_INDEX_KEY,
     machine::{CommittedEntry, StateMachine, StateMachineDriver},
     row,
     stored::{delete_rows, entries_after, io_error, log_end, read_applied},
@@ -102,6 +103,7 @@ pub async fn reinitialize_at(
         key(b"vote"),
         row::encode(&VoteProto { term, node: me.0, committed: false }),
     );
+    batch.delete(Tree::Meta, key(REQUIRED_INDEX_KEY));
     batch.put(Tree::Meta, key(b"purged"), row::encode(&encoded_id));
     batch.put(Tree::Meta, key(b"committed"), row::encode(&encoded_id));
     batch.put(Tree::Meta, key(b"applied"), row::encode(&applied));

@@ -1,6 +1,6 @@
 //! Handlers for Raft RPCs from other voters.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use openraft::{
@@ -15,6 +15,7 @@ use prost::Message;
 use tidegate_store::NodeStore;
 
 use crate::{
+    elections::Elections,
     history::{History, SharedHistory},
     machine::{SnapshotData, StateMachineDriver},
     receive::{PartError, SnapshotReceiver},
@@ -39,6 +40,8 @@ pub(crate) enum ServeError {
     Gap { got: u64 },
     #[error("this voter committed a different entry at index {0}")]
     Fork(u64),
+    #[error("the candidate lacks committed entries")]
+    StaleCandidate,
     #[error("the disk is nearly full")]
     DiskFull,
     #[error("Raft group is unavailable: {0}")]
@@ -73,6 +76,7 @@ pub(crate) struct Server {
     store: NodeStore,
     history: SharedHistory,
     ticks: Ticks,
+    pub(crate) elections: Arc<Elections>,
     snapshot_receiver: Mutex<SnapshotReceiver>,
     /// The leader's commit index when this process first received entries.
     pub(crate) initial_leader_commit: OnceLock<u64>,
@@ -84,12 +88,14 @@ impl Server {
         store: NodeStore,
         history: SharedHistory,
         ticks: Ticks,
+        elections: Arc<Elections>,
     ) -> Self {
         Self {
             raft,
             store,
             history,
             ticks,
+            elections,
             snapshot_receiver: Mutex::default(),
             initial_leader_commit: OnceLock::new(),
         }
@@ -142,6 +148,9 @@ impl Server {
         self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
         if let Some(commit) = w.commit.filter(|_| !entries.is_empty()) {
             self.initial_leader_commit.get_or_init(|| commit.index);
+            if prev_log_id.is_none() {
+                self.elections.begin_log(commit.index).map_err(raft_error)?;
+            }
         }
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
@@ -169,6 +178,9 @@ impl Server {
 
     async fn vote(&self, kind: u32, w: VoteRequestProto) -> Result<Bytes, ServeError> {
         self.check_history(w.history.as_ref())?;
+        if w.last.map_or(0, |id| id.index) < self.elections.required_index() {
+            return Err(ServeError::StaleCandidate);
+        }
         let mut request = VoteRequest::new(wire::read_vote(w.vote)?, w.last.map(wire::read_log_id));
         request.leadership_transfer = w.transfer;
         let reply = match kind {
@@ -192,6 +204,8 @@ impl Server {
         let response_vote = match assembled {
             None => vote,
             Some(chunks) => {
+                let committed = meta.last_log_id.map_or(0, |id| id.index);
+                self.elections.begin_log(committed).map_err(raft_error)?;
                 let snapshot =
                     Snapshot { meta, snapshot: SnapshotData::received(chunks, time, history) };
                 self.raft.install_full_snapshot(vote, snapshot).await.map_err(raft_error)?.vote

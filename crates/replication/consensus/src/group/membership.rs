@@ -12,6 +12,7 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use super::Group;
 use crate::{
     durability::CHECKPOINT_KEY,
+    elections::REQUIRED_INDEX_KEY,
     stored::{
         applied_index, delete_rows, deletion_marker, io_error, is_partially_deleted, known_groups,
     },
@@ -185,7 +186,8 @@ impl Group {
 
 /// Metadata that is deleted with the log. The vote is kept so that the node never votes twice in a
 /// term.
-const METADATA_KEYS: [&[u8]; 4] = [b"purged", b"committed", b"applied", CHECKPOINT_KEY];
+const METADATA_KEYS: [&[u8]; 5] =
+    [b"purged", b"committed", b"applied", CHECKPOINT_KEY, REQUIRED_INDEX_KEY];
 
 /// Returns `true` if the store has state of this Raft group, even if it is partially deleted.
 ///

@@ -48,9 +48,16 @@ impl Transport for Idle {
     }
 }
 
-async fn follower() -> Group {
+fn empty_store() -> NodeStore {
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
-    let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
+    NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap()
+}
+
+async fn follower() -> Group {
+    start(empty_store()).await
+}
+
+async fn start(store: NodeStore) -> Group {
     let timings = Timings {
         heartbeat: Duration::from_secs(1),
         election_min: Duration::from_secs(30),
@@ -115,6 +122,61 @@ async fn rejects_overwrite_of_committed_entries() {
     let error = group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap_err();
     assert!(error.contains("different entry at index 2"), "{error}");
     group.shutdown().await;
+}
+
+/// Starts n1 and sends it the first of three committed entries, which makes it the only voter.
+async fn replaying_former_voter(store: &NodeStore) -> Group {
+    let group = start(store.clone()).await;
+    let mut w = AppendProto::decode(append(None, &[0, 1, 2])).unwrap();
+    let membership = crate::types::Membership::new_with_defaults(vec![[1].into()], []);
+    let log_id = wire::read_log_id(w.entries[0].log_id.unwrap());
+    let first = Entry { log_id, payload: openraft::EntryPayload::Membership(membership) };
+    (w.commit, w.entries) = (w.entries[2].log_id, vec![wire::entry(&first)]);
+    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    group
+}
+
+async fn leads_after_election_timeouts(group: &Group) -> bool {
+    tokio::time::sleep(Duration::from_mins(5)).await;
+    group.is_leading()
+}
+
+#[tokio::test(start_paused = true)]
+async fn does_not_campaign_until_it_has_the_committed_entries() {
+    let store = empty_store();
+    let group = replaying_former_voter(&store).await;
+    group.set_campaigning(true);
+    assert!(!leads_after_election_timeouts(&group).await);
+    group.shutdown().await;
+    let group = start(store.clone()).await;
+    assert!(!leads_after_election_timeouts(&group).await, "after a restart");
+    group.handle(wire::APPEND, append(Some(0), &[1, 2])).await.unwrap();
+    assert!(leads_after_election_timeouts(&group).await);
+    group.shutdown().await;
+    assert!(leads_after_election_timeouts(&start(store).await).await, "after a restart");
+}
+
+#[tokio::test(start_paused = true)]
+async fn votes_only_for_candidates_that_have_the_committed_entries() {
+    let group = replaying_former_voter(&empty_store()).await;
+    assert!(!leads_after_election_timeouts(&group).await);
+    for (index, is_granted) in [(1, false), (2, true)] {
+        let request = VoteRequestProto {
+            vote: Some(VoteProto { term: 9, node: 3, committed: false }),
+            last: Some(LogIdProto { term: 1, node: 2, index }),
+            ..VoteRequestProto::default()
+        };
+        let reply = group.handle(wire::VOTE, request.encode_to_vec().into()).await;
+        assert_eq!(reply.is_ok_and(|r| VoteReplyProto::decode(r).unwrap().granted), is_granted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_ends_the_wait_for_committed_entries() {
+    let store = empty_store();
+    replaying_former_voter(&store).await.shutdown().await;
+    crate::reinitialize_at(GroupId(1), &store, NodeId(1), 1, 0).await.unwrap();
+    assert!(leads_after_election_timeouts(&start(store).await).await);
 }
 
 proptest! {
