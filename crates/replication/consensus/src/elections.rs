@@ -4,9 +4,10 @@
 //! old one, in which it may form a quorum alone or with other former voters. Electing a leader in
 //! that membership would fork the log.
 //!
-//! The node therefore stores the leader's commit index before it accepts its first entries. It does
-//! not campaign, or vote for a candidate, with a log that ends earlier. This costs no availability,
-//! because such a log cannot win a valid election (Raft's leader completeness property).
+//! The node therefore stores an index that it knows to be committed: its own when it deletes its
+//! log, and the leader's before it accepts its first entries. It does not campaign, or vote for a
+//! candidate, with a log that ends earlier. Such a log cannot win a valid election anyway (Raft's
+//! leader completeness property).
 
 use std::{io, sync::Arc};
 
@@ -16,15 +17,33 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Tree};
 use tokio::sync::Notify;
 
-use crate::{machine::StateMachineDriver, row, stored::io_error, ticks, types::Types};
+use crate::{
+    machine::StateMachineDriver,
+    row,
+    stored::{io_error, read_applied},
+    ticks,
+    types::Types,
+};
 
-/// The key suffix of the stored commit index. It is deleted with the log.
+/// The key suffix of the required index.
 pub(crate) const REQUIRED_INDEX_KEY: &[u8] = b"required-index";
 
 /// Returns the stored log index that a candidate must have, or 0 if there is none.
 pub(crate) fn read_required_index(group: GroupId, store: &NodeStore) -> io::Result<u64> {
     let key = NodeStore::group_key(group, REQUIRED_INDEX_KEY);
     store.engine().get(Tree::Meta, &key).map_err(io_error)?.map_or(Ok(0), |row| row::decode(&row))
+}
+
+/// Raises the required index to the applied one, in the batch that deletes the log.
+pub(crate) fn require_applied_entries(
+    group: GroupId,
+    store: &NodeStore,
+    batch: &mut Batch,
+) -> io::Result<()> {
+    let applied = read_applied(group, store)?.last.map_or(0, |id| id.index);
+    let required = applied.max(read_required_index(group, store)?);
+    batch.put(Tree::Meta, NodeStore::group_key(group, REQUIRED_INDEX_KEY), row::encode(&required));
+    Ok(())
 }
 
 struct State {

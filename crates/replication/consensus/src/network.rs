@@ -216,7 +216,9 @@ impl RaftNetworkV2<Types> for Connection {
         let (epoch, history) = {
             let history = self.history.lock();
             let epoch = history.epochs.last().copied();
-            (epoch, (self.accepted.take() != epoch).then(|| history.clone()))
+            // A node with an empty log needs the applied index; see `crate::elections`.
+            let is_needed = self.accepted.take() != epoch || rpc.prev_log_id.is_none();
+            (epoch, is_needed.then(|| history.clone()))
         };
         let body = AppendProto {
             vote: Some(wire::vote(&rpc.vote)),

@@ -148,9 +148,13 @@ impl Server {
         self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
         if let Some(commit) = w.commit.filter(|_| !entries.is_empty()) {
             self.initial_leader_commit.get_or_init(|| commit.index);
-            if prev_log_id.is_none() {
-                self.elections.begin_log(commit.index).map_err(raft_error)?;
-            }
+        }
+        if prev_log_id.is_none() {
+            // A new leader announces no commit index until it has committed an entry itself.
+            let applied = w.history.as_ref().map_or(0, History::log_index);
+            let committed = w.commit.map_or(0, |id| id.index).max(applied);
+            let required = committed.max(self.elections.required_index());
+            self.elections.begin_log(required).map_err(raft_error)?;
         }
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
@@ -204,6 +208,7 @@ impl Server {
         let response_vote = match assembled {
             None => vote,
             Some(chunks) => {
+                // This can lower the index, because a recovery may have dropped committed entries.
                 let committed = meta.last_log_id.map_or(0, |id| id.index);
                 self.elections.begin_log(committed).map_err(raft_error)?;
                 let snapshot =

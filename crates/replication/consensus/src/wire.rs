@@ -104,7 +104,8 @@ pub(crate) struct AppendProto {
     pub(crate) entries: Vec<EntryProto>,
     #[prost(message, optional, tag = "4")]
     pub(crate) commit: Option<LogIdProto>,
-    /// The leader's history. Sent until the follower has accepted its latest epoch.
+    /// The leader's history. Sent until the follower has accepted its latest epoch, and with the
+    /// start of the log.
     #[prost(message, optional, tag = "5")]
     pub(crate) history: Option<History>,
 }

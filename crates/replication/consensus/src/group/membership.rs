@@ -12,7 +12,7 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use super::Group;
 use crate::{
     durability::CHECKPOINT_KEY,
-    elections::REQUIRED_INDEX_KEY,
+    elections::require_applied_entries,
     stored::{
         applied_index, delete_rows, deletion_marker, io_error, is_partially_deleted, known_groups,
     },
@@ -186,8 +186,7 @@ impl Group {
 
 /// Metadata that is deleted with the log. The vote is kept so that the node never votes twice in a
 /// term.
-const METADATA_KEYS: [&[u8]; 5] =
-    [b"purged", b"committed", b"applied", CHECKPOINT_KEY, REQUIRED_INDEX_KEY];
+const METADATA_KEYS: [&[u8]; 4] = [b"purged", b"committed", b"applied", CHECKPOINT_KEY];
 
 /// Returns `true` if the store has state of this Raft group, even if it is partially deleted.
 ///
@@ -225,6 +224,7 @@ pub fn stored_groups(store: &NodeStore) -> io::Result<BTreeSet<GroupId>> {
 pub async fn delete_group_state(group: GroupId, store: &NodeStore) -> io::Result<()> {
     let mut batch = Batch::default();
     batch.put(Tree::Meta, deletion_marker(group), Bytes::new());
+    require_applied_entries(group, store, &mut batch)?;
     for name in METADATA_KEYS {
         batch.delete(Tree::Meta, NodeStore::group_key(group, name));
     }

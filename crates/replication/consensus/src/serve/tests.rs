@@ -124,15 +124,19 @@ async fn rejects_overwrite_of_committed_entries() {
     group.shutdown().await;
 }
 
-/// Starts n1 and sends it the first of three committed entries, which makes it the only voter.
-async fn replaying_former_voter(store: &NodeStore) -> Group {
-    let group = start(store.clone()).await;
+/// Returns an append with the first of three committed entries, which makes n1 the only voter.
+fn old_membership() -> AppendProto {
     let mut w = AppendProto::decode(append(None, &[0, 1, 2])).unwrap();
     let membership = crate::types::Membership::new_with_defaults(vec![[1].into()], []);
     let log_id = wire::read_log_id(w.entries[0].log_id.unwrap());
     let first = Entry { log_id, payload: openraft::EntryPayload::Membership(membership) };
     (w.commit, w.entries) = (w.entries[2].log_id, vec![wire::entry(&first)]);
-    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    w
+}
+
+async fn replaying_former_voter(store: &NodeStore) -> Group {
+    let group = start(store.clone()).await;
+    group.handle(wire::APPEND, old_membership().encode_to_vec().into()).await.unwrap();
     group
 }
 
@@ -157,8 +161,27 @@ async fn does_not_campaign_until_it_has_the_committed_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn votes_only_for_candidates_that_have_the_committed_entries() {
-    let group = replaying_former_voter(&empty_store()).await;
+async fn does_not_campaign_behind_a_leader_that_announces_no_commit() {
+    let group = follower().await;
+    let history = Some(History { index: 2, ..History::default() });
+    let w = AppendProto { commit: None, history, ..old_membership() };
+    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    assert!(!leads_after_election_timeouts(&group).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn votes_only_for_candidates_that_have_its_deleted_entries() {
+    let store = empty_store();
+    let group = start(store.clone()).await;
+    let mut w = AppendProto::decode(append(None, &[0, 1, 2])).unwrap();
+    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    w.commit = w.entries[2].log_id;
+    w.prev = w.entries.remove(0).log_id;
+    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    assert!(!leads_after_election_timeouts(&group).await);
+    group.shutdown().await;
+    crate::delete_group_state(GroupId(1), &store).await.unwrap();
+    let group = start(store).await;
     assert!(!leads_after_election_timeouts(&group).await);
     for (index, is_granted) in [(1, false), (2, true)] {
         let request = VoteRequestProto {
