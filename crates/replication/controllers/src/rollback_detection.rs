@@ -186,8 +186,8 @@ pub fn handle(
 
 /// The combined responses of all peers.
 struct Responses {
-    /// The latest counter of an earlier run of this node, or of another node with its ID.
-    newest: Option<SignedStoreCounter>,
+    /// Each peer's counter of an earlier run of this node, or of another node with its ID.
+    earlier: BTreeMap<NodeId, SignedStoreCounter>,
     /// True if at least half of the responding peers remember this run.
     is_connected: bool,
     /// The histories from each peer that responded.
@@ -195,6 +195,19 @@ struct Responses {
 }
 
 impl Responses {
+    fn newest(&self) -> Option<&SignedStoreCounter> {
+        self.earlier.values().max_by_key(|counter| sort_key(counter))
+    }
+
+    /// Returns true if the newest run in `before` has announced its counter again. A peer that was
+    /// absent then does not count, because it may have just started with a stored counter.
+    fn has_advanced_since(&self, before: &Self) -> bool {
+        let Some(last) = before.newest() else { return false };
+        self.earlier.iter().any(|(peer, counter)| {
+            before.earlier.contains_key(peer) && counter.run == last.run && counter.time > last.time
+        })
+    }
+
     fn record_histories(&self, cluster: &Cluster) {
         for histories in &self.histories {
             forks::record_histories(cluster, histories);
@@ -226,16 +239,13 @@ async fn exchange(
         peers.iter().zip(join_all(requests).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
     let (reported, histories): (Vec<_>, Vec<_>) = responses
         .map(|(peer, a)| {
-            (a.newest.filter(|m| m.run == counters.run || is_own(cluster, peer, m)), a.histories)
+            let counter = a.newest.filter(|m| m.run == counters.run || is_own(cluster, peer, m));
+            (counter.map(|counter| (peer, counter)), a.histories)
         })
         .unzip();
-    let (current, earlier): (Vec<_>, Vec<_>) =
-        reported.into_iter().flatten().partition(|m| m.run == counters.run);
-    Responses {
-        is_connected: 2 * current.len() >= histories.len(),
-        newest: earlier.into_iter().max_by_key(sort_key),
-        histories,
-    }
+    let (current, earlier): (BTreeMap<_, _>, _) =
+        reported.into_iter().flatten().partition(|(_, m)| m.run == counters.run);
+    Responses { is_connected: 2 * current.len() >= histories.len(), earlier, histories }
 }
 
 /// Returns true if a store with this node's ID produced the counter that `peer` reports. An old
@@ -275,30 +285,30 @@ async fn query_peers(cluster: &Cluster, counters: &StoreCounters) -> Responses {
 }
 
 /// Waits for a later announcement from the same run.
-async fn next_counter(
+async fn next_announcement(
     cluster: &Cluster,
     counters: &StoreCounters,
-    last: &SignedStoreCounter,
-) -> Option<SignedStoreCounter> {
+    before: &Responses,
+) -> Option<Responses> {
     tokio::time::sleep(LIVENESS_WINDOW).await;
-    let newest = query_peers(cluster, counters).await.newest?;
-    (newest.run == last.run && newest.time > last.time).then_some(newest)
+    let responses = query_peers(cluster, counters).await;
+    responses.has_advanced_since(before).then_some(responses)
 }
 
 /// Checks this node's store against the counters and histories that its peers remember.
 pub(crate) async fn check_store(cluster: &Cluster, counters: &StoreCounters) -> StoreCheck {
     let responses = query_peers(cluster, counters).await;
-    if let Some(first) = responses.newest.as_ref().filter(|first| !first.is_final)
+    if let Some(first) = responses.newest().filter(|first| !first.is_final)
         && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MS
-        && let Some(second) = next_counter(cluster, counters, first).await
+        && let Some(second) = next_announcement(cluster, counters, &responses).await
         // An announcement from this store's previous run may have been in flight when it crashed.
-        && next_counter(cluster, counters, &second).await.is_some()
+        && next_announcement(cluster, counters, &second).await.is_some()
     {
         return StoreCheck::DuplicateNode;
     }
     forks::sign_local_histories(cluster);
     responses.record_histories(cluster);
-    let is_older = responses.newest.is_some_and(|newest| newest.count > counters.count());
+    let is_older = responses.newest().is_some_and(|newest| newest.count > counters.count());
     if is_older && !forks::has_fork_branch(cluster) {
         StoreCheck::RolledBack
     } else {
@@ -311,8 +321,8 @@ pub(crate) async fn skip_ahead(
     cluster: &Cluster,
     counters: &StoreCounters,
 ) -> Result<(), StoreError> {
-    let newest = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.newest;
-    let count = counters.count().max(newest.map_or(0, |counter| counter.count));
+    let responses = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
+    let count = counters.count().max(responses.newest().map_or(0, |counter| counter.count));
     let count = count.saturating_add(ADMISSION_STEP);
     counters.write(Batch::default(), count, |_| true).await?;
     counters.initial_count.fetch_max(count, Ordering::AcqRel);
@@ -343,7 +353,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
     forks::probe_leaders(cluster).await;
     let initial_count = counters.initial_count.load(Ordering::Acquire);
     let counter = SignedStoreCounter { initial_count, ..counter };
-    let Some(known) = responses.newest.filter(|known| has_forgotten(&counter, known)) else {
+    let Some(known) = responses.newest().filter(|known| has_forgotten(&counter, known)) else {
         return;
     };
     if known.time > counters.started.saturating_add(RECENT_MS) {
@@ -448,5 +458,25 @@ impl Controller for RollbackDetection {
 pub async fn announce_shutdown(cluster: &Cluster, counters: &StoreCounters) {
     if let Some(counter) = own_counter(cluster, counters, true) {
         exchange(cluster, counters, Some(counter), SHUTDOWN_TIMEOUT).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the responses of peers that remember announcements at these times.
+    fn responses(times: &[(u64, u64)]) -> Responses {
+        let counter = |time| SignedStoreCounter { time, ..SignedStoreCounter::default() };
+        let earlier = times.iter().map(|&(peer, time)| (NodeId(peer), counter(time))).collect();
+        Responses { earlier, is_connected: false, histories: Vec::new() }
+    }
+
+    #[test]
+    fn only_a_new_announcement_indicates_a_duplicate_node() {
+        let before = responses(&[(1, 10), (2, 20)]);
+        assert!(responses(&[(1, 30), (2, 20)]).has_advanced_since(&before));
+        assert!(!responses(&[(1, 15), (2, 20)]).has_advanced_since(&before), "n1 replays one");
+        assert!(!responses(&[(2, 20), (3, 30)]).has_advanced_since(&before), "n3 just started");
     }
 }
