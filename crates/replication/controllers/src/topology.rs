@@ -70,8 +70,16 @@ impl Transport for PeerTransport {
     }
 }
 
-/// The members, peer addresses and ended generations that were last applied.
-type AppliedTopology = (Vec<Member>, BTreeMap<NodeId, PeerAddress>, BTreeMap<GroupId, Vec<u64>>);
+/// The inputs of a pass. The next pass is skipped if they are unchanged.
+#[derive(Debug, PartialEq)]
+struct AppliedTopology {
+    members: Vec<Member>,
+    addresses: BTreeMap<NodeId, PeerAddress>,
+    /// The ends of each group's past generations.
+    ended: BTreeMap<GroupId, Vec<u64>>,
+    /// These groups may not have started yet, and confirming them need not change the members.
+    unconfirmed_groups: BTreeSet<GroupId>,
+}
 
 /// Starts and stops peer connections and Raft groups to match the directory.
 #[derive(Debug)]
@@ -261,13 +269,18 @@ impl TopologyController {
         let unconfirmed_groups = self.unconfirmed_groups(&view)?;
         let members = self.members(&view, &addresses, &unconfirmed_groups);
         let ended = self.cluster.recoveries().all_ended(&view);
-        let current = Some((members.clone(), addresses.clone(), ended.clone()));
+        let current = Some(AppliedTopology {
+            members: members.clone(),
+            addresses: addresses.clone(),
+            ended: ended.clone(),
+            unconfirmed_groups: unconfirmed_groups.clone(),
+        });
         if self.last_applied == current {
             return Ok(());
         }
         self.cluster.peers().set(&addresses);
         let local = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
-        let before = self.last_applied.as_ref().map(|(_, _, ended)| ended.clone());
+        let before = self.last_applied.as_ref().map(|applied| applied.ended.clone());
         let has_ended = before.unwrap_or_default() != ended;
         if has_ended {
             self.cluster.gossip().send(GossipInput::GenerationsEnded(ended)).await;

@@ -65,7 +65,9 @@ fn operator_errors_are_harmless_or_reported() {
     let args_for = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // In seed 6, a partitioned leader meets followers that have lost data.
     let lost = args_for("scenarios/majority-store-loss.toml", "4..8");
-    let outputs = run_parallel([&lost, &args_for("scenarios/operator-errors.toml", "0..3")]);
+    let errors = |seeds| args_for("scenarios/operator-errors.toml", seeds);
+    // In seed 13, a voter with a new disk loses power while it rebuilds the directory.
+    let outputs = run_parallel([&lost, &errors("0..3"), &errors("13..14")]);
     for output in &outputs {
         assert!(output.status.success(), "{}", stdout_text(output));
     }
