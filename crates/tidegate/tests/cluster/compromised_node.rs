@@ -8,7 +8,7 @@ use std::{fs, sync::Arc};
 use prost::bytes::Bytes;
 use tidegate_authn::{ClusterKey, NodeKey, Secret, Session, SessionAttributes, SessionKind};
 use tidegate_client::{Client, Credentials};
-use tidegate_cluster::attestation::BatchProof;
+use tidegate_cluster::attestation::proof::sign_frame;
 use tidegate_model::{
     Key,
     node_local::{NodeLocalKey, Quarantine, Target, target_kind},
@@ -61,8 +61,7 @@ fn forged_user(account: u64, group: u32, after: u64) -> Message {
 /// Adds a proof that names the compromised node as the signer.
 fn self_signed(mut message: Message) -> Message {
     let Message::Push { frame, .. } = &mut message else { panic!("not a push") };
-    let proof = BatchProof { node: COMPROMISED, ..BatchProof::default() };
-    frame.proof = Some(prost::Message::encode_to_vec(&proof).into());
+    sign_frame(&NodeKey::from_seed(&[7; 32]).unwrap(), NodeId(COMPROMISED), "", frame, &[0; 32]);
     message
 }
 
