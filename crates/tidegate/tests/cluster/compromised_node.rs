@@ -60,8 +60,10 @@ fn forged_user(account: u64, group: u32, after: u64) -> Message {
 
 /// Adds a proof that names the compromised node as the signer.
 fn self_signed(mut message: Message) -> Message {
-    let Message::Push { frame, .. } = &mut message else { panic!("not a push") };
-    sign_frame(&NodeKey::from_seed(&[7; 32]).unwrap(), NodeId(COMPROMISED), "", frame, &[0; 32]);
+    if let Message::Push { frame, .. } = &mut message {
+        let key = NodeKey::from_seed(&[7; 32]).unwrap();
+        sign_frame(&key, NodeId(COMPROMISED), "", frame, &[0; 32]);
+    }
     message
 }
 
