@@ -67,6 +67,11 @@ impl Default for Counts {
 }
 
 impl Counts {
+    /// Creates counters that expect only `names`.
+    pub fn expecting(names: &[&str]) -> Self {
+        Self(names.iter().map(|name| ((*name).to_owned(), 0)).collect())
+    }
+
     /// Adds to a counter.
     pub fn add(&mut self, name: impl Into<String>, count: u64) {
         *self.0.entry(name.into()).or_default() += count;

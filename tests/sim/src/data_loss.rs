@@ -69,7 +69,7 @@ pub(crate) async fn list_users(
         .collect())
 }
 
-async fn sample(node: u64) -> Result<(Sample, DescribeClusterResponse), BoxError> {
+pub(crate) async fn sample(node: u64) -> Result<(Sample, DescribeClusterResponse), BoxError> {
     let client = client(node, REQUEST_TIMEOUT)?;
     let own = NodeInfo { node: client.send(&DescribeNodeRequest {}).await?, ..NodeInfo::default() };
     let status = client.send(&GetReplicationStatusRequest {}).await?;

@@ -12,6 +12,7 @@
 //! - [`world`]: the simulated platform and cluster.
 //! - [`workload`]: clients that issue and record operations.
 //! - [`operator`]: cluster membership and the operator that changes it.
+//! - [`membership`]: runs in which voter changes, disk losses and recoveries overlap.
 //! - [`run`]: runs and checks one seed.
 //! - [`counts`]: coverage counters.
 //!
@@ -27,6 +28,7 @@ mod follower_link;
 mod harness;
 mod hostile;
 mod inactivity;
+pub mod membership;
 pub mod network;
 pub mod operator;
 mod organizations;

@@ -11,7 +11,7 @@ use crate::{
     counts::{self, Counts},
     data_loss,
     history::{self, OpKind},
-    hostile, inactivity,
+    hostile, inactivity, membership,
     operator::{self, SharedRoster},
     organizations,
     outcome::Outcome,
@@ -90,6 +90,9 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         .tcp_capacity(1 << 16)
         .enable_random_order()
         .build();
+    if let Some(plan) = membership::plan(settings) {
+        return Ok(membership::run(&mut sim, files, settings, &plan));
+    }
     let (roster, shared) = (SharedRoster::default(), SharedObservations::default());
     let mut cluster = SimCluster::start(&mut sim, files, seed, bug, Arc::clone(&roster));
     match settings.scenario.script {
@@ -102,7 +105,7 @@ pub fn run(settings: &Settings, files: &KeyFiles) -> Result<Outcome, BoxError> {
         Some(Script::WrongClocks) => return wrong_clocks::run(&mut sim, &mut cluster, seed),
         Some(Script::Inactivity) => return inactivity::run(&mut sim, &mut cluster, seed),
         Some(Script::Organizations) => return organizations::run(&mut sim, &mut cluster, seed),
-        None => {}
+        Some(Script::Membership) | None => {}
     }
     let min_writes = (WRITES_MIN * length.as_secs()).div_ceil(300);
     let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| default_pause_ms(seed));

@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
+use crate::membership::Plan;
+
 /// The simulated world that a run uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -35,6 +37,8 @@ pub enum Script {
     Inactivity,
     /// Accounts are created and moved in an organization during partitions and power failures.
     Organizations,
+    /// An operator changes voters, replaces disks and runs recoveries at any time.
+    Membership,
 }
 
 /// A parsed scenario file.
@@ -47,6 +51,8 @@ pub struct Scenario {
     pub world: Option<WorldKind>,
     /// A script to run instead of random faults.
     pub script: Option<Script>,
+    /// Fixed steps for the `membership` script.
+    pub membership: Option<Plan>,
     /// Duration of fault injection, in simulated seconds.
     pub seconds: Option<u64>,
     /// Time allowed for convergence after faults end (`pure` world).

@@ -3,7 +3,9 @@
 mod disk;
 mod faults;
 mod misconfiguration;
+pub(crate) mod observer;
 mod platform;
+pub(crate) mod raft_rows;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,16 +29,15 @@ use tidegate_store::StoreError;
 
 use turmoil::Sim;
 
-pub(crate) use self::misconfiguration::Impostor;
+pub(crate) use self::{disk::DiskImage, misconfiguration::Impostor};
 use self::{
-    disk::{Alerts, DiskImage, HostAlert, SimDisk},
+    disk::{Alerts, HostAlert, SimDisk},
     misconfiguration::Misconfiguration,
     platform::{SimPlatform, Skew},
 };
 use crate::{
     network::{KEY_ID, SECRET, address, host},
     operator::{ACCOUNT, GROUPS, SharedRoster},
-    plan::{NODES, VOTERS},
 };
 
 /// Delay before a terminated node is restarted.
@@ -86,22 +87,30 @@ impl KeyFiles {
     }
 }
 
-fn config(dir: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> NodeConfig {
+pub(crate) fn peer_config(node: u64, region: &str) -> PeerConfig {
+    let (address, grpc) = address(node);
+    PeerConfig { node, region: region.to_owned(), address, grpc, untrusted: false }
+}
+
+fn config(
+    dir: &Path,
+    initial_voters: &[u64],
+    node: u64,
+    region: &str,
+    peers: &[(u64, String)],
+) -> NodeConfig {
     let (peer, grpc) = address(node);
     let no_path = PathBuf::new;
-    let bootstrap = VOTERS.contains(&node).then(|| BootstrapConfig {
+    let bootstrap = initial_voters.contains(&node).then(|| BootstrapConfig {
         development: true,
         groups: GROUPS,
-        voters: Vec::from(VOTERS),
+        voters: initial_voters.to_vec(),
         operator_account: ACCOUNT.to_owned(),
         operator_email: "operator@sim.tidegate".to_owned(),
         operator_access_key_id: KEY_ID.to_owned(),
         operator_secret_file: dir.join("operator.secret"),
     });
-    let to_peer = |(node, region): &(u64, String)| {
-        let (address, grpc) = address(*node);
-        PeerConfig { node: *node, region: region.clone(), address, grpc, untrusted: false }
-    };
+    let to_peer = |(node, region): &(u64, String)| peer_config(*node, region);
     NodeConfig {
         cluster: "sim".to_owned(),
         node,
@@ -171,6 +180,7 @@ pub struct ClusterEvents {
 #[derive(Debug)]
 pub struct SimCluster {
     dir: PathBuf,
+    initial_voters: Vec<u64>,
     machines: BTreeMap<u64, Machine>,
     bug: NodeBug,
     alerts: Alerts,
@@ -204,6 +214,7 @@ async fn run_node(
     node: u64,
     alerts: Alerts,
 ) -> turmoil::Result {
+    let observer = platform.disk.observer.get().cloned();
     let platform: Arc<dyn Platform> = Arc::new(platform);
     loop {
         match Box::pin(Node::start(config.clone(), Arc::clone(&platform))).await {
@@ -215,6 +226,7 @@ async fn run_node(
                         NodeFailure::Task(error) => return Err(format!("n{node}: {error}").into()),
                     },
                     () = running.restart_required() => tracing::info!("node must restart"),
+                    () = observer::watch(observer.as_ref(), &running) => {}
                 }
                 break;
             }
@@ -222,6 +234,9 @@ async fn run_node(
             Err(StartError::Store(StoreError::Full { .. })) => {}
             Err(error) => {
                 tracing::info!(%error, "node failed to start");
+                if let Some(observer) = &observer {
+                    observer.lock().set_unready(node, format!("failed to start: {error}"));
+                }
                 break;
             }
         }
@@ -233,7 +248,7 @@ async fn run_node(
 }
 
 impl SimCluster {
-    /// Starts five nodes and sets the latencies between them.
+    /// Starts the roster's nodes and sets the latencies between them.
     pub fn start(
         sim: &mut Sim<'_>,
         files: &KeyFiles,
@@ -241,8 +256,11 @@ impl SimCluster {
         bug: NodeBug,
         roster: SharedRoster,
     ) -> Self {
+        let nodes: Vec<u64> = roster.lock().regions.keys().copied().collect();
+        let initial_voters = roster.lock().voters.iter().copied().collect();
         let mut cluster = Self {
             dir: files.dir.path().to_owned(),
+            initial_voters,
             machines: BTreeMap::new(),
             bug,
             alerts: Alerts::default(),
@@ -256,14 +274,14 @@ impl SimCluster {
             known_voters: BTreeMap::new(),
             corruption_expires: None,
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
-            next_node: NODES.len() as u64 + 1,
+            next_node: nodes.len() as u64 + 1,
             events: ClusterEvents::default(),
         };
-        for (node, _) in NODES {
+        for &node in &nodes {
             cluster.add_host(sim, node);
         }
-        for (a, _) in NODES {
-            for (b, _) in NODES.iter().filter(|(b, _)| *b > a) {
+        for &a in &nodes {
+            for b in nodes.iter().filter(|b| **b > a) {
                 cluster.set_latency(sim, a, *b);
             }
         }
@@ -279,7 +297,8 @@ impl SimCluster {
             let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
             (roster.region(node), peers)
         };
-        let config = Arc::new(Mutex::new(config(&self.dir, node, &region, &peers)));
+        let config =
+            Arc::new(Mutex::new(config(&self.dir, &self.initial_voters, node, &region, &peers)));
         let wall = Duration::from_millis(self.random.random_range(0..2_000));
         let skew = Arc::new(Mutex::new(Skew::new(wall)));
         let misconfiguration = Arc::new(Mutex::new(None::<Misconfiguration>));
@@ -332,8 +351,10 @@ impl SimCluster {
         let known = known_voters.intersection(&roster.voters).count();
         let (region, serving) = (roster.region(node), roster.serving.iter());
         let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
-        *machine.config.lock() =
-            NodeConfig { resync: known < 2, ..config(&self.dir, node, &region, &peers) };
+        *machine.config.lock() = NodeConfig {
+            resync: known < 2,
+            ..config(&self.dir, &self.initial_voters, node, &region, &peers)
+        };
     }
 
     /// Sets a host's wall clock wrong by `error_ms`, or corrects it with 0.

@@ -121,6 +121,11 @@ impl Node {
         Ok(covering.map(|view| view.published_at))
     }
 
+    /// Returns the reasons why `/readyz` fails, or nothing if the node is ready.
+    pub fn readiness(&self) -> Vec<String> {
+        tidegate_cluster::health::readiness(&self.cluster)
+    }
+
     /// Returns the node's ID.
     pub fn id(&self) -> NodeId {
         self.cluster.me

@@ -17,6 +17,7 @@ use tidegate_history::servers;
 use tidegate_sim::{
     counts::Counts,
     history::{Op, OpKind},
+    membership::{self, ErrorLog},
     outcome::Outcome,
     run::{Settings, planned_faults, run as run_seed},
     scenario::Scenario,
@@ -26,7 +27,9 @@ use tidegate_sim::{
 };
 use tracing_subscriber::{
     EnvFilter,
+    filter::LevelFilter,
     fmt::{format::Writer, time::FormatTime},
+    prelude::*,
 };
 
 use super::{Args, BoxError, report};
@@ -93,14 +96,14 @@ pub(super) fn run(args: &Args, scenario: &Scenario) -> Result<ExitCode, BoxError
     let seeds = args.seeds();
     let seed_count = seeds.end - seeds.start;
     let next = AtomicU64::new(seeds.start);
-    let totals = Mutex::new((Counts::default(), Vec::new()));
+    let totals = Mutex::new((Counts::expecting(&[]), Vec::new()));
     let work = || -> Result<(), String> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.end {
                 return Ok(());
             }
-            let mut counts = Counts::default();
+            let mut counts = Counts::expecting(&[]);
             let child = spawn_seed(args, seed, None, false).map_err(|e| e.to_string())?;
             let passed = collect_output(child, &mut counts).map_err(|e| e.to_string())?;
             let mut totals = totals.lock().map_err(|e| e.to_string())?;
@@ -138,17 +141,18 @@ fn report_failure(args: &Args, scenario: &Scenario, seed: u64) -> Result<(), Box
     if args.shrink == 0 || args.only.is_some() {
         return Ok(());
     }
-    let all = planned_faults(&settings(args, scenario, seed)?)?;
+    let settings = settings(args, scenario, seed)?;
+    let all: Vec<String> = match membership::plan(&settings) {
+        Some(plan) => plan.steps.iter().map(|step| format!("{step:?}")).collect(),
+        None => planned_faults(&settings)?.iter().map(|(_, event)| event.to_string()).collect(),
+    };
     let fails = |list: &[usize]| {
         let child = spawn_seed(args, seed, Some(&report::join_indexes(list)), true);
         child.and_then(|mut c| Ok(c.wait()?)).is_ok_and(|status| !status.success())
     };
     let kept = shrink(all.len(), args.shrink.min(SHRINK_MAX) as usize, fails);
-    let faults: Vec<_> = all
-        .iter()
-        .filter(|(index, _)| kept.contains(index))
-        .map(|(index, event)| (*index, event.to_string()))
-        .collect();
+    let faults: Vec<_> =
+        all.iter().cloned().enumerate().filter(|(index, _)| kept.contains(index)).collect();
     report::print_shrunk_faults(
         all.len(),
         &faults,
@@ -168,11 +172,20 @@ pub(super) fn run_in_process(args: &Args, scenario: &Scenario) -> Result<ExitCod
     let files = KeyFiles::write()?;
     mad_turmoil::rand::set_rng(rand10::rngs::StdRng::seed_from_u64(args.seed));
     let _clock = mad_turmoil::time::SimClocksGuard::init();
-    tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(&args.trace))
-        .with_timer(SimTime)
-        .with_ansi(false)
-        .init();
+    if membership::plan(&settings).is_some() {
+        let trace = tracing_subscriber::fmt::layer().with_timer(SimTime).with_ansi(false);
+        let errors = tracing_subscriber::fmt::layer().with_timer(SimTime).with_ansi(false);
+        tracing_subscriber::registry()
+            .with(trace.with_filter(EnvFilter::new(&args.trace)))
+            .with(errors.with_writer(|| ErrorLog).with_filter(LevelFilter::ERROR))
+            .init();
+    } else {
+        tracing_subscriber::fmt()
+            .with_env_filter(EnvFilter::new(&args.trace))
+            .with_timer(SimTime)
+            .with_ansi(false)
+            .init();
+    }
     match run_seed(&settings, &files) {
         Ok(outcome) => {
             if let Some(file) = &args.timeline {

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     ops::Bound,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_store::{Batch, Engine, MemoryEngine, Rows, StoreError, Tree};
 
-use super::NodeBug;
+use super::{NodeBug, observer::SharedObserver};
 
 /// A notification from a host to the simulator, which alone can stop and start hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,12 +67,22 @@ pub(super) struct SimDisk {
     /// Lets the common, fault-free path skip the lock.
     has_faults: AtomicBool,
     faults: Mutex<DiskFaults>,
+    /// Sees every write, if set.
+    pub(super) observer: OnceLock<SharedObserver>,
 }
 
 impl SimDisk {
     pub(super) fn new(node: u64, bug: NodeBug, alerts: Alerts) -> Self {
         let (rows, faults) = (MemoryEngine::default(), Mutex::default());
-        Self { node, rows, bug, alerts, has_faults: AtomicBool::new(false), faults }
+        Self {
+            node,
+            rows,
+            bug,
+            alerts,
+            has_faults: AtomicBool::new(false),
+            faults,
+            observer: OnceLock::new(),
+        }
     }
 
     fn set(&self, change: impl FnOnce(&mut DiskFaults)) {
@@ -226,7 +236,11 @@ impl Engine for SimDisk {
         if self.is_faulty() && self.faults.lock().read_only {
             return Err(StoreError::Io("read-only file system".to_owned()));
         }
-        self.rows.apply(batch)
+        self.rows.apply(batch)?;
+        if let Some(observer) = self.observer.get() {
+            observer.lock().on_write(self.node, &self.rows, batch);
+        }
+        Ok(())
     }
 
     fn sync(&self) -> Result<(), StoreError> {
@@ -246,6 +260,9 @@ impl Engine for SimDisk {
                 self.rows.forget_unsynced();
                 return Err(StoreError::Io("sync failed".to_owned()));
             }
+        }
+        if let Some(observer) = self.observer.get() {
+            observer.lock().on_sync(self.node, &self.rows);
         }
         if self.bug == NodeBug::SkipSync { Ok(()) } else { self.rows.sync() }
     }

@@ -273,6 +273,9 @@ impl SimCluster {
             let lost = machine.disk.unsynced().saturating_sub(kept);
             self.events.batches_lost += lost as u64;
             machine.disk.lose_unsynced(kept);
+            if let Some(observer) = machine.disk.observer.get() {
+                observer.lock().on_stop(node);
+            }
         }
     }
 

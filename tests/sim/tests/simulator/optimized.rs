@@ -1,4 +1,5 @@
 //! Tests that are too slow without optimization. `cargo xtask integration simulator` runs them.
 
 mod bugs;
+mod membership;
 mod nodes;

@@ -1,0 +1,66 @@
+//! Membership runs: scenarios that once broke a cluster, and random seeds.
+
+use std::process::Command;
+
+fn check(scenario: &str, seeds: &str) {
+    let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
+        .args(["--scenario", &format!("scenarios/{scenario}.toml")])
+        .args(["--shrink", "0", "--seeds", seeds])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn voter_misses_a_change() {
+    check("membership/voter-misses-a-change", "0..1");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn empty_voter_meets_stale_voter() {
+    check("membership/empty-voter-meets-stale-voter", "0..3");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn first_node_loses_its_disk() {
+    check("membership/first-node-loses-its-disk", "0..1");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn new_voters_never_start() {
+    check("membership/new-voters-never-start", "0..1");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn voter_replaced_while_rejoining() {
+    check("membership/voter-replaced-while-rejoining", "0..3");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn former_voter_returns_at_once() {
+    check("membership/former-voter-returns-at-once", "0..3");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn node_joins_after_two_recoveries() {
+    check("membership/node-joins-after-two-recoveries", "0..1");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn old_disk_follows_new_disk() {
+    check("membership/old-disk-follows-new-disk", "0..1");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn random_steps() {
+    check("membership", "0..4");
+}
