@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod bootstrap;
 mod call;
 pub mod client;
 mod compliance;
@@ -27,6 +28,7 @@ pub mod settings;
 mod stream;
 pub mod upstream;
 mod verbs;
+mod voter_change;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -164,6 +166,11 @@ pub enum AdminCommand {
     /// Create and manage backups of a running cluster
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Permit the first voter to create a new, empty cluster
+    ///
+    /// Run it once, on that node's machine, after starting the node. Never run it to replace a disk
+    /// or a machine: a node that lists no peers would create a second cluster.
+    Bootstrap(bootstrap::BootstrapArgs),
     /// Create a new cluster from a backup
     ///
     /// The original cluster is not affected if it is still running.
@@ -187,6 +194,7 @@ pub fn run_admin(command: AdminCommand, globals: &GlobalOptions) -> CommandFutur
         AdminCommand::Login(args) => Box::pin(login::run(args, globals)),
         AdminCommand::RecoverRoot(args) => Box::pin(login::recover_root(args, globals)),
         AdminCommand::Backup(command) => Box::pin(backup::run(command, globals)),
+        AdminCommand::Bootstrap(args) => Box::pin(bootstrap::run(args, globals)),
         AdminCommand::Restore(args) => Box::pin(backup::restore(args, globals)),
         AdminCommand::Metadata(command) => Box::pin(metadata::run(command, globals)),
         AdminCommand::Health(args) => Box::pin(health::run(args)),

@@ -14,6 +14,7 @@ cluster: ""
 clusterDomain: cluster.local
 
 # From the [bootstrap] section of n1/node.toml. Ignored once the cluster exists.
+# The chart never bootstraps by itself: run `tidegate bootstrap` once in the first voter's pod.
 bootstrap:
   operatorAccount: ""
   operatorAccessKeyId: ""

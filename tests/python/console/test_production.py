@@ -193,6 +193,8 @@ class ProductionCluster:
 def bootstrap(cluster: ProductionCluster) -> None:
     for n in REGIONS:
         cluster.start(n)
+    wait_until((cluster.folder / "data/n1").exists, "n1 has started")
+    cluster.tidegate("bootstrap --config n1.toml")
     wait_until(
         lambda: cluster.tidegate("doctor", check=False).returncode == 0, "the cluster is healthy"
     )

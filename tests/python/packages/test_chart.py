@@ -107,6 +107,13 @@ def test_kubernetes_guide(dist, image, kubelet, tmp_path):
         return subprocess.run(command, capture_output=True, text=True)
 
     def run_block(block):
+        if match := re.fullmatch(r"kubectl exec (\S+) -- (.*)\n", block.text):
+            pod = kubelet.pods[match[1]]
+            wait_until(lambda: pod.probe("livenessProbe"), f"{pod.name} is running")
+            assert not pod.probe("readinessProbe")
+            run(*pod.command(*match[2].split()))
+            kubelet.wait_ready()
+            return
         # Running the CLI in the pod's network namespace stands in for `kubectl port-forward`.
         first = kubelet.pods.get("tidegate-voter-0")
         forward = f"ip netns exec {first.namespace}" if first else ""
@@ -115,6 +122,8 @@ def test_kubernetes_guide(dist, image, kubelet, tmp_path):
         if "helm " in block.text:
             issue_certificates(tmp_path)
             kubelet.sync(write_while_stopped)
+        if "helm upgrade" in block.text:
+            kubelet.wait_ready()
 
     (tmp_path / "variables").touch()
     blocks = runnable_blocks(GUIDE)

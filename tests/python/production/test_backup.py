@@ -91,7 +91,7 @@ def test_backup_and_restore(tidegate, tmp_path):
         restore = ["restore", created["file"], "--config", new.config_path(1)]
         for key, error in [("cluster.key", "key is wrong"), ("sealing.key", "cannot be decrypted")]:
             assert error in new.tidegate(*restore, code=1).stderr
-            assert not (new.node_dir(1) / "data").exists()
+            assert not list((new.node_dir(1) / "data").iterdir())
             for path in new.dir.glob(f"*/{key}"):
                 shutil.copy(old.safe / key, path)
         profile = new.profile_path.read_text()
@@ -209,7 +209,14 @@ def test_restore_omits_old_events_and_pauses_a_tenants_sink(tidegate, tmp_path):
         cluster.stop()
 
         shutil.rmtree(cluster.node_dir(1) / "data")
-        cluster.tidegate("restore", file, "--config", cluster.config_path(1))
+        # A node that has waited with an empty disk has a store, and the error says what to do.
+        cluster.start(wait=False)
+        cluster.wait_ready(path="/livez")
+        cluster.stop()
+        restore = ["restore", file, "--config", cluster.config_path(1)]
+        assert "empty that directory" in cluster.tidegate(*restore, code=1).stderr
+        shutil.rmtree(cluster.node_dir(1) / "data")
+        cluster.tidegate(*restore)
         webhook.received = ""
         cluster.start(args=args)
         cluster.tidegate(*tenant, "user", "create", "drill")

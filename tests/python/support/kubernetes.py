@@ -256,6 +256,8 @@ class Kubelet:
                 pod.stop()
                 while_stopped(pod)
                 self.start_pod(name, template, subdomain).wait_ready()
+
+    def wait_ready(self) -> None:
         for pod in self.pods.values():
             pod.wait_ready()
 

@@ -66,6 +66,10 @@ pub enum NodeBug {
     SkipSync,
     /// A wait for followers ends as soon as the nodes have the change.
     WaitSkipsFollowers,
+    /// A node that has lost its log returns under the same Raft ID.
+    ReuseRaftId,
+    /// A leader promotes learners that have not caught up.
+    PromoteEarly,
 }
 
 /// The key and secret files that nodes read at startup.
@@ -102,6 +106,7 @@ fn config(
     let (peer, grpc) = address(node);
     let no_path = PathBuf::new;
     let bootstrap = initial_voters.contains(&node).then(|| BootstrapConfig {
+        is_permitted: false,
         development: true,
         groups: GROUPS,
         voters: initial_voters.to_vec(),
@@ -197,8 +202,8 @@ pub struct SimCluster {
     quiet_until: Duration,
     /// The last time a fault ended, a node started or the operator was busy.
     last_disruption: Duration,
-    /// The directory voters that a node knew when it went offline.
-    known_voters: BTreeMap<u64, BTreeSet<u64>>,
+    /// Nodes that are down until the faults end.
+    offline: BTreeSet<u64>,
     /// When an unread corrupt row is considered unused.
     corruption_expires: Option<Duration>,
     random: ChaCha8Rng,
@@ -271,7 +276,7 @@ impl SimCluster {
             copies: BTreeMap::new(),
             quiet_until: Duration::ZERO,
             last_disruption: Duration::ZERO,
-            known_voters: BTreeMap::new(),
+            offline: BTreeSet::new(),
             corruption_expires: None,
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
             next_node: nodes.len() as u64 + 1,
@@ -311,6 +316,7 @@ impl SimCluster {
         self.machines.insert(node, machine);
         let boot_seeds = Mutex::new(ChaCha8Rng::seed_from_u64(self.random.next_u64()));
         let alerts = Arc::clone(&self.alerts);
+        let has_permit = Mutex::new(true);
         sim.host(host(node), move || {
             let mut boot_rng = ChaCha8Rng::seed_from_u64(boot_seeds.lock().next_u64());
             let started = Duration::from_secs(boot_rng.random_range(0..1_000_000));
@@ -321,7 +327,10 @@ impl SimCluster {
                 started,
                 skew: Arc::clone(&skew),
             };
-            let (config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
+            let (mut config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
+            if let Some(bootstrap) = &mut config.bootstrap {
+                bootstrap.is_permitted = core::mem::take(&mut has_permit.lock());
+            }
             let misconfiguration = misconfiguration.lock().clone();
             async move {
                 match misconfiguration {
@@ -341,20 +350,16 @@ impl SimCluster {
         sim.set_link_latency(host(a), host(b), latency);
     }
 
-    /// Updates the peer list of a node that was offline for a long time, as an operator would. If
-    /// at most one of the directory voters that it knew remains, also makes it resync the
-    /// directory, since that voter may have lost its disk.
+    /// Updates the peer list of a node that was offline for a long time, as an operator would.
     fn refresh_config(&mut self, node: u64) {
-        let Some(known_voters) = self.known_voters.remove(&node) else { return };
+        if !self.offline.remove(&node) {
+            return;
+        }
         let Some(machine) = self.machines.get(&node) else { return };
         let roster = self.roster.lock();
-        let known = known_voters.intersection(&roster.voters).count();
         let (region, serving) = (roster.region(node), roster.serving.iter());
         let peers: Vec<_> = serving.map(|n| (*n, roster.region(*n))).collect();
-        *machine.config.lock() = NodeConfig {
-            resync: known < 2,
-            ..config(&self.dir, &self.initial_voters, node, &region, &peers)
-        };
+        *machine.config.lock() = config(&self.dir, &self.initial_voters, node, &region, &peers);
     }
 
     /// Sets a host's wall clock wrong by `error_ms`, or corrects it with 0.

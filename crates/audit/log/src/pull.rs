@@ -81,7 +81,8 @@ pub(crate) fn is_first_reachable_voter(log: &AuditLog) -> bool {
         let silence = last.map_or(uptime, |last| Duration::from_millis(now.abs_diff(last)));
         *node == cluster.me.0 || silence < UNREACHABLE_AFTER
     };
-    let voters = view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.voters);
+    let voters =
+        view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.settled_voters);
     let voters = voters.copied().filter(|node| !view.directory.is_revoked(*node));
     voters.filter(is_reachable).min().is_none_or(|first| first == cluster.me.0)
 }

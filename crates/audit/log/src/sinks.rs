@@ -159,7 +159,8 @@ fn operator_sinks(log: &AuditLog) -> impl Iterator<Item = Sink> {
 /// with the lowest id.
 pub(crate) fn delivers_for_accounts(log: &AuditLog) -> bool {
     let view = log.cluster.views.load();
-    let voters = view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.voters);
+    let voters =
+        view.directory.placement(GroupId::DIRECTORY).into_iter().flat_map(|p| &p.settled_voters);
     voters.filter(|node| !view.directory.is_revoked(**node)).min() == Some(&log.cluster.me.0)
 }
 

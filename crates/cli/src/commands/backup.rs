@@ -14,7 +14,7 @@ use std::{
 
 use tidegate_authn::ClusterKey;
 use tidegate_cluster::config::NodeConfig;
-use tidegate_controllers::backup::{self, Backup};
+use tidegate_controllers::backup::{self, Backup, RestoreError};
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, RecordBackupRequest};
 
 use self::{
@@ -312,17 +312,31 @@ pub(crate) async fn run(
     }
 }
 
+/// Adds advice for a node that was started before the restore, and so has created a store.
+fn restore_error(error: RestoreError) -> BoxError {
+    if matches!(error, RestoreError::StoreExists(_)) {
+        let advice = "If this node was only waiting for a cluster, empty that directory and its \
+                      `audit.directory`, if any, and try again";
+        return format!("{error}. {advice}").into();
+    }
+    error.into()
+}
+
 /// Initializes the first node of a new cluster from a backup.
 pub(crate) async fn restore(
     args: RestoreArgs,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
     let config: NodeConfig = super::settings::load(Some(&args.config), &[])?;
+    // The node must not create an empty cluster if it is started after a failed restore.
+    super::bootstrap::remove_permit(&config)?;
     // A wrong location fails before anything is written.
     let log_files = LogFiles::list(args.audit_log).await?;
     let source = location::open(&args.file).await?;
     let (backup, contents) =
-        backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets).await?;
+        backup::restore(&config, BufReader::new(source), args.allow_unreadable_secrets)
+            .await
+            .map_err(restore_error)?;
     warn_if_unconfirmed(&backup);
     let revoked = RevokedKeys::find(log_files, backup.header(), &contents.access_keys).await;
     if revoked.is_none() {

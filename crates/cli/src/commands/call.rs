@@ -19,8 +19,9 @@ use super::{
     connect, credentials, human,
     output::{self, message_to_json, notice, print_structured},
     promotion,
-    report::{UsageError, WriteError},
+    report::{UsageError, WriteError, exit_code},
     verbs::{ArgKind, Verb},
+    voter_change::VoterChange,
 };
 use crate::files;
 
@@ -377,7 +378,15 @@ pub(crate) async fn run(
             _ => human::print_fields(&response)?,
         }
     }
-    let code = wait(client, consistency_token(&response), globals).await?;
+    let token = consistency_token(&response);
+    let mut code = wait(client, token.clone(), globals).await?;
+    if let Some(change) = VoterChange::of_command(verb, matches, globals)? {
+        // A view from before the change would look as if another command had replaced it.
+        client.observe_token(&token.unwrap_or_default());
+        if !Box::pin(change.wait(client, *globals.timeout)).await? {
+            code = ExitCode::from(exit_code::NOT_PROPAGATED);
+        }
+    }
     if verb.noun == "cluster" {
         // The command may have changed the voters. It has succeeded even if this fails.
         let _ = promotion::read_profile(&globals.profile).await;

@@ -74,6 +74,11 @@ async fn probe(address: &str, check: Check) -> Result<(bool, String), String> {
     Ok((response.status() == StatusCode::OK, body.trim().to_owned()))
 }
 
+/// Returns `true` if a node at this metrics address reports that it is ready.
+pub(super) async fn is_ready(address: &str) -> bool {
+    matches!(probe(address, Check::Ready).await, Ok((true, _)))
+}
+
 /// Runs the check. Exits with 0 if it passes.
 pub(crate) async fn run(args: HealthArgs) -> Result<ExitCode, BoxError> {
     let (started, wait) = (Instant::now(), args.wait_for.map_or(Duration::ZERO, Duration::from));

@@ -171,9 +171,9 @@ fn shell_path(path: &Path) -> String {
     shell::quote(&path.display().to_string())
 }
 
-fn start_command(layout: &Layout, node: &Node) -> String {
+fn node_command(program: &'static str, layout: &Layout, node: &Node) -> String {
     let config = layout.path(format!("n{}/node.toml", node.id));
-    let command = Command::new("tidegate node").option("--config", &config.display().to_string());
+    let command = Command::new(program).option("--config", &config.display().to_string());
     let suffix = if node.is_loopback() { " &".to_owned() } else { format!("  # on {}", node.host) };
     format!("  {command}{suffix}\n")
 }
@@ -204,9 +204,13 @@ fn created_message(layout: &Layout, topology: &Topology, has_promoted: bool) -> 
     }
     text += match nodes.len() {
         1 => "Start the node:\n",
-        _ => "Start the nodes. The cluster forms once all of them are running:\n",
+        _ => "Start the nodes. A new cluster needs all of them:\n",
     };
-    text.extend(nodes.iter().map(|node| start_command(layout, node)));
+    text.extend(nodes.iter().map(|node| node_command("tidegate node", layout, node)));
+    if let Some(first) = nodes.first().filter(|node| !node.is_loopback()) {
+        text += "\nBootstrap the cluster. Do not repeat this for a new disk or machine:\n";
+        text += &node_command("tidegate bootstrap", layout, first);
+    }
     let console = nodes.first().map(|node| topology.console_url(node)).unwrap_or_default();
     let _ = write!(
         text,
@@ -243,7 +247,7 @@ fn added_message(layout: &Layout, node: &Node) -> String {
         "Wrote {} for a new {role}, and added n{id} to the admin profile. Register and start \
          it:\n  {register}\n{}",
         shell_path(&layout.path(format!("n{id}"))),
-        start_command(layout, node)
+        node_command("tidegate node", layout, node)
     );
     if *role == Role::Voter {
         text += "It votes once you include it in `tidegate cluster change-voters`.\n";

@@ -63,8 +63,8 @@ async fn voters_and_standbys(
     let cluster = client.send(&DescribeClusterRequest {}).await?;
     let members = client.send(&DescribeMembershipRequest {}).await?.nodes;
     // A change of voters that has not finished can still be abandoned.
-    let settled = cluster.groups.iter().filter(|group| !group.changing);
-    let ids = settled.flat_map(|group| &group.voters).chain(&cluster.standbys);
+    let settled = cluster.groups.iter().flat_map(|group| &group.settled_voters);
+    let ids = settled.chain(&cluster.standbys);
     let is_valid = |id: &&u64| members.iter().any(|m| m.id == **id && m.state != "REVOKED");
     Ok(ids.filter(is_valid).map(|id| format!("n{id}")).collect())
 }

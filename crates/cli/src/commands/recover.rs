@@ -100,6 +100,8 @@ fn sign_plan(
         group: g.group,
         generation: g.generation,
         seeds: vec![g.seed, g.fallback_seed],
+        resumes: g.resumes,
+        seed_keys: g.seed_keys.clone(),
     };
     let until = (now + SIGNATURE_VALIDITY).duration_since(UNIX_EPOCH).unwrap_or_default();
     let command = RecoveryPlan {

@@ -18,6 +18,7 @@ use rand::{
     distr::{Alphanumeric, SampleString},
 };
 use rcgen::KeyPair;
+use tidegate_cluster::config::BOOTSTRAP_PERMIT;
 
 use self::{
     ca::Ca,
@@ -114,6 +115,11 @@ impl Layout {
             if is_voter {
                 files.add(format!("n{}/operator.secret", node.id), &secret);
             }
+        }
+        // A directory that is copied to another machine gets no permit: the original would keep it,
+        // and pass it on to that machine's replacement.
+        if let Some(first) = topology.nodes.first().filter(|node| node.is_loopback()) {
+            files.add(format!("n{}/data/{BOOTSTRAP_PERMIT}", first.id), "");
         }
         let profile = Profile {
             access_key_id: key_id,

@@ -195,6 +195,8 @@ commands! {
         ActivateAccount(ActivateAccount) = 44,
         ChangeVoters(ChangeVoters) = 45,
         VotersChanged(VotersChanged) = 46,
+        ClaimLogs(ClaimLogs) = 132,
+        RecordRoster(Box<RecordRoster>) = 133,
         ReserveAlias(ReserveAlias) = 102,
         ReleaseAlias(ReleaseAlias) = 103,
         ChangeFeatures(ChangeFeatures) = 104,

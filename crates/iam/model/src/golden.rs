@@ -55,6 +55,7 @@ fn value_form(key: &Key) -> Format {
         Key::OrganizationTags(..) => Format::message::<organization::OrganizationTags>(),
         Key::AccountCreation(..) => Format::message::<organization::AccountCreation>(),
         Key::CustomKeyId(_) => Format::message::<record::KeyOwner>(),
+        Key::Roster(_) => Format::message::<record::SignedRoster>(),
         Key::Departed(_) => Format::message::<record::DepartedNode>(),
         Key::ApplyVersion(_) => Format::message::<record::ApplyVersion>(),
         Key::MigrationSource(..) => Format::message::<record::MigrationSource>(),
@@ -102,6 +103,7 @@ fn golden_records_round_trip() {
             forms.push(form);
         }
     }
+    forms.push(Format::message::<record::Roster>());
     forms.push(Format::message::<node_local::LastUsed>());
     forms.push(Format::message::<node_local::FollowerReport>());
     forms.push(Format::message::<node_local::UsageCheckpoint>());

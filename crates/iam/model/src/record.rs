@@ -10,6 +10,7 @@ pub(crate) mod key;
 pub(crate) mod mfa;
 pub(crate) mod node_local;
 pub(crate) mod organization;
+mod placement;
 pub(crate) mod registered_resource;
 pub(crate) mod resource;
 pub(crate) mod sign_in;
@@ -18,6 +19,7 @@ pub(crate) mod version;
 pub use self::compliance::{
     ControlMinimum, Controls, DisableCause, Disabled, InactivityWarning, UserStatus,
 };
+pub use self::placement::{MemberLog, Placement, Roster, SignedRoster};
 use prost::Message;
 
 messages! {
@@ -441,46 +443,6 @@ pub mod node_state {
     /// The node is draining, and is removed once it is no longer a voter and its local records have
     /// been replicated.
     pub const LEAVING: u32 = 2;
-}
-
-/// The home region and voters of a Raft group.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Placement {
-    #[prost(uint32, tag = "1")]
-    pub group: u32,
-    #[prost(string, tag = "2")]
-    pub region: String,
-    /// The voters. During a membership change, these are the target voters.
-    #[prost(uint64, repeated, tag = "3")]
-    pub voters: Vec<u64>,
-    /// Outgoing voters during a membership change.
-    #[prost(uint64, repeated, tag = "4")]
-    pub leaving: Vec<u64>,
-    /// Number of membership changes requested so far.
-    #[prost(uint64, tag = "5")]
-    pub changes: u64,
-    /// Number of the latest completed membership change. All earlier ones are complete too.
-    #[prost(uint64, tag = "6")]
-    pub settled: u64,
-    /// Index of the last log entry of each past generation. The length is the current generation.
-    #[prost(uint64, repeated, tag = "180")]
-    pub generation_ends: Vec<u64>,
-    /// Former voters whose sessions may still be valid.
-    #[prost(message, repeated, tag = "200")]
-    pub former_voters: Vec<FormerVoter>,
-}
-
-impl Placement {
-    /// Returns the current generation, which is the number of times the Raft group has been
-    /// recovered.
-    pub fn generation(&self) -> u32 {
-        u32::try_from(self.generation_ends.len()).unwrap_or(u32::MAX)
-    }
-
-    /// Returns the current and outgoing voters.
-    pub fn members(&self) -> impl Iterator<Item = u64> + '_ {
-        self.voters.iter().chain(&self.leaving).copied()
-    }
 }
 
 /// An account's directory entry: its Raft group and lifecycle state.

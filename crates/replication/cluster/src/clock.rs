@@ -20,7 +20,7 @@ use tidegate_model::record::{Cluster, VirtualClock};
 use tidegate_replica::NodeId;
 use tidegate_store::Engine;
 
-use tidegate_net::platform::{BoxFuture, BoxedIo, Listener, Platform};
+use tidegate_net::platform::{BoxFuture, BoxedIo, InjectedBug, Listener, Platform};
 
 pub use self::offsets::{Agreement, OFFSET_MAX, ROUND_TRIP_MAX, Reading};
 use self::offsets::{LocalTime, Offsets};
@@ -104,6 +104,10 @@ impl ClusterClock {
 }
 
 impl Platform for ClusterClock {
+    fn has_bug(&self, bug: InjectedBug) -> bool {
+        self.inner.has_bug(bug)
+    }
+
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         self.inner.bind(address)
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_consensus::Group;
@@ -34,6 +34,7 @@ use crate::{
     local_log::LocalLog,
     peer_activity::PeerAuthz,
     peers::Peers,
+    progress::Progress,
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
     signing::Attestation,
@@ -86,6 +87,7 @@ pub struct Cluster {
     pub(crate) store: NodeStore,
     pub(crate) store_incomplete: Arc<AtomicBool>,
     pub(crate) recoveries: Arc<Recoveries>,
+    pub(crate) progress: Mutex<Progress>,
     pub(crate) forks: Arc<Forks>,
     pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
     pub(crate) reconcile_now: tokio::sync::Notify,
@@ -264,15 +266,18 @@ impl Cluster {
 
     /// Starts routing requests to a Raft group that this node has started.
     pub fn add_group(&self, group: Group) {
-        self.groups.write().insert(group.id(), group);
+        let running = self.groups.write().insert(group.id(), group);
+        assert!(running.is_none(), "two instances of {running:?} share one log");
     }
 
     /// Stops voting in a Raft group. Returns false if it was not running.
     pub async fn stop_group(&self, group: GroupId) -> bool {
-        let Some(handle) = self.groups.write().remove(&group) else { return false };
-        handle.shutdown().await;
+        let handle = self.groups.write().remove(&group);
+        if let Some(handle) = &handle {
+            handle.shutdown().await;
+        }
         self.attestation.clear_state_hashes(group);
-        true
+        handle.is_some()
     }
 
     /// Drops the connections to the peers and the stopped Raft groups, at the end of a shutdown.
@@ -424,7 +429,7 @@ impl Cluster {
     }
 
     /// Returns the flag that rejects requests until a new or outdated store has caught up. It
-    /// starts as `true`; the voter admission controller maintains it.
+    /// starts as `true`; the admission controller maintains it.
     pub fn store_incomplete(&self) -> &Arc<AtomicBool> {
         &self.store_incomplete
     }

@@ -94,8 +94,7 @@ pub struct NodeConfig {
     pub links: Vec<LinkConfig>,
     /// Fetches the directory from the configured peers, as a new node does, until it is fresh.
     ///
-    /// Set it for one start if the node was offline while all directory voters it knew were
-    /// replaced, so that it trusts no current node.
+    /// Set it for one start if the node cannot verify the rosters that lead to the current voters.
     #[serde(skip)]
     pub resync: bool,
     /// A node to revoke without an operator's key. Set it for one start of a directory voter.
@@ -176,7 +175,13 @@ pub struct BootstrapConfig {
     pub operator_access_key_id: String,
     /// Path to the secret of that access key.
     pub operator_secret_file: PathBuf,
+    /// Bootstraps without a [`BOOTSTRAP_PERMIT`]. Only for `tidegate dev` and the simulator.
+    #[serde(skip)]
+    pub is_permitted: bool,
 }
+
+/// The name of the file in the data directory that allows the first voter to bootstrap once.
+pub const BOOTSTRAP_PERMIT: &str = "bootstrap-permit";
 
 fn default_groups() -> u32 {
     4
@@ -477,6 +482,11 @@ fn check_operator_key(bootstrap: &BootstrapConfig) -> Result<(), ConfigError> {
 }
 
 impl NodeConfig {
+    /// Returns the path of this node's [`BOOTSTRAP_PERMIT`].
+    pub fn bootstrap_permit(&self) -> PathBuf {
+        self.data.join(BOOTSTRAP_PERMIT)
+    }
+
     /// Parses and validates a configuration.
     pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
         let config: Self = toml::from_str(text)?;
@@ -505,8 +515,8 @@ impl NodeConfig {
         if self.standby && self.sealing_key.is_none() {
             return invalid("standby", "requires `sealing_key`");
         }
-        if self.node == 0 {
-            return invalid("node", "must be at least 1");
+        if self.node == 0 || u32::try_from(self.node).is_err() {
+            return invalid("node", "must be between 1 and 4294967295");
         }
         if self.cluster.is_empty()
             || !self.cluster.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')

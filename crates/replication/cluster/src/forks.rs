@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_consensus::{Group, History};
+use tidegate_consensus::{Group, History, LogIdentity};
 use tidegate_proto::{
     cluster::v1::{Branch, Fork},
     peer::v1::SignedHistory,
@@ -79,9 +79,11 @@ pub fn sign_local_histories(cluster: &Cluster) -> Vec<SignedHistory> {
         let history = History::read(group, &cluster.store);
         let history =
             history.inspect_err(|error| tracing::error!(%error, "failed to read history")).ok()?;
-        let base = cluster.recoveries.ended(&view, group).last().copied();
+        history.start()?;
+        let log = LogIdentity::read(group, &cluster.store).ok()??;
         // The log of an ended generation does not describe the next one.
-        if Some(history.start()?) <= base || cluster.recoveries.in_progress(&view, group).is_some()
+        if log.generation != cluster.generation(&view, group)
+            || cluster.recoveries.in_progress(&view, group).is_some()
         {
             return None;
         }

@@ -84,13 +84,6 @@ pub enum GossipInput {
         /// Signaled once no merge of these groups is pending.
         done: oneshot::Sender<()>,
     },
-    /// This node left a group before its log had reached the position that gossip had delivered.
-    LeftEarly {
-        /// The group's generation.
-        origin: Origin,
-        /// The position that the store has.
-        position: u64,
-    },
     /// This node's copy of a group in which it does not vote is wrong, and must be resynced.
     Resync(GroupId),
     /// The last positions of each group's past generations.

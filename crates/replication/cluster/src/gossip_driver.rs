@@ -42,9 +42,9 @@ use crate::{
     local_log::LocalLog,
     peers::Peers,
     propagation_delay::PropagationDelay,
-    replay,
+    replay, resync,
     signing::{Attestation, AttestedStore, RejectedFrame},
-    state_machine::{StateHashes, joining},
+    state_machine::StateHashes,
     views::Views,
 };
 
@@ -64,7 +64,7 @@ fn write_freshness(store: &NodeStore, at: UnixMillis) -> Result<(), StoreError> 
 
 /// Reads the persisted time at which the view was last known to be fresh.
 pub(crate) fn read_freshness(store: &NodeStore) -> Result<Option<UnixMillis>, StoreError> {
-    if joining::any(store)? {
+    if resync::any(store)? {
         return Ok(None);
     }
     let bytes = store.get_array(Tree::Meta, &freshness_key())?;
@@ -89,7 +89,7 @@ pub(crate) struct PendingMerges {
     spilled: BTreeSet<Origin>,
     /// Groups for which the store is behind the view.
     incomplete: BTreeSet<GroupId>,
-    /// The position to reach in each group whose resync or rebuild was interrupted by a restart.
+    /// The position to reach in each group whose resync was interrupted by a restart.
     interrupted: BTreeMap<GroupId, u64>,
     /// Groups to resync once no merge is pending.
     needs_resync: BTreeSet<GroupId>,
@@ -105,7 +105,7 @@ impl PendingMerges {
         let is_retained = view.directory.cluster().is_some()
             && view.positions.latest_of_group(GroupId::DIRECTORY).is_none();
         let incomplete = is_retained.then_some(GroupId::DIRECTORY).into_iter().collect();
-        Ok(Self { incomplete, interrupted: joining::all(store)?, ..Self::default() })
+        Ok(Self { incomplete, interrupted: resync::all(store)?, ..Self::default() })
     }
 }
 
@@ -276,6 +276,8 @@ impl GossipDriver {
             }
             GossipInput::Committed { frames, started_at: at, push, digest } => {
                 let reached: Clock = frames.iter().map(|f| (f.origin, f.upto)).collect();
+                // A snapshot ends a resync.
+                self.pending.incomplete.retain(|group| reached.latest_of_group(*group).is_none());
                 for frame in frames {
                     let span = tracing::info_span!(
                         "push",
@@ -294,10 +296,6 @@ impl GossipDriver {
             GossipInput::OwnGroups { groups, done } => {
                 self.replica.set_own_groups(groups);
                 self.pending.ownership_waiters.push(done);
-            }
-            GossipInput::LeftEarly { origin, position } => {
-                self.replica.rewind(origin, position);
-                self.pending.incomplete.extend(origin.group());
             }
             GossipInput::Resync(group) => self.pending.needs_resync.extend([group]),
             GossipInput::GenerationsEnded(ended) => self.replica.set_ended(ended),

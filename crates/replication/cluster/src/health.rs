@@ -38,12 +38,26 @@ pub fn readiness(cluster: &Cluster) -> Vec<String> {
     if !replaying.is_empty() {
         reasons.push(format!("{me} {LOG_REPLAY} of {}", list(&replaying)));
     }
+    reasons.extend(describe_stuck(cluster));
     reasons.extend(check_staleness(cluster, &view));
     // A majority is required, so that one wrong clock cannot take other nodes out of service.
     let clocks = clock_status::compare(cluster);
     let skewed = clocks.iter().find(|clock| clock.agreement.is_outvoted());
     reasons.extend(skewed.map(|clock| clock.describe_skew(me)));
     reasons
+}
+
+/// Returns the Raft groups in which the directory's voters advance and this node does not.
+pub fn stuck_groups(cluster: &Cluster) -> Vec<GroupId> {
+    cluster.progress.lock().stuck(cluster.platform.monotonic())
+}
+
+/// Describes the [`stuck_groups`], if there are any.
+pub fn describe_stuck(cluster: &Cluster) -> Option<String> {
+    let (me, stuck) = (cluster.me, stuck_groups(cluster));
+    (!stuck.is_empty()).then(|| {
+        format!("{me} is stuck: the voters have changes to {} that do not reach it", list(&stuck))
+    })
 }
 
 /// Returns the reasons why this node is not a caught-up voter wherever it should be one, if any.

@@ -10,23 +10,25 @@ pub mod gossip;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message as _;
 use tidegate_audit::{Block, BlockKind};
+use tidegate_consensus::RaftMessage;
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, Endpoint, ForwardCallRequest, ForwardRequest, ForwardedCall,
-    GossipRequest, GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest,
-    ReadClockRequest, ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest,
+    AccountDigestsRequest, Endpoint, ExchangeRostersRequest, ForwardCallRequest, ForwardRequest,
+    ForwardedCall, GossipRequest, GrantRequest, IntroduceRequest, PullAuditLogRequest, RaftRequest,
+    ReadClockRequest, ReadFollowersRequest, ReadIndexRequest, ReadVoterStatusRequest, RecoverGroup,
     RecoverRequest, RejoinRequest, ReportStoreCounterRequest, TransferLeaderRequest,
 };
-use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_replica::{GroupId, NodeId, Origin, RaftId};
 use tidegate_service::{TOKEN_POSITIONS_MAX, View};
 use tonic::{Request, Status, Streaming};
 
 use crate::{
     cluster::{Cluster, ClusterHandle},
     forks,
-    state_machine::joining,
+    rosters::ROSTERS_MAX,
 };
 use tidegate_net::connection::PeerIdentity;
 
@@ -67,41 +69,16 @@ fn require(condition: bool, rule: &str) -> Result<(), Status> {
     if condition { Ok(()) } else { Err(Status::permission_denied(rule)) }
 }
 
-/// A peer's membership according to the directory or, before there is one, the configuration.
-struct Membership {
-    is_member: bool,
-    is_initial_voter: bool,
-}
-
-fn membership(cluster: &Cluster, view: &View, peer: NodeId) -> Membership {
-    let is_configured = cluster.config.peers.iter().any(|p| p.node == peer.0);
-    if view.directory.cluster().is_none() {
-        let is_initial_voter =
-            cluster.config.bootstrap.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
-        return Membership { is_member: is_configured || is_initial_voter, is_initial_voter };
-    }
-    let is_listed = view.directory.node(peer.0).is_some();
-    Membership {
-        is_member: is_listed || is_configured && cluster.attestation.is_learning_directory(),
-        is_initial_voter: false,
-    }
+/// Returns true if the directory lists a peer. Until it is known, the configuration counts.
+fn is_member(cluster: &Cluster, view: &View, peer: NodeId) -> bool {
+    let is_learning =
+        || view.directory.cluster().is_none() || cluster.attestation.is_learning_directory();
+    view.directory.node(peer.0).is_some()
+        || cluster.config.peers.iter().any(|p| p.node == peer.0) && is_learning()
 }
 
 fn is_voter(cluster: &Cluster, peer: NodeId, group: GroupId) -> bool {
-    let view = cluster.views.load();
-    match view.directory.placement(group) {
-        Some(_) => view.directory.is_trusted_voter(peer.0, group),
-        None => membership(cluster, &view, peer).is_initial_voter,
-    }
-}
-
-/// Returns true if a peer votes in a newer directory than the local one, because this node stopped
-/// while rebuilding the directory from the log. Only such voters can send the rest.
-fn is_future_directory_voter(cluster: &Cluster, peer: NodeId) -> bool {
-    let origin = cluster.origin(GroupId::DIRECTORY);
-    let Origin::Group { generation, .. } = origin else { return false };
-    let published = (generation, cluster.views.load().positions.get(origin));
-    joining::is_recorded_voter(&cluster.store, GroupId::DIRECTORY, published, peer).unwrap_or(false)
+    cluster.views.load().directory.is_trusted_voter(peer.0, group)
 }
 
 fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
@@ -109,7 +86,7 @@ fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
 }
 
 fn check_member(cluster: &Cluster, view: &View, peer: NodeId) -> Result<(), Status> {
-    if membership(cluster, view, peer).is_member {
+    if is_member(cluster, view, peer) {
         return Ok(());
     }
     Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
@@ -153,22 +130,15 @@ impl PeerRule for Streaming<GossipRequest> {
 
 /// Each message is checked by the rule for `RaftRequest`.
 impl PeerRule for Streaming<RaftRequest> {
-    const MEMBERS_ONLY: bool = false;
-
-    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
-        if is_future_directory_voter(cluster, peer) {
-            Ok(())
-        } else {
-            check_member(cluster, &cluster.views.load(), peer)
-        }
+    fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
+        Ok(())
     }
 }
 
 impl PeerRule for RaftRequest {
     fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
         let (group, generation) = (GroupId(self.group), self.generation);
-        let is_allowed = is_voter(cluster, peer, group)
-            || group == GroupId::DIRECTORY && is_future_directory_voter(cluster, peer);
+        let is_allowed = is_voter(cluster, peer, group);
         require(is_allowed, "only a Raft group's voters may send it Raft messages")?;
         require(
             cluster.origin(group) == Origin::Group { group, generation },
@@ -176,6 +146,19 @@ impl PeerRule for RaftRequest {
         )?;
         require(forks::check(cluster, group).is_ok(), "the Raft group has forked")
     }
+}
+
+/// Authorizes one message of a Raft stream, and passes it to the log that it names.
+pub async fn deliver_raft(
+    cluster: &Cluster,
+    peer: NodeId,
+    request: RaftRequest,
+) -> Result<Bytes, String> {
+    request.check(cluster, peer).map_err(|rejection| rejection.message().to_owned())?;
+    let RaftRequest { group, recipient, generation, kind, body, .. } = request;
+    let (group, recipient) = (GroupId(group), RaftId(recipient));
+    let log = cluster.group(group).ok_or("this node runs no log of that Raft group")?;
+    log.handle(RaftMessage { group, recipient, generation, kind, body }).await
 }
 
 impl PeerRule for ForwardRequest {
@@ -242,6 +225,12 @@ impl PeerRule for RecoverRequest {
             coordinator == 0 || coordinator == peer.0,
             "the recovery plan names a different coordinator; retry",
         )?;
+        let view = cluster.views.load();
+        let is_near = |group: &RecoverGroup| {
+            group.ended.len()
+                <= view.generation_ends(GroupId(group.group)).len() + gossip::MAX_UNKNOWN
+        };
+        require(self.groups.iter().all(is_near), "the request lists too many generations")?;
         check_group_count(cluster, self.groups.len())
     }
 }
@@ -257,8 +246,18 @@ impl PeerRule for RejoinRequest {
 }
 
 impl PeerRule for IntroduceRequest {
-    fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
-        check_is_self(peer, self.node)
+    fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+/// A node that is behind does not know the sender yet. [`crate::rosters`] verifies the contents.
+impl PeerRule for ExchangeRostersRequest {
+    const MEMBERS_ONLY: bool = false;
+
+    fn check(&self, cluster: &Cluster, peer: NodeId) -> Result<(), Status> {
+        require(self.rosters.len() <= ROSTERS_MAX, "too many rosters in one request")?;
+        if self.rosters.is_empty() { Ok(()) } else { rate_limit(cluster, peer) }
     }
 }
 

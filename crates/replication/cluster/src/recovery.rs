@@ -56,10 +56,10 @@ pub struct RecoveryRecord {
     /// The generation that the recovery ends.
     #[prost(uint32, tag = "2")]
     pub generation: u32,
-    /// The last position of each ended generation, including this one. Set from [`phase::CLOSED`].
+    /// The last position of each ended generation. From [`phase::CLOSED`], it includes this one.
     #[prost(uint64, repeated, tag = "3")]
     pub ended: Vec<u64>,
-    /// The node that starts the next generation. Set from [`phase::CLOSED`].
+    /// The node that starts the generation after `ended`, or 0 if the directory lists its voters.
     #[prost(uint64, tag = "4")]
     pub seed: u64,
     /// The operator's recovery plan, exactly as signed. Set from [`phase::CLOSED`].
@@ -144,7 +144,7 @@ impl Recoveries {
     /// Returns the record of a recovery that the directory does not list as complete yet.
     pub fn in_progress(&self, view: &View, group: GroupId) -> Option<RecoveryRecord> {
         let generation = view.directory.placement(group).map_or(0, Placement::generation);
-        self.row(group).filter(|row| row.generation == generation)
+        self.row(group).filter(|row| row.generation >= generation)
     }
 
     /// Returns true if this node has closed every group exactly as `command` states, under a plan
@@ -157,8 +157,7 @@ impl Recoveries {
         let is_closed = |group: &RecoveredGroup| {
             self.in_progress(view, GroupId(group.group)).is_some_and(|row| {
                 row.phase >= phase::CLOSED
-                    && (row.generation, row.seed) == (group.generation, group.seed)
-                    && row.ended.last() == Some(&group.base)
+                    && (&row.ended, row.seed) == (&group.ended, group.seed)
                     && voters_match(row.plan)
             })
         };
@@ -167,18 +166,21 @@ impl Recoveries {
 
     /// Returns the node that starts the next generation, once the group is closed on this node.
     pub fn seed(&self, view: &View, group: GroupId) -> Option<NodeId> {
-        let row = self.in_progress(view, group).filter(|row| row.phase >= phase::CLOSED)?;
+        let row = self.in_progress(view, group).filter(|row| row.seed != 0)?;
         Some(NodeId(row.seed))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tidegate_model::record::Roster;
+
     use super::*;
 
     #[test]
     fn has_closed_matches_only_local_records() {
-        let group = RecoveredGroup { group: 1, generation: 0, base: 40, seed: 3 };
+        let group =
+            |group, ended: &[u64], seed| RecoveredGroup { group, ended: ended.to_vec(), seed };
         let plan =
             RecoveryPlan { voters: vec![3], ..RecoveryPlan::default() }.encode_to_vec().into();
         let row = RecoveryRecord {
@@ -188,30 +190,24 @@ mod tests {
             plan,
             ..RecoveryRecord::default()
         };
-        let rows = BTreeMap::from([
-            (GroupId(5), RecoveryRecord { generation: 2, ..row.clone() }),
-            (GroupId(1), row),
-        ]);
+        let rows = BTreeMap::from([(GroupId(0), row.clone()), (GroupId(1), row)]);
         let recoveries = Recoveries { rows: RwLock::new(rows) };
+        let mut view = View::default();
+        let placement = Placement { generation_ends: vec![40], ..Placement::default() };
+        view.directory.overlay(&Roster { placement, ..Roster::default() });
         let has_closed = |groups: &[RecoveredGroup], voter| {
             let command =
                 RecoverGroups { groups: groups.to_vec(), voters: vec![voter], lost: vec![4] };
-            recoveries.has_closed(&View::default(), &command)
+            recoveries.has_closed(&view, &command)
         };
-        assert!(has_closed(&[group], 3));
-        assert!(!has_closed(&[group], 5), "the voters must match the plan");
+        assert!(has_closed(&[group(1, &[40], 3)], 3));
+        assert!(!has_closed(&[group(1, &[40], 3)], 5), "the voters must match the plan");
         assert!(!has_closed(&[], 3), "a command without a group could still evict nodes");
-        assert!(
-            !has_closed(&[RecoveredGroup { group: 5, generation: 2, ..group }], 3),
-            "the recovery is not in progress"
-        );
-        for other in [
-            RecoveredGroup { group: 2, ..group },
-            RecoveredGroup { generation: 3, ..group },
-            RecoveredGroup { base: 41, ..group },
-            RecoveredGroup { seed: 4, ..group },
-        ] {
-            assert!(!has_closed(&[group, other], 3), "{other:?}");
+        assert!(!has_closed(&[group(0, &[40], 3)], 3), "the recovery is not in progress");
+        for other in
+            [group(2, &[40], 3), group(1, &[9, 40], 3), group(1, &[41], 3), group(1, &[40], 4)]
+        {
+            assert!(!has_closed(&[group(1, &[40], 3), other.clone()], 3), "{other:?}");
         }
     }
 }

@@ -82,12 +82,8 @@ impl Cluster {
         let view = self.views.load();
         let mut voters: Vec<NodeId> = match view.directory.placement(group) {
             Some(placement) => placement.members().map(NodeId).collect(),
-            None => self
-                .config
-                .bootstrap
-                .iter()
-                .flat_map(|f| f.voters.iter().map(|v| NodeId(*v)))
-                .collect(),
+            // Only the node that bootstraps the cluster has a log but no placement.
+            None => vec![self.me],
         };
         if let Some(seed) = self.recoveries.seed(&view, group) {
             // The directory does not list the seed yet.
@@ -298,7 +294,10 @@ impl Cluster {
         handles.retain(|g| groups.contains(&g.id()) && forks::check(self, g.id()).is_ok());
         let reads = handles.iter().map(|handle| async move {
             match handle.read_index().await {
-                Ok(index) => Some((self.origin(handle.id()), index)),
+                Ok(index) => {
+                    let (group, generation) = (handle.id(), handle.identity().generation);
+                    Some((Origin::Group { group, generation }, index))
+                }
                 Err(ReadError::NotLeader { .. } | ReadError::NoQuorum | ReadError::Stopped(_)) => {
                     None
                 }

@@ -52,6 +52,9 @@ const DIRECTORY_MAX_STALENESS: Duration = Duration::from_secs(2);
 /// their signatures before it learns who they are.
 const UNKNOWN_SIGNER_GRACE: Duration = Duration::from_secs(30);
 
+/// The start position in a proof that covers only the live records of one ended generation.
+const ENDED_GENERATION: u64 = u64::MAX;
+
 /// The store key of the seed of this node's signing key.
 const SEED_KEY: &str = "signing";
 
@@ -174,9 +177,8 @@ impl Attestation {
             tracing::error!(
                 %from,
                 signer,
-                "the directory is signed by a node that is not a known voter; if all voters were \
-                 replaced while this node was offline, list current nodes in `peers` and start \
-                 it with --resync"
+                "the directory is signed by a node that is not a known voter, and no roster \
+                 proves it; list current nodes in `peers` and start this node with --resync"
             );
         }
     }
@@ -297,7 +299,7 @@ impl Attestation {
 
     /// Signs, as a voter, the group's state at `position`.
     fn sign_state(&self, group: GroupId, origin: Origin, position: u64) -> Proof {
-        self.sign_hash(group, origin, position, || self.state(group, position))
+        self.sign_hash(group, origin, (position, position), || self.state(group, position))
     }
 
     /// Signs the hash that `state` computes, as that of `origin` at `position`.
@@ -305,7 +307,7 @@ impl Attestation {
         &self,
         group: GroupId,
         origin: Origin,
-        position: u64,
+        (after, position): (u64, u64),
         state: impl FnOnce() -> Option<Hash>,
     ) -> Proof {
         let view = self.views.load();
@@ -318,10 +320,10 @@ impl Attestation {
         }
         let Some(state) = state() else { return Proof::Missing };
         let records = records_hash(&[]);
-        let leaf = frame_leaf(origin, position, position, &records, &state);
+        let leaf = frame_leaf(origin, after, position, &records, &state);
         let mut proof = self.batch_proof(&view, &[leaf]);
         proof.state = Bytes::copy_from_slice(&state);
-        proof.after = position;
+        proof.after = after;
         proof.records = Bytes::copy_from_slice(&records);
         Proof::Present(proof.encode_to_vec().into())
     }
@@ -335,7 +337,7 @@ impl Attestation {
         origin: Origin,
         end: u64,
     ) -> Proof {
-        self.sign_hash(group, origin, end, || {
+        self.sign_hash(group, origin, (ENDED_GENERATION, end), || {
             let page = store.page(origin, 0, usize::MAX);
             let page = page.inspect_err(|error| tracing::error!(%error, "failed to read records"));
             let mut live_hash = SetHash::default();
@@ -367,6 +369,11 @@ impl Attestation {
             record.value = Some(proof::append_proof(payload, &proof));
         }
     }
+}
+
+/// Returns true if a proof covers only one ended generation, and not the whole state.
+pub(crate) fn is_ended_generation(proof: &Bytes) -> bool {
+    BatchProof::decode(proof.clone()).is_ok_and(|proof| proof.after == ENDED_GENERATION)
 }
 
 /// Returns the state hash that a proof attests.

@@ -101,6 +101,7 @@ impl Cluster {
             status: watch::Sender::new(NodeStatus::Serving),
             store_incomplete: Arc::new(AtomicBool::new(true)),
             recoveries,
+            progress: parking_lot::Mutex::default(),
             forks: Arc::new(Forks::open(&store)?),
             store,
             recovery_key,

@@ -1,8 +1,7 @@
 //! The Raft state machine of one group: applies commands to the model and the store.
 
-use core::sync::atomic::{AtomicBool, Ordering};
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     io,
     sync::Arc,
     time::Duration,
@@ -13,12 +12,13 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_consensus::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine};
 use tidegate_model::{Envelope, LocalRow, version::preserve_unknown_fields};
-use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Replacement, Stamp};
+use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Stamp};
 use tidegate_store::{Batch, NodeStore, StoreError};
 
 use crate::{
     audit_outbox::ChangeEvents,
     gossip::{Gossip, GossipInput},
+    resync,
     signing::Attestation,
     views::Views,
 };
@@ -29,7 +29,6 @@ use tidegate_net::{
 
 mod any_state;
 mod digests;
-pub mod joining;
 mod local_rows;
 
 pub use crate::recovery::generations;
@@ -133,11 +132,8 @@ pub struct GroupMachine {
     attestation: Arc<Attestation>,
     inner: Mutex<Inner>,
     announcements: Mutex<CommitAnnouncements>,
-    /// The position reached by gossip before this node became a voter. Nothing is published until
-    /// the log reaches it, or the view would go backward.
-    gossip_position: u64,
-    /// True until the log reaches `gossip_position`.
-    is_joining: AtomicBool,
+    /// See [`StateMachine::initial_position`].
+    initial_position: u64,
 }
 
 /// Maximum tombstones collected per write.
@@ -196,9 +192,8 @@ fn stored_position(
 impl GroupMachine {
     /// Opens the state machine from the loaded view and the group's local rows.
     ///
-    /// `applied` is the last applied log index. If gossip has delivered more, this node has just
-    /// become a voter. The stored records are then discarded and the state is rebuilt from the log,
-    /// while the view keeps the old state until the log catches up.
+    /// `applied` is the last applied log index. A new log has applied nothing. The state that gossip
+    /// delivered then stays in the store and the view until the leader's snapshot replaces it.
     pub fn open(group: GroupId, applied: u64, context: MachineContext) -> io::Result<Self> {
         let MachineContext {
             store,
@@ -214,29 +209,11 @@ impl GroupMachine {
         let (past, origin) = generations(group, &ended);
         let view = views.load();
         let position = stored_position(&store, group, applied, &past, origin)?;
-        // The node may have stopped before an earlier rebuild caught up.
-        let gossip_position = position.max(joining::read(&store, group).map_err(io_error)?);
-        let mut state = if applied < position {
-            tracing::info!(
-                %group,
-                applied,
-                gossip_position,
-                "rebuilding gossiped Raft group from its log"
-            );
-            let mut batch = store.remove_origin(origin).map_err(io_error)?;
-            for (origin, _) in &past {
-                batch.append(store.remove_origin(*origin).map_err(io_error)?);
-            }
-            joining::write(&mut batch, group, gossip_position);
-            joining::write_voters(&mut batch, group, &view.directory);
-            store.engine().apply(&batch).map_err(io_error)?;
-            digests.reset(group);
-            AnyGroupState::new(group)
-        } else if applied == 0 && gossip_position > 0 {
-            // A resync has emptied the store, and the view still has the old state.
-            AnyGroupState::new(group)
-        } else if group == GroupId::DIRECTORY {
-            AnyGroupState::Directory(view.directory.clone())
+        // During a resync, the view is ahead of the store.
+        let initial_position =
+            view.positions.get(origin).max(store.position(origin).map_err(io_error)?);
+        let mut state = if group == GroupId::DIRECTORY {
+            AnyGroupState::Directory(views.replicated_directory())
         } else {
             let state = view.groups.get(&group.0).cloned();
             state.map_or_else(|| AnyGroupState::new(group), AnyGroupState::Accounts)
@@ -244,10 +221,10 @@ impl GroupMachine {
         local_rows::load(&store, group, &mut state, platform.has_threads())?;
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
         attestation.clear_state_hashes(group);
-        attestation.record_state_hashes(
-            group,
-            digests.current([group]).into_iter().map(|(_, digest)| (applied, digest)),
-        );
+        if applied == position {
+            let current = digests.current([group]).into_iter();
+            attestation.record_state_hashes(group, current.map(|(_, digest)| (applied, digest)));
+        }
         Ok(Self {
             group,
             origin,
@@ -262,8 +239,7 @@ impl GroupMachine {
             attestation,
             inner,
             announcements: Mutex::default(),
-            gossip_position,
-            is_joining: AtomicBool::new(gossip_position > applied),
+            initial_position,
         })
     }
 
@@ -399,19 +375,7 @@ impl StateMachine for GroupMachine {
             let mut inner = self.inner.lock();
             (inner.state.for_view(), inner.step.take())
         };
-        if at.index < self.gossip_position {
-            return;
-        }
-        if self.is_joining.swap(false, Ordering::AcqRel)
-            && let Err(error) = joining::delete(&self.store, self.group)
-        {
-            // The only effect is that the node takes longer to become ready after a restart.
-            tracing::warn!(
-                %error,
-                group = %self.group,
-                "failed to record that the rebuild is complete"
-            );
-        }
+        assert!(at.index >= self.initial_position, "{}: the view went back", self.group);
         self.views.publish(|view| {
             match state {
                 AnyGroupState::Directory(state) => view.directory = state,
@@ -450,6 +414,10 @@ impl StateMachine for GroupMachine {
         }
     }
 
+    fn initial_position(&self) -> u64 {
+        self.initial_position
+    }
+
     fn freeze(&self) -> io::Result<Arc<dyn FrozenState>> {
         let origins = self.past.iter().map(|(origin, _)| *origin).chain([self.origin]);
         let page = |origin| Ok((origin, self.store.page(origin, 0, usize::MAX)?.records));
@@ -467,18 +435,19 @@ impl StateMachine for GroupMachine {
         for row in &local {
             state.apply_local(&row.key, row.value.as_deref()).map_err(io_error)?;
         }
-        // Keep the keys of all generations, because each is merged separately.
-        let kept: BTreeSet<Bytes> = records.iter().map(|r| r.key.clone()).collect();
-        let mut batch = Batch::default();
-        for (origin, upto) in self.positions(index).iter() {
-            let origin_records: Vec<Record> =
-                records.iter().filter(|r| r.dot.origin == origin).cloned().collect();
-            let replaced = Replacement { origin, kept: kept.clone() };
-            let clock = Clock::from_iter([(origin, upto)]);
-            let (part, changes) =
-                self.store.merge(&origin_records, &clock, Some(&replaced)).map_err(io_error)?;
-            self.digests.apply_changes(&changes);
-            batch.append(part);
+        let positions = self.positions(index);
+        if !records.iter().all(|record| positions.covers(record.dot)) {
+            return Err(io::Error::other("the snapshot has a record from outside its log"));
+        }
+        let mut batch = self.store.replace(&records, &positions).map_err(io_error)?;
+        self.digests.reset(self.group);
+        for record in &records {
+            self.digests.add(record);
+        }
+        resync::set_partial(&mut batch, self.group, false);
+        resync::finish(&mut batch, self.group);
+        if self.group == GroupId::DIRECTORY {
+            self.store.delete_retained(&mut batch).map_err(io_error)?;
         }
         let states =
             self.digests.current([self.group]).into_iter().map(|(_, digest)| (index, digest));

@@ -4,18 +4,43 @@ use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tidegate_replica::Clock;
+use tidegate_model::{
+    DirectoryState,
+    record::{Placement, Roster, SignedRoster},
+};
+use tidegate_replica::{Clock, GroupId};
 use tidegate_service::View;
 use tokio::sync::watch;
 
 use tidegate_net::platform::Platform;
+
+/// A generation of the directory and a position in it.
+pub(crate) type DirectoryVersion = (u32, u64);
+
+/// A verified roster that is newer than this node's directory. It is not stored, because peers send
+/// it again after a restart.
+#[derive(Debug)]
+struct Overlay {
+    version: DirectoryVersion,
+    roster: Roster,
+    /// The directory without the roster.
+    replicated: DirectoryState,
+}
+
+fn version_of(view: &View) -> DirectoryVersion {
+    let generation = view.directory.placement(GroupId::DIRECTORY).map_or(0, Placement::generation);
+    // A directory that is kept during a resync has no position.
+    let last = view.directory.signed_rosters().next_back().map(SignedRoster::version);
+    (generation, view.positions.get(view.origin(GroupId::DIRECTORY))).max(last.unwrap_or_default())
+}
 
 /// The published view. Readers load a pointer; writers replace the whole view, one at a time.
 #[derive(Debug)]
 pub struct Views {
     platform: Arc<dyn Platform>,
     current: ArcSwap<View>,
-    write_lock: Mutex<()>,
+    /// Also serializes the writers.
+    overlay: Mutex<Option<Overlay>>,
     version: watch::Sender<u64>,
 }
 
@@ -25,7 +50,7 @@ impl Views {
         Self {
             platform,
             current: ArcSwap::from_pointee(view),
-            write_lock: Mutex::new(()),
+            overlay: Mutex::default(),
             version: watch::Sender::new(0),
         }
     }
@@ -37,10 +62,44 @@ impl Views {
 
     /// Applies `change` to a copy of the current view and publishes it atomically.
     pub fn publish<T>(&self, change: impl FnOnce(&mut View) -> T) -> T {
+        self.update(|view, _| change(view))
+    }
+
+    /// Shows a verified roster in every view until the directory has reached `version`.
+    pub(crate) fn overlay(&self, version: DirectoryVersion, roster: Roster) {
+        self.update(|_, overlay| {
+            if overlay.as_ref().is_none_or(|known| known.version < version) {
+                *overlay = Some(Overlay { version, roster, replicated: DirectoryState::default() });
+            }
+        });
+    }
+
+    /// Returns the current view, and the version up to which it knows the directory's voters.
+    pub(crate) fn load_with_version(&self) -> (Arc<View>, DirectoryVersion) {
+        let (overlay, view) = (self.overlay.lock(), self.load());
+        let version = overlay.as_ref().map_or_else(|| version_of(&view), |known| known.version);
+        (view, version)
+    }
+
+    /// Returns the directory that the replicated records describe, without a newer roster.
+    pub(crate) fn replicated_directory(&self) -> DirectoryState {
+        let (overlay, view) = (self.overlay.lock(), self.load());
+        overlay.as_ref().map_or(&view.directory, |known| &known.replicated).clone()
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut View, &mut Option<Overlay>) -> T) -> T {
         let result = {
-            let _guard = self.write_lock.lock();
+            let mut overlay = self.overlay.lock();
             let mut next = View::clone(&self.current.load());
-            let result = change(&mut next);
+            if let Some(overlay) = &*overlay {
+                next.directory = overlay.replicated.clone();
+            }
+            let result = change(&mut next, &mut overlay);
+            overlay.take_if(|overlay| overlay.version <= version_of(&next));
+            if let Some(overlay) = &mut *overlay {
+                overlay.replicated = next.directory.clone();
+                next.directory.overlay(&overlay.roster);
+            }
             next.published_at = self.platform.monotonic();
             self.current.store(Arc::new(next));
             result

@@ -24,10 +24,10 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_consensus::{
-    ApplyResult, CommittedEntry, EntryPosition, FrozenState, Group, GroupConfig, RaftMessage,
-    StateMachine, Timings, Transport, TransportError,
+    ApplyResult, CommittedEntry, EntryPosition, FrozenState, Group, GroupConfig, LogIdentity,
+    RaftMessage, StateMachine, Timings, Transport, TransportError, initialize_log,
 };
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, RaftId};
 use tidegate_store::{Batch, Committer, NodeStore, SledEngine, SledOptions, Tree};
 
 /// A state machine that counts entries and stores each payload under its index modulo 10,000.
@@ -78,17 +78,20 @@ impl Transport for LocalTransport {
         Box::pin(async move {
             let group =
                 target.ok_or_else(|| TransportError::Unreachable("not started".to_owned()))?;
-            group.handle(message.kind, message.body).await.map_err(TransportError::Rejected)
+            group.handle(message).await.map_err(TransportError::Rejected)
         })
     }
 }
 
 async fn start(dirs: &[tempfile::TempDir]) -> (Group, Vec<Arc<CountingMachine>>) {
     let (transport, mut machines) = (LocalTransport::default(), Vec::new());
-    let voters: Vec<NodeId> = (1..=dirs.len() as u64).map(NodeId).collect();
+    let voters: Vec<RaftId> = (1..=dirs.len() as u64).map(RaftId).collect();
     for (me, dir) in voters.iter().zip(dirs) {
         let engine = Arc::new(SledEngine::open(dir.path(), SledOptions::default()).unwrap());
         let store = NodeStore::open(engine.clone(), Committer::threaded(engine).unwrap()).unwrap();
+        initialize_log(GroupId(1), &store, LogIdentity::new(*me, 0), &voters, (0, 0))
+            .await
+            .unwrap();
         let machine = Arc::new(CountingMachine::default());
         machines.push(Arc::clone(&machine));
         let timings = Timings {
@@ -101,18 +104,14 @@ async fn start(dirs: &[tempfile::TempDir]) -> (Group, Vec<Arc<CountingMachine>>)
             u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis())
                 .unwrap()
         };
-        let config = GroupConfig {
-            me: *me,
-            group: GroupId(1),
-            timings,
-            now: Arc::new(move |_| Some(now())),
-        };
+        let config =
+            GroupConfig { group: GroupId(1), timings, now: Arc::new(move |_| Some(now())) };
         let group =
             Group::start(config, store, Arc::new(transport.clone()), machine).await.unwrap();
-        transport.0.lock().insert(*me, group);
+        transport.0.lock().insert(me.node(), group);
     }
     let first = transport.0.lock()[&NodeId(1)].clone();
-    first.initialize(&voters).await.unwrap();
+    first.campaign();
     loop {
         let leader = transport.0.lock().values().find(|g| g.is_leading()).cloned();
         if let Some(leader) = leader {

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::{
     row,
-    stored::{io_error, is_partially_deleted, known_groups, last_log_id, log_end, read_applied},
+    stored::{io_error, known_groups, last_log_id, log_end, read_applied},
     wire::LogIdProto,
 };
 
@@ -48,10 +48,11 @@ fn read_checkpoint(group: GroupId, store: &NodeStore) -> io::Result<u64> {
 pub fn unsynced_tails(store: &NodeStore) -> io::Result<Vec<(GroupId, u64)>> {
     let mut tails = Vec::new();
     for group in known_groups(store)? {
-        if always_syncs(group) || is_partially_deleted(group, store)? {
+        if always_syncs(group) {
             continue;
         }
-        let applied = read_applied(group, store)?.last.map_or(0, |id| id.index);
+        // Entries without an applied position belong to a log that is being deleted.
+        let Some(applied) = read_applied(group, store)?.last.map(|id| id.index) else { continue };
         let last = last_log_id(group, store)?.map_or(0, |id| id.index);
         if last > applied.max(read_checkpoint(group, store)?) {
             tails.push((group, log_end(group, store)?.last));
@@ -93,6 +94,7 @@ impl Durability {
 
     /// Records an append of the entries `first..=last`, which may replace truncated ones.
     pub(crate) fn on_append(&self, first: u64, last: u64) {
+        assert!(first <= last, "{}: appended {first}..={last}", self.group);
         self.indexes.lock().appended = last;
         self.flushed.send_if_modified(|flushed| {
             *flushed = first.saturating_sub(1).min(*flushed);

@@ -29,6 +29,7 @@ fn golden_messages_and_rows_round_trip() {
         Format::message::<wire::TransferReplyProto>(),
         Format::message::<wire::FlushedProto>(),
         Format::message::<wire::AppliedProto>(),
+        Format::message::<crate::LogIdentity>(),
         Format::message::<history::Epoch>(),
         Format::message::<history::History>(),
         Format::bytes("Row", [row.into()], rewrite),

@@ -1,42 +1,42 @@
 //! The handle to a Raft group.
 
 use core::time::Duration;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::{
-    Config, EmptyNode, Instant as _, Raft, ReadPolicy, ServerState, SnapshotPolicy,
+    Config, Instant as _, Raft, RaftState, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError},
     type_config::alias::InstantOf,
 };
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, RaftId};
 use tidegate_store::NodeStore;
 use tokio::sync::Semaphore;
 
 mod batching;
 mod membership;
 
-pub use membership::{MembershipError, delete_group_state, has_stored_state, stored_groups};
+pub use membership::{Members, MembershipError, ObservedMembers};
 
 use crate::{
-    elections::{Elections, read_required_index},
     history::SharedHistory,
+    identity::{INITIAL_TERM, LogIdentity},
     log::GroupLog,
     machine::{RaftControl, Running, SnapshotData, StateMachine, StateMachineDriver},
-    network::{Network, Transport},
+    network::{Network, SharedProgress, Transport},
     serve::Server,
     ticks::{self, Ticks},
-    types::{ENTRY_MAX, Payload, Proposed, Runtime, Types},
+    types::{ENTRY_MAX, LogId, Payload, Proposed, Runtime, Types},
+    wire::RaftMessage,
 };
 
 /// Maximum number of proposals in flight per Raft group. Further ones are rejected and can be
 /// retried.
 const PROPOSALS_MAX: usize = 4_096;
+/// The delay between two pre-votes while the other voters of a new Raft group start.
+const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raft timing parameters.
 #[derive(Clone, Copy, Debug)]
@@ -57,8 +57,6 @@ pub type EntryClock = Arc<dyn Fn(&[NodeId]) -> Option<u64> + Send + Sync>;
 
 /// The configuration of a Raft group on this node.
 pub struct GroupConfig {
-    /// This node.
-    pub me: NodeId,
     pub group: GroupId,
     pub timings: Timings,
     /// Timestamps proposals.
@@ -68,7 +66,6 @@ pub struct GroupConfig {
 impl core::fmt::Debug for GroupConfig {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("GroupConfig")
-            .field("me", &self.me)
             .field("group", &self.group)
             .field("timings", &self.timings)
             .finish_non_exhaustive()
@@ -84,6 +81,9 @@ pub enum StartError {
     /// The stored state cannot be read.
     #[error("failed to read the Raft group's stored state")]
     Store(#[from] std::io::Error),
+    /// This node has no log of the Raft group, or it is abandoned.
+    #[error("this node has no usable log of the Raft group")]
+    NoLog,
     /// openraft returned an error.
     #[error("failed to start the Raft group: {0}")]
     Raft(String),
@@ -130,7 +130,7 @@ impl From<RaftError<Types, ClientWriteError<Types>>> for ProposeError {
                 Self::NoQuorum
             }
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
-                Self::NotLeader { leader: to.leader_id.map(NodeId) }
+                Self::NotLeader { leader: to.leader_id.map(node_of) }
             }
             RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Self::Unknown,
             other => Self::Stopped(other.to_string()),
@@ -187,7 +187,8 @@ impl GroupSnapshot {
 
 struct Inner {
     raft: Raft<Types, StateMachineDriver>,
-    me: NodeId,
+    identity: LogIdentity,
+    progress: SharedProgress,
     group: GroupId,
     store: NodeStore,
     log: GroupLog,
@@ -230,6 +231,10 @@ impl RaftControl for OnceLock<Raft<Types, StateMachineDriver>> {
     }
 }
 
+fn node_of(id: u64) -> NodeId {
+    RaftId(id).node()
+}
+
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -257,37 +262,24 @@ fn config(group: GroupId, timings: Timings) -> Result<Config, StartError> {
 }
 
 impl Group {
-    /// Starts the Raft group from its stored state. A new one stays idle until
-    /// [`Group::initialize`] is called.
-    ///
-    /// Election timeouts are seeded from the node ID, group ID and clock. See
-    /// [`Group::start_seeded`].
-    pub async fn start(
+    /// Starts the Raft group from its stored log, under that log's ID. An empty log waits for the
+    /// leader's snapshot. Election timeouts are seeded from the node ID, group ID and clock.
+    pub fn start(
         config: GroupConfig,
-        store: NodeStore,
-        transport: Arc<dyn Transport>,
-        machine: Arc<dyn StateMachine>,
-    ) -> Result<Self, StartError> {
-        let seed = (config.now)(&[config.me]).unwrap_or_default()
-            ^ config.me.0.rotate_left(48)
-            ^ u64::from(config.group.0).rotate_left(24);
-        Self::start_seeded(config, seed, store, transport, machine).await
-    }
-
-    /// Like [`Group::start`], but derives all randomness from `seed`, for deterministic simulation.
-    /// Voters need different seeds, or their elections collide.
-    pub fn start_seeded(
-        config: GroupConfig,
-        seed: u64,
         store: NodeStore,
         transport: Arc<dyn Transport>,
         machine: Arc<dyn StateMachine>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            let GroupConfig { me, group, timings, now } = config;
-            let required_index = read_required_index(group, &store)?;
-            let enable_elect = required_index == 0;
-            let raft_config = Arc::new(Config { enable_elect, ..self::config(group, timings)? });
+            let GroupConfig { group, timings, now } = config;
+            let identity = LogIdentity::read(group, &store)?.filter(|log| !log.is_abandoned);
+            let identity = identity.ok_or(StartError::NoLog)?;
+            let me = identity.id();
+            let seed = now(&[me.node()]).unwrap_or_default()
+                ^ me.0.rotate_left(48)
+                ^ u64::from(group.0).rotate_left(24);
+            let raft_config = Arc::new(self::config(group, timings)?);
+            let progress = SharedProgress::default();
             let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
             let log = GroupLog::open(group, store.clone())?;
             let running = Some(Running {
@@ -301,9 +293,10 @@ impl Group {
             let network = Network {
                 group,
                 transport,
-                machine,
+                generation: identity.generation,
+                machine: Arc::clone(&machine),
                 announced_commit: Arc::default(),
-                acked: BTreeMap::new(),
+                progress: Arc::clone(&progress),
                 history: Arc::clone(&history),
                 log: log.clone(),
             };
@@ -313,17 +306,16 @@ impl Group {
                     .map_err(|e| StartError::Raft(e.to_string()))?;
             let _first = cell.set(raft.clone()).is_ok();
             let ticks = Ticks::spawn(raft.clone());
-            let elections = Elections::spawn(raft.clone(), group, store.clone(), required_index);
             let server = Server::new(
                 raft.clone(),
                 store.clone(),
                 Arc::clone(&history),
-                ticks.clone(),
-                elections,
+                machine.initial_position(),
             );
             Ok(Self(Arc::new(Inner {
                 raft,
-                me,
+                identity,
+                progress,
                 group,
                 store,
                 log,
@@ -338,20 +330,27 @@ impl Group {
         })
     }
 
-    /// Sets the voters of a new Raft group. Does nothing if it is already initialized.
-    pub fn initialize<'a>(&'a self, voters: &'a [NodeId]) -> BoxFuture<'a, Result<(), StartError>> {
-        Box::pin(async move {
-            #[expect(clippy::zero_sized_map_values, reason = "required by openraft")]
-            let nodes: BTreeMap<u64, EmptyNode> =
-                voters.iter().map(|v| (v.0, EmptyNode {})).collect();
-            match self.0.raft.initialize(nodes).await {
-                Ok(())
-                | Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => {
-                    Ok(())
-                }
-                Err(e) => Err(StartError::Raft(e.to_string())),
+    /// Campaigns in the background if this is the first voter of a Raft group that has never held
+    /// an election, so that the group does not wait for the election timeout.
+    pub fn campaign(&self) {
+        let (raft, me) = (self.0.raft.clone(), self.0.identity.id().0);
+        let limit = Duration::from_millis(raft.config().election_timeout_max);
+        tokio::spawn(tokio::time::timeout(limit, async move {
+            let is_due = move |state: &RaftState<Types>| {
+                let voters = state.membership_state.effective().membership().voter_ids();
+                state.vote_ref().leader_id.term == INITIAL_TERM && voters.min() == Some(me)
+            };
+            while raft.with_raft_state(is_due).await == Ok(true)
+                && raft.trigger().elect(true).await.is_ok()
+            {
+                tokio::time::sleep(CAMPAIGN_INTERVAL).await;
             }
-        })
+        }));
+    }
+
+    /// Returns the identity of this node's log.
+    pub fn identity(&self) -> LogIdentity {
+        self.0.identity
     }
 
     /// Returns the Raft group's ID.
@@ -411,21 +410,21 @@ impl Group {
     /// Returns a position confirmed by a quorum after this call started. A node that has applied
     /// it reflects all earlier writes.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
-        let index = self.read_log_index().await?;
+        let index = self.read_log_id().await?.index;
         // A sole voter confirms a read without sending anything, so its learners need heartbeats.
-        if !self.has_one_voter_and_learners() {
+        if !self.has_learners() {
             self.0.ticks.postpone();
         }
         // The entries were truncated or purged just now, and the caller retries.
         self.0.log.position(&self.0.history, index).ok_or(ReadError::NoQuorum)
     }
 
-    fn read_log_index(&self) -> BoxFuture<'_, Result<u64, ReadError>> {
+    fn read_log_id(&self) -> BoxFuture<'_, Result<LogId, ReadError>> {
         Box::pin(async move {
             match self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-                Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
+                Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                    Err(ReadError::NotLeader { leader: to.leader_id.map(NodeId) })
+                    Err(ReadError::NotLeader { leader: to.leader_id.map(node_of) })
                 }
                 Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                     Err(ReadError::NoQuorum)
@@ -455,12 +454,12 @@ impl Group {
 
     /// Returns the last known leader.
     pub fn leader(&self) -> Option<NodeId> {
-        self.0.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
+        self.0.raft.server_metrics().borrow_watched().current_leader.map(node_of)
     }
 
     /// Returns `true` if this node is the leader.
     pub fn is_leading(&self) -> bool {
-        self.leader() == Some(self.0.me) && self.0.raft.is_leader()
+        self.leader() == Some(self.0.identity.id().node()) && self.0.raft.is_leader()
     }
 
     /// Returns `true` if this node is the leader but has had no recent quorum acknowledgment, so a
@@ -484,12 +483,17 @@ impl Group {
         let applied = self.0.history.lock().index;
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
+        // A node has two IDs while its new log replaces the old one.
+        let mut voters: Vec<_> =
+            metrics.membership_config.membership().voter_ids().map(node_of).collect();
+        voters.sort_unstable();
+        voters.dedup();
         GroupStatus {
-            leader: metrics.current_leader.map(NodeId),
+            leader: metrics.current_leader.map(node_of),
             leading: metrics.state == ServerState::Leader,
             term: metrics.current_term,
             applied,
-            voters: metrics.membership_config.membership().voter_ids().map(NodeId).collect(),
+            voters,
         }
     }
 
@@ -504,8 +508,12 @@ impl Group {
     }
 
     /// Handles a message from another voter and returns the response.
-    pub fn handle(&self, kind: u32, body: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+    pub fn handle(&self, message: RaftMessage) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
+            let RaftMessage { recipient, generation, kind, body, .. } = message;
+            if LogIdentity::new(recipient, generation) != self.0.identity {
+                return Err(format!("this log is not {recipient} of generation {generation}"));
+            }
             self.0.server.handle(kind, body).await.map_err(|error| error.to_string())
         })
     }
@@ -517,6 +525,8 @@ impl Group {
             if !self.is_leading() {
                 return Err(ReadError::NotLeader { leader: self.leader() });
             }
+            let voters = self.members().voters.into_iter().flatten();
+            let to = voters.filter(|id| id.node() == to).max().ok_or(ReadError::NoQuorum)?;
             self.0
                 .raft
                 .trigger()
@@ -528,7 +538,7 @@ impl Group {
 
     /// Sets whether this node campaigns when the leader fails. It votes for others either way.
     pub fn set_campaigning(&self, enabled: bool) {
-        self.0.server.elections.set_campaigning(enabled);
+        self.0.raft.runtime_config().elect(enabled);
     }
 
     /// Records that the stored state includes everything that this node has published. Once the

@@ -16,14 +16,16 @@
 //! - Entries are applied in log order, exactly once relative to the durable store, and applying
 //!   never reads a clock.
 //! - A proposal is timestamped only with a time that [`EntryClock`] has confirmed for the voters.
+//! - A Raft ID names one log. A message for another ID is rejected.
+//! - Every log starts after a purged entry, so a new member always starts from a snapshot.
 //! - Every request to a peer has a deadline.
 
 mod durability;
-mod elections;
 #[cfg(test)]
 mod golden;
 mod group;
 mod history;
+mod identity;
 mod log;
 mod machine;
 mod network;
@@ -39,13 +41,14 @@ mod wire;
 
 pub use durability::unsynced_tails;
 pub use group::{
-    EntryClock, Group, GroupConfig, GroupSnapshot, GroupStatus, MembershipError, ProposeError,
-    ReadError, StartError, Timings, delete_group_state, has_stored_state, stored_groups,
+    EntryClock, Group, GroupConfig, GroupSnapshot, GroupStatus, Members, MembershipError,
+    ObservedMembers, ProposeError, ReadError, StartError, Timings,
 };
 pub use history::History;
+pub use identity::{LogIdentity, delete_log, initialize_log, is_log_blank};
 pub use machine::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, StateMachine};
 pub use network::{Transport, TransportError};
-pub use recovery::{commit_tail, reinitialize_at, unapplied_entries};
-pub use stored::{LogEnd, applied_index, applied_time, is_partially_deleted, log_end};
+pub use recovery::{commit_tail, unapplied_entries};
+pub use stored::{LogEnd, applied_index, applied_time, log_end};
 pub use types::{ENTRY_MAX, Proposed};
 pub use wire::RaftMessage;

@@ -161,6 +161,8 @@ impl RaftLogStorage<Types> for GroupLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let stored = self.read_vote().await?;
+        assert!(stored <= Some(*vote), "{}: the vote went from {stored:?} to {vote}", self.group);
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("vote"), row::encode(&wire::vote(vote)));
         self.store.committer().commit(&batch).await.map_err(io_error)

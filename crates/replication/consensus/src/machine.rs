@@ -78,6 +78,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Called once the log is durable up to this position, so the state may be published. After a
     /// power loss, [`unsynced_tails`](crate::unsynced_tails) reports if that state may be missing.
     fn on_persisted(&self, position: EntryPosition, is_leader: bool);
+    /// Returns the position that the state had reached when it was opened, by the log or otherwise.
+    /// An older snapshot is rejected.
+    fn initial_position(&self) -> u64 {
+        0
+    }
     /// Returns an immutable copy of the current state without blocking writers.
     ///
     /// # Errors

@@ -13,13 +13,14 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, RaftId};
+use tokio::time::Instant;
 
 use crate::{
     history::{Epoch, SharedHistory},
@@ -66,8 +67,17 @@ const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const PART_MAX_ATTEMPTS: u32 = 10;
 const PART_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The last index that a voter acknowledged, and the vote of the leader it acknowledged it to.
-type AckedIndex = Arc<Mutex<Option<(Vote, u64)>>>;
+/// A member's acknowledgments to this leader.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// The leader's vote, and the last index that the member acknowledged to it.
+    acked: Option<(Vote, u64)>,
+    /// When the leader last sent a request whose acknowledgment covered all that it had applied.
+    pub(crate) caught_up_at: Option<Instant>,
+}
+
+/// The progress of each member. Heartbeats and entries use separate connections, which share it.
+pub(crate) type SharedProgress = Arc<Mutex<BTreeMap<RaftId, Progress>>>;
 
 /// Creates connections for one Raft group.
 pub(crate) struct Network {
@@ -78,21 +88,19 @@ pub(crate) struct Network {
     pub(crate) announced_commit: Arc<AtomicU64>,
     pub(crate) history: SharedHistory,
     pub(crate) log: GroupLog,
-    /// Keyed by voter, and shared because heartbeats and entries use separate connections.
-    pub(crate) acked: BTreeMap<u64, AckedIndex>,
+    pub(crate) generation: u32,
+    pub(crate) progress: SharedProgress,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Connection {
-        // A voter that was removed and added again starts with an empty log.
-        let acked = Arc::clone(self.acked.entry(target).or_default());
-        *acked.lock() = None;
         Connection {
-            acked,
+            progress: Arc::clone(&self.progress),
+            generation: self.generation,
             group: self.group,
-            target: NodeId(target),
+            target: RaftId(target),
             transport: Arc::clone(&self.transport),
             machine: Arc::clone(&self.machine),
             announced_commit: Arc::clone(&self.announced_commit),
@@ -106,7 +114,8 @@ impl RaftNetworkFactory<Types> for Network {
 /// A connection to one voter.
 pub(crate) struct Connection {
     group: GroupId,
-    target: NodeId,
+    generation: u32,
+    target: RaftId,
     transport: Arc<dyn Transport>,
     machine: Arc<dyn StateMachine>,
     announced_commit: Arc<AtomicU64>,
@@ -114,17 +123,17 @@ pub(crate) struct Connection {
     log: GroupLog,
     /// The latest epoch that the voter accepted. Reset on failure.
     accepted: Option<Epoch>,
-    acked: AckedIndex,
+    progress: SharedProgress,
 }
 
 impl From<TransportError> for RPCError<Types> {
     fn from(error: TransportError) -> Self {
         match error {
             // openraft backs off from unreachable nodes and retries other failures immediately.
-            TransportError::Unreachable(_) => Self::Unreachable(Unreachable::new(&error)),
-            TransportError::Timeout | TransportError::Rejected(_) => {
-                Self::Network(NetworkError::new(&error))
+            TransportError::Unreachable(_) | TransportError::Rejected(_) => {
+                Self::Unreachable(Unreachable::new(&error))
             }
+            TransportError::Timeout => Self::Network(NetworkError::new(&error)),
         }
     }
 }
@@ -143,10 +152,16 @@ impl Connection {
         timeout: Duration,
     ) -> Result<Bytes, TransportError> {
         let body = body.encode_to_vec().into();
-        let message = RaftMessage { group: self.group, generation: 0, kind, body };
+        let message = RaftMessage {
+            group: self.group,
+            recipient: self.target,
+            generation: self.generation,
+            kind,
+            body,
+        };
         // The transport also enforces the timeout, but a request that hangs would stall replication
         // to this peer forever.
-        let call = self.transport.call(self.target, message, timeout);
+        let call = self.transport.call(self.target.node(), message, timeout);
         tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::Timeout))
     }
 
@@ -190,7 +205,7 @@ impl Connection {
         let body = VoteRequestProto {
             vote: Some(wire::vote(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(wire::log_id),
-            transfer: rpc.leadership_transfer,
+            transfer: rpc.leadership_transfer_from.as_ref().map(wire::vote),
             history: Some(self.history.lock().clone()),
         };
         let reply: VoteReplyProto = self.rpc(kind, &body, timeout).await?;
@@ -206,19 +221,19 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         if let Some(committed) = rpc.leader_commit.as_ref().map(|id| id.index)
             && self.announced_commit.fetch_max(committed, Ordering::AcqRel) < committed
             && let Some(position) = self.log.position(&self.history, committed)
         {
             self.machine.before_commit_broadcast(position);
         }
-        let (epoch, history) = {
+        let sent_at = Instant::now();
+        let (applied, epoch, history) = {
             let history = self.history.lock();
             let epoch = history.epochs.last().copied();
-            // A node with an empty log needs the applied index; see `crate::elections`.
-            let is_needed = self.accepted.take() != epoch || rpc.prev_log_id.is_none();
-            (epoch, is_needed.then(|| history.clone()))
+            let is_needed = self.accepted.take() != epoch;
+            (history.log_index(), epoch, is_needed.then(|| history.clone()))
         };
         let body = AppendProto {
             vote: Some(wire::vote(&rpc.vote)),
@@ -227,25 +242,33 @@ impl RaftNetworkV2<Types> for Connection {
             commit: rpc.leader_commit.as_ref().map(wire::log_id),
             history,
         };
-        let acked = self.acked.lock().filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
+        let acked = self.progress.lock().get(&self.target).and_then(|progress| progress.acked);
+        let acked = acked.filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
         let prev = rpc.prev_log_id.map(|id| id.index);
         let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
         self.accepted = epoch;
         Ok(match reply.kind {
             0 => {
-                let last = rpc.entries.last().map(|entry| entry.log_id.index).or(prev);
-                *self.acked.lock() = last.max(acked).map(|index| (rpc.vote, index));
-                AppendEntriesResponse::Success
+                let last_id = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+                let last = last_id.map(|id| id.index);
+                let mut all = self.progress.lock();
+                let progress = all.entry(self.target).or_default();
+                progress.acked = last.max(acked).map(|index| (rpc.vote, index));
+                if last >= Some(applied) {
+                    progress.caught_up_at = progress.caught_up_at.max(Some(sent_at));
+                }
+                Ok(last_id)
             }
-            1 => AppendEntriesResponse::PartialSuccess(reply.log_id.map(wire::read_log_id)),
             // openraft would treat this as fatal. The voter learns from its peers that its store
             // was rolled back.
             2 if acked.is_some() && prev <= acked => {
                 let reason = "voter lost entries that it had acknowledged".to_owned();
                 return Err(TransportError::Unreachable(reason).into());
             }
-            2 => AppendEntriesResponse::Conflict,
-            _ => AppendEntriesResponse::HigherVote(wire::read_vote(reply.vote)?),
+            2 if let Some(log_id) = rpc.prev_log_id => {
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            _ => Err(AppendError::HigherVote(wire::read_vote(reply.vote)?)),
         })
     }
 

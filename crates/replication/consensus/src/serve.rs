@@ -1,13 +1,10 @@
 //! Handlers for Raft RPCs from other voters.
 
-use std::sync::{Arc, OnceLock};
-
 use bytes::Bytes;
 use openraft::{
     Raft, Snapshot,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-        VoteRequest,
+        AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
     },
 };
 use parking_lot::Mutex;
@@ -15,11 +12,9 @@ use prost::Message;
 use tidegate_store::NodeStore;
 
 use crate::{
-    elections::Elections,
     history::{History, SharedHistory},
     machine::{SnapshotData, StateMachineDriver},
     receive::{PartError, SnapshotReceiver},
-    ticks::Ticks,
     types::{Entry, LogId, Types},
     wire::{
         self, AppendProto, AppendReplyProto, FlushedProto, SnapshotProto, TransferProto,
@@ -40,8 +35,8 @@ pub(crate) enum ServeError {
     Gap { got: u64 },
     #[error("this voter committed a different entry at index {0}")]
     Fork(u64),
-    #[error("the candidate lacks committed entries")]
-    StaleCandidate,
+    #[error("this node needs a snapshot at position {0} or later")]
+    NeedsSnapshot(u64),
     #[error("the disk is nearly full")]
     DiskFull,
     #[error("Raft group is unavailable: {0}")]
@@ -75,11 +70,9 @@ pub(crate) struct Server {
     raft: Raft<Types, StateMachineDriver>,
     store: NodeStore,
     history: SharedHistory,
-    ticks: Ticks,
-    pub(crate) elections: Arc<Elections>,
+    /// See [`StateMachine::initial_position`](crate::StateMachine::initial_position).
+    initial_position: u64,
     snapshot_receiver: Mutex<SnapshotReceiver>,
-    /// The leader's commit index when this process first received entries.
-    pub(crate) initial_leader_commit: OnceLock<u64>,
 }
 
 impl Server {
@@ -87,18 +80,9 @@ impl Server {
         raft: Raft<Types, StateMachineDriver>,
         store: NodeStore,
         history: SharedHistory,
-        ticks: Ticks,
-        elections: Arc<Elections>,
+        initial_position: u64,
     ) -> Self {
-        Self {
-            raft,
-            store,
-            history,
-            ticks,
-            elections,
-            snapshot_receiver: Mutex::default(),
-            initial_leader_commit: OnceLock::new(),
-        }
+        Self { raft, store, history, initial_position, snapshot_receiver: Mutex::default() }
     }
 
     pub(crate) async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, ServeError> {
@@ -135,6 +119,12 @@ impl Server {
         conflict.map_or(Ok(()), |id| Err(ServeError::Fork(id.index)))
     }
 
+    /// Rejects a state at `position` if it would replace a later one.
+    fn check_position(&self, position: u64) -> Result<(), ServeError> {
+        let needed = self.initial_position;
+        if position < needed { Err(ServeError::NeedsSnapshot(needed)) } else { Ok(()) }
+    }
+
     async fn append(&self, w: AppendProto) -> Result<Bytes, ServeError> {
         // Rejecting here costs a retry. A failed log write would stop the Raft group.
         if !w.entries.is_empty() && self.store.engine().is_nearly_full() {
@@ -146,15 +136,8 @@ impl Server {
         self.check_history(w.history.as_ref())?;
         let ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
         self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
-        if let Some(commit) = w.commit.filter(|_| !entries.is_empty()) {
-            self.initial_leader_commit.get_or_init(|| commit.index);
-        }
-        if prev_log_id.is_none() {
-            // A new leader announces no commit index until it has committed an entry itself.
-            let applied = w.history.as_ref().map_or(0, History::log_index);
-            let committed = w.commit.map_or(0, |id| id.index).max(applied);
-            let required = committed.max(self.elections.required_index());
-            self.elections.begin_log(required).map_err(raft_error)?;
+        if prev_log_id.is_none() && !entries.is_empty() {
+            self.check_position(0)?;
         }
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
@@ -163,18 +146,10 @@ impl Server {
             leader_commit: w.commit.map(wire::read_log_id),
         };
         let reply = match self.raft.append_entries(request).await.map_err(raft_error)? {
-            AppendEntriesResponse::Success => {
-                self.ticks.postpone();
-                AppendReplyProto::default()
-            }
-            AppendEntriesResponse::PartialSuccess(id) => {
-                AppendReplyProto { kind: 1, log_id: id.as_ref().map(wire::log_id), vote: None }
-            }
-            AppendEntriesResponse::Conflict => {
-                AppendReplyProto { kind: 2, ..AppendReplyProto::default() }
-            }
-            AppendEntriesResponse::HigherVote(vote) => {
-                AppendReplyProto { kind: 3, log_id: None, vote: Some(wire::vote(&vote)) }
+            Ok(_) => AppendReplyProto::default(),
+            Err(AppendError::Conflict { .. }) => AppendReplyProto { kind: 2, vote: None },
+            Err(AppendError::HigherVote(vote)) => {
+                AppendReplyProto { kind: 3, vote: Some(wire::vote(&vote)) }
             }
         };
         Ok(reply.encode_to_vec().into())
@@ -182,11 +157,8 @@ impl Server {
 
     async fn vote(&self, kind: u32, w: VoteRequestProto) -> Result<Bytes, ServeError> {
         self.check_history(w.history.as_ref())?;
-        if w.last.map_or(0, |id| id.index) < self.elections.required_index() {
-            return Err(ServeError::StaleCandidate);
-        }
         let mut request = VoteRequest::new(wire::read_vote(w.vote)?, w.last.map(wire::read_log_id));
-        request.leadership_transfer = w.transfer;
+        request.leadership_transfer_from = wire::read_vote(w.transfer).ok();
         let reply = match kind {
             wire::VOTE => self.raft.vote(request).await,
             _ => self.raft.pre_vote(request).await,
@@ -204,13 +176,19 @@ impl Server {
         let (vote, meta, time) = (wire::read_vote(w.vote)?, w.meta()?, w.time);
         self.check_history(w.history.as_ref())?;
         let history = w.history.clone().unwrap_or_default();
+        self.check_position(history.position(meta.last_log_id.map_or(0, |id| id.index)))?;
+        // openraft panics on a snapshot from a later leader, or one that contradicts the log.
+        let committed = self.raft.with_raft_state(|state| state.local_committed().copied()).await;
+        if let (Some(last), committed) = (meta.last_log_id, committed.map_err(raft_error)?)
+            && (last.leader_id > vote.leader_id
+                || committed.is_some_and(|id| id < last && id.index >= last.index))
+        {
+            return Err(ServeError::Fork(last.index));
+        }
         let assembled = self.snapshot_receiver.lock().push_part(w)?;
         let response_vote = match assembled {
             None => vote,
             Some(chunks) => {
-                // This can lower the index, because a recovery may have dropped committed entries.
-                let committed = meta.last_log_id.map_or(0, |id| id.index);
-                self.elections.begin_log(committed).map_err(raft_error)?;
                 let snapshot =
                     Snapshot { meta, snapshot: SnapshotData::received(chunks, time, history) };
                 self.raft.install_full_snapshot(vote, snapshot).await.map_err(raft_error)?.vote

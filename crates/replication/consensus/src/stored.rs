@@ -99,19 +99,15 @@ pub struct LogEnd {
 /// Fails if the store cannot be read.
 pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
     let AppliedProto { last, history, .. } = read_applied(group, store)?;
-    let applied_id = last.map(wire::read_log_id);
-    let applied_index = applied_id.map_or(0, |id| id.index);
+    let Some(applied_id) = last.map(wire::read_log_id) else { return Ok(LogEnd::default()) };
+    let applied_index = applied_id.index;
     let applied = history.unwrap_or_default().position(applied_index);
     let mut tail = entries_after(group, store, applied_index)?;
     // An installed snapshot can supersede entries that are not purged yet.
-    tail.retain(|entry| Some(entry.log_id) > applied_id);
-    let end = tail.last().map(|entry| entry.log_id).or(applied_id);
+    tail.retain(|entry| entry.log_id > applied_id);
+    let end = tail.last().map_or(applied_id, |entry| entry.log_id);
     let unapplied = tail.iter().map(position_count).sum::<usize>() as u64;
-    Ok(LogEnd {
-        term: end.map_or(0, |id| id.leader_id.term),
-        last: applied.saturating_add(unapplied),
-        applied,
-    })
+    Ok(LogEnd { term: end.leader_id.term, last: applied.saturating_add(unapplied), applied })
 }
 
 /// Returns the Raft groups of which the store has any metadata.
@@ -138,18 +134,4 @@ pub(crate) async fn delete_rows(group: GroupId, store: &NodeStore, tree: Tree) -
         }
         store.committer().commit(&batch).await.map_err(io_error)?;
     }
-}
-
-pub(crate) fn deletion_marker(group: GroupId) -> Bytes {
-    NodeStore::group_key(group, b"forgetting")
-}
-
-/// Returns `true` if [`delete_group_state`](crate::delete_group_state) was started but did not
-/// finish.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read.
-pub fn is_partially_deleted(group: GroupId, store: &NodeStore) -> io::Result<bool> {
-    Ok(store.engine().get(Tree::Meta, &deletion_marker(group)).map_err(io_error)?.is_some())
 }

@@ -3,7 +3,7 @@
 use core::fmt;
 
 use bytes::Bytes;
-use openraft::{EmptyNode, EntryPayload, Snapshot, alias};
+use openraft::{EmptyNode, EntryPayload, alias};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 
@@ -96,7 +96,7 @@ pub(crate) type LeaderId = alias::CommittedLeaderIdOf<Types>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
-pub(crate) type GroupSnapshot = Snapshot<LeaderId, u64, EmptyNode, SnapshotData>;
+pub(crate) type GroupSnapshot = alias::SnapshotOf<Types, SnapshotData>;
 
 /// Upper bound on an entry's size without its payload, assuming few voters.
 const ENTRY_OVERHEAD: usize = 64;

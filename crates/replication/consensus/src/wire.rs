@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use openraft::{EmptyNode, EntryPayload};
 use prost::Message;
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, RaftId};
 
 use crate::history::History;
 use crate::types::{
@@ -18,8 +18,9 @@ use crate::types::{
 pub struct RaftMessage {
     /// The destination Raft group.
     pub group: GroupId,
-    /// The sender's generation of the Raft group, set by the transport. Messages from other
-    /// generations are rejected.
+    /// The log that the message is for.
+    pub recipient: RaftId,
+    /// The generation of the Raft group.
     pub generation: u32,
     /// The RPC type.
     pub kind: u32,
@@ -104,19 +105,16 @@ pub(crate) struct AppendProto {
     pub(crate) entries: Vec<EntryProto>,
     #[prost(message, optional, tag = "4")]
     pub(crate) commit: Option<LogIdProto>,
-    /// The leader's history. Sent until the follower has accepted its latest epoch, and with the
-    /// start of the log.
+    /// The leader's history. Sent until the follower has accepted its latest epoch.
     #[prost(message, optional, tag = "5")]
     pub(crate) history: Option<History>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct AppendReplyProto {
-    /// 0 success, 1 partial success, 2 conflict, 3 higher vote.
+    /// 0 success, 2 conflict, 3 higher vote.
     #[prost(uint32, tag = "1")]
     pub(crate) kind: u32,
-    #[prost(message, optional, tag = "2")]
-    pub(crate) log_id: Option<LogIdProto>,
     #[prost(message, optional, tag = "3")]
     pub(crate) vote: Option<VoteProto>,
 }
@@ -127,8 +125,9 @@ pub(crate) struct VoteRequestProto {
     pub(crate) vote: Option<VoteProto>,
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<LogIdProto>,
-    #[prost(bool, tag = "3")]
-    pub(crate) transfer: bool,
+    /// The vote of the leader that is handing over to the candidate, if any.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) transfer: Option<VoteProto>,
     /// The candidate's history.
     #[prost(message, optional, tag = "4")]
     pub(crate) history: Option<History>,

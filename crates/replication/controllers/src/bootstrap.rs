@@ -1,6 +1,7 @@
 //! Bootstraps the cluster and completes account creation and closure, on the directory's leader.
 
 mod closing;
+pub(crate) mod permit;
 
 use std::{fs, time::Duration};
 
@@ -58,6 +59,13 @@ async fn step(cluster: &Cluster) {
                 Err(reason) => tracing::error!(reason, "failed to bootstrap the cluster"),
             }
         }
+        return;
+    }
+    // Nothing is acknowledged to a client while only the first voter has the directory.
+    let has_accounts = view.directory.accounts().any(|account| account.active);
+    if !has_accounts
+        && view.directory.placement(GroupId::DIRECTORY).is_some_and(Placement::is_changing)
+    {
         return;
     }
     let pending: Vec<AccountPlacement> =
@@ -153,14 +161,9 @@ fn create_cluster(cluster: &Cluster, bootstrap: &BootstrapConfig) -> Result<Enve
         .seal_secret(key_id, secret.trim().as_bytes(), nonce, None)
         .map_err(|e| e.to_string())?;
     let nodes = nodes(config);
-    let placements: Vec<Placement> = (0..=bootstrap.groups)
-        .map(|group| Placement {
-            group,
-            region: config.region.clone(),
-            voters: bootstrap.voters.clone(),
-            ..Placement::default()
-        })
-        .collect();
+    let placement = |group| Placement::new(group, config.region.clone(), bootstrap.voters.clone());
+    let directory = placement(0).seeded_by(config.node).changing_to(bootstrap.voters.clone());
+    let placements = [directory].into_iter().chain((1..=bootstrap.groups).map(placement)).collect();
     let root_key = AccessKey {
         id: key_id.clone(),
         active: true,

@@ -280,12 +280,11 @@ impl Investigation {
         Self { peer, passes: 0, resync_started: None, position: 0, busy_passes: 0 }
     }
 
-    /// Starts a resync on a read replica, unless one is running. A recovered group cannot resync.
+    /// Starts a resync on a read replica, unless one is running.
     async fn start_resync(&mut self, cluster: &Cluster, group: GroupId) {
         let is_resyncing =
             self.resync_started.is_some_and(|started| self.passes < started + RESYNC_PASSES);
-        let one_generation = cluster.recoveries().ended(&cluster.views.load(), group).is_empty();
-        if cluster.group(group).is_none() && !is_resyncing && one_generation {
+        if cluster.group(group).is_none() && !is_resyncing {
             (self.resync_started, self.busy_passes) = (Some(self.passes), 0);
             cluster.gossip().send(GossipInput::Resync(group)).await;
         }
@@ -414,7 +413,7 @@ pub fn restore_fences(cluster: &Cluster, fences: &Fences) -> Result<(), StoreErr
     let fenced = read_fences(cluster.store())?;
     for (group, accounts) in &fenced {
         let view = cluster.views.load();
-        let voters = view.directory.placement(*group).map(|p| p.voters.clone());
+        let voters = view.directory.placement(*group).map(|p| p.settled_voters.clone());
         let peer = voters.and_then(|v| v.into_iter().find(|n| *n != cluster.me.0));
         if let Some(peer) = peer {
             cluster.gossip().suspicions.add(*group, NodeId(peer));

@@ -4,17 +4,12 @@ use std::path::Path;
 
 use tidegate_golden::{Format, check, unlisted_messages};
 
-use crate::{
-    admissions::{Admission, PendingAdmission},
-    backup,
-    rollback_detection::StoredCounters,
-};
+use crate::{backup, rollback_detection::StoredCounters, store_status::StatusRow};
 
 #[test]
 fn golden_rows_and_backups_round_trip() {
     let forms = [
-        Format::message::<Admission>(),
-        Format::message::<PendingAdmission>(),
+        Format::message::<StatusRow>(),
         Format::message::<StoredCounters>(),
         Format::message::<backup::Frame>(),
         Format::message::<backup::BackupHeader>(),

@@ -12,7 +12,6 @@
 //! [`backup`] and [`recovery`] are started by an operator rather than by the runner.
 
 mod account_migration;
-pub mod admissions;
 pub mod backup;
 pub mod bootstrap;
 mod certificates;
@@ -33,6 +32,7 @@ mod review_schedule;
 pub mod rollback_detection;
 pub mod runner;
 mod status_metrics;
+mod store_status;
 pub mod topology;
 pub mod upgrade;
 

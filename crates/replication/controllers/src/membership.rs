@@ -1,7 +1,9 @@
 //! Controllers for nodes that join, vote, leave, return or are revoked.
 
+pub mod admission;
 pub mod decommission;
 pub mod node_revocation;
 pub mod rejoin;
-pub mod voter_admission;
+pub(crate) mod roster_exchange;
+pub mod startup_checks;
 pub(crate) mod voters;

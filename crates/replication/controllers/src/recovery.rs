@@ -10,6 +10,6 @@ mod sealing_keys;
 pub mod signed_plan;
 pub mod steps;
 
-/// Serializes the recovery steps that change this node's state.
+/// Serializes the recovery steps that change this node's state, and the topology controller.
 #[derive(Debug, Default)]
-pub struct RecoveryLock(tokio::sync::Mutex<()>);
+pub struct RecoveryLock(pub(crate) tokio::sync::Mutex<()>);

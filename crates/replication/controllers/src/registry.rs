@@ -9,7 +9,6 @@ use tidegate_store::StoreError;
 
 use crate::{
     account_migration::AccountMigration,
-    admissions::Admissions,
     bootstrap::Bootstrap,
     certificates::Certificates,
     clock_monitor::{AlarmSink, ClockMonitor},
@@ -19,8 +18,8 @@ use crate::{
     key_registration::KeyRegistration,
     key_rotation::KeyRotation,
     membership::{
-        decommission::Decommission, node_revocation::NodeRevocation, rejoin::Rejoin,
-        voter_admission::VoterAdmission, voters::Voters,
+        admission::Admission, decommission::Decommission, node_revocation::NodeRevocation,
+        rejoin::Rejoin, roster_exchange::RosterExchange, voters::Voters,
     },
     quarantine_import::QuarantineImport,
     recovery::RecoveryLock,
@@ -28,6 +27,7 @@ use crate::{
     rollback_detection::{RollbackDetection, StoreCounters},
     runner::{self, Controller},
     status_metrics::StatusMetrics,
+    store_status::StoreStatus,
     topology::TopologyController,
     upgrade::Upgrade,
 };
@@ -35,8 +35,6 @@ use crate::{
 /// Controller state that peer and admin request handlers also use.
 #[derive(Debug)]
 pub struct Controllers {
-    /// The Raft groups in which this node may vote.
-    pub admissions: Arc<Admissions>,
     /// The store counters of this node and its peers.
     pub store_counters: Arc<StoreCounters>,
     /// The accounts whose local state differs from the voters'.
@@ -69,10 +67,8 @@ impl Controllers {
     /// Loads the state from the node's store. Must be called before gossip starts, so that a new
     /// store is recorded as new before it receives the directory.
     pub async fn open(cluster: &Cluster) -> Result<Self, StoreError> {
-        let admissions = Arc::new(Admissions::open(cluster).await?);
-        let store_counters = StoreCounters::open(cluster, Arc::clone(&admissions))?;
+        let store_counters = StoreCounters::open(cluster, StoreStatus::open(cluster).await?)?;
         Ok(Self {
-            admissions,
             store_counters: Arc::new(store_counters),
             fences: Arc::default(),
             recovery_lock: Arc::default(),
@@ -93,11 +89,12 @@ impl Controllers {
             task(cluster, topology),
             task(cluster, ClockMonitor::new(clock_alarms)),
             task(cluster, ConsistencyCheck::new(Arc::clone(&self.fences), counters())),
-            task(cluster, VoterAdmission::new(cluster, Arc::clone(&self.admissions), counters())),
+            task(cluster, Admission::new(counters())),
             task(cluster, RollbackDetection::new(Arc::clone(cluster), counters())),
             task(cluster, Certificates::default()),
             task(cluster, Bootstrap),
-            task(cluster, Voters::default()),
+            task(cluster, Voters),
+            task(cluster, RosterExchange::default()),
             task(cluster, Upgrade),
             task(cluster, NodeRevocation),
             task(cluster, KeyRotation::default()),

@@ -2,8 +2,8 @@
 //!
 //! A restored voter has lost what it acknowledged, and cannot detect that alone. So each node
 //! increments a durable counter while its store changes, and announces the signed value. A starting
-//! node queries its peers. If they remember a higher count, it does not vote until it is readmitted
-//! ([`crate::membership::voter_admission`]). If the count keeps advancing in the meantime, another
+//! node queries its peers. If they remember a higher count, it abandons its logs and gets new ones
+//! ([`crate::membership::admission`]). If the count keeps advancing in the meantime, another
 //! node is running with its ID.
 //!
 //! Only the node's own signature or a directory voter's assertion counts, so a read replica cannot
@@ -31,9 +31,9 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::task::JoinSet;
 
 use crate::{
-    admissions::Admissions,
     error::ControllerError,
     runner::{Controller, Requeue},
+    store_status::StoreStatus,
 };
 
 /// The key of the row in the store.
@@ -83,7 +83,7 @@ fn has_forgotten(counter: &SignedStoreCounter, known: &SignedStoreCounter) -> bo
 #[derive(Debug)]
 pub struct StoreCounters {
     store: NodeStore,
-    admissions: Arc<Admissions>,
+    pub(crate) status: StoreStatus,
     /// A random ID of this process's run.
     run: u64,
     /// The start of this run, in milliseconds since the Unix epoch.
@@ -98,7 +98,7 @@ pub struct StoreCounters {
 
 impl StoreCounters {
     /// Loads the counters from the store.
-    pub(crate) fn open(cluster: &Cluster, admissions: Arc<Admissions>) -> Result<Self, StoreError> {
+    pub(crate) fn open(cluster: &Cluster, status: StoreStatus) -> Result<Self, StoreError> {
         let (store, platform) = (cluster.store(), &cluster.platform);
         let stored = store.metadata(STORE_KEY)?.map(StoredCounters::decode).transpose();
         let stored =
@@ -108,7 +108,7 @@ impl StoreCounters {
         platform.entropy(&mut run);
         Ok(Self {
             store: store.clone(),
-            admissions,
+            status,
             run: u64::from_le_bytes(run),
             started: platform.real_wall().0,
             count: AtomicU64::new(count),
@@ -252,8 +252,7 @@ async fn exchange(
 /// copy does not know the keys of later stores; directory voters do, and attest all keys anyway.
 fn is_own(cluster: &Cluster, peer: NodeId, counter: &SignedStoreCounter) -> bool {
     let view = cluster.views.load();
-    let is_directory_voter =
-        view.directory.placement(GroupId::DIRECTORY).is_some_and(|p| p.voters.contains(&peer.0));
+    let is_directory_voter = view.directory.is_trusted_voter(peer.0, GroupId::DIRECTORY);
     counter.node == cluster.me.0
         && (is_directory_voter || cluster.attestation().verify_counter(counter))
 }
@@ -372,7 +371,7 @@ async fn announce(cluster: &Cluster, counters: &StoreCounters) {
     tracing::error!(
         "this node's store was restored from an old copy, which no peer could report at startup"
     );
-    match counters.admissions.mark_rolled_back().await {
+    match counters.status.mark_rolled_back().await {
         Ok(()) => cluster.set_status(NodeStatus::RestartRequired(StopReason::RolledBack)),
         Err(error) => tracing::error!(%error, "failed to mark the store as rolled back"),
     }
@@ -414,7 +413,7 @@ impl Controller for RollbackDetection {
                 std::panic::resume_unwind(panic);
             }
         }
-        if !self.counters.admissions.is_admitted() {
+        if self.counters.status.get().is_new {
             return Ok(Requeue::Every(POLL_INTERVAL));
         }
         let now = cluster.platform.monotonic();

@@ -1,10 +1,9 @@
 //! Keeps peer connections, gossip membership and running Raft groups in line with the directory.
+//!
+//! A node runs every log that it has. It creates one when the directory shows its claim, and deletes
+//! one when the directory has retired its ID.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_cluster::{
     Cluster,
@@ -12,23 +11,28 @@ use tidegate_cluster::{
     gossip::GossipInput,
     peers::{PeerAddress, PeerCallError, Peers},
     recovery::phase,
-    state_machine::{GroupMachine, generations, joining},
+    state_machine::GroupMachine,
 };
 use tidegate_consensus::{
-    Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, applied_index,
-    delete_group_state, has_stored_state, is_partially_deleted, stored_groups,
+    Group, GroupConfig, LogIdentity, RaftMessage, Timings, Transport, TransportError,
+    applied_index, delete_log, initialize_log, is_log_blank,
 };
-use tidegate_net::{fault_injection::Link, platform::BoxFuture};
-use tidegate_replica::{GroupId, Member, NodeId, Origin, RegionName};
+use tidegate_model::record::Placement;
+use tidegate_net::{
+    fault_injection::Link,
+    platform::{BoxFuture, InjectedBug},
+};
+use tidegate_replica::{GroupId, Member, NodeId, Origin, RaftId, RegionName};
 use tidegate_service::View;
-use tidegate_store::StoreError;
+use tidegate_store::{Batch, StoreError, Tree};
 use tokio::sync::watch;
 
 use crate::{
-    admissions::Admissions,
     error::ControllerError,
     membership::rejoin::has_discarded_entries,
+    recovery::RecoveryLock,
     runner::{Controller, Requeue},
+    store_status::{claim_key, read_claim},
 };
 
 /// The retry delay, and the poll interval while the node is still learning the directory.
@@ -38,8 +42,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 struct PeerTransport {
     peers: Arc<Peers>,
     forks: Arc<Forks>,
-    /// The group's generation.
-    generation: u32,
 }
 
 impl Transport for PeerTransport {
@@ -51,14 +53,13 @@ impl Transport for PeerTransport {
     ) -> BoxFuture<Result<bytes::Bytes, TransportError>> {
         if self
             .forks
-            .fork_index(Origin::Group { group: message.group, generation: self.generation })
+            .fork_index(Origin::Group { group: message.group, generation: message.generation })
             .is_some()
         {
             let error = TransportError::Unreachable("the Raft group has forked".to_owned());
             return Box::pin(core::future::ready(Err(error)));
         }
         let peers = Arc::clone(&self.peers);
-        let message = RaftMessage { generation: self.generation, ..message };
         Box::pin(async move {
             match peers.raft(to, timeout, message).await {
                 Ok(body) => Ok(body),
@@ -70,27 +71,25 @@ impl Transport for PeerTransport {
     }
 }
 
-/// The inputs of a pass. The next pass is skipped if they are unchanged.
+/// The inputs of a pass. The next pass is skipped if they are unchanged, unless it was requested.
 #[derive(Debug, PartialEq)]
 struct AppliedTopology {
-    members: Vec<Member>,
+    placements: Vec<Placement>,
     addresses: BTreeMap<NodeId, PeerAddress>,
-    /// The ends of each group's past generations.
-    ended: BTreeMap<GroupId, Vec<u64>>,
-    /// These groups may not have started yet, and confirming them need not change the members.
-    unconfirmed_groups: BTreeSet<GroupId>,
 }
 
 /// Starts and stops peer connections and Raft groups to match the directory.
 #[derive(Debug)]
 pub struct TopologyController {
     cluster: Arc<Cluster>,
-    admissions: Arc<Admissions>,
+    recovery_lock: Arc<RecoveryLock>,
     /// Subscribed before the first pass, so that no view is missed.
     changes: watch::Receiver<u64>,
     /// True if the last pass failed, so that the retry does not wait for a trigger.
     is_retrying: bool,
     last_applied: Option<AppliedTopology>,
+    /// The ends of each group's past generations, as last reported to the gossip driver.
+    ended: BTreeMap<GroupId, Vec<u64>>,
     /// The configured fault injection rules that are not applied yet.
     links: Vec<(RegionName, RegionName, Link)>,
 }
@@ -130,8 +129,8 @@ impl Controller for TopologyController {
         }
         tokio::select! {
             biased;
+            () = cluster.reconcile_requested() => self.last_applied = None,
             Ok(()) = self.changes.changed() => {}
-            () = cluster.reconcile_requested() => {}
             () = tokio::time::sleep(POLL_INTERVAL),
                 if cluster.attestation().is_learning_directory() => {}
         }
@@ -156,90 +155,60 @@ impl TopologyController {
     /// `links` are the fault injection rules from the configuration.
     pub async fn start(
         cluster: Arc<Cluster>,
-        admissions: Arc<Admissions>,
+        recovery_lock: Arc<RecoveryLock>,
         links: Vec<(RegionName, RegionName, Link)>,
     ) -> Result<Self, ControllerError> {
         let changes = cluster.views.changes();
-        let mut controller =
-            Self { cluster, admissions, changes, is_retrying: false, last_applied: None, links };
+        let mut controller = Self {
+            cluster,
+            recovery_lock,
+            ended: BTreeMap::new(),
+            changes,
+            is_retrying: false,
+            last_applied: None,
+            links,
+        };
         controller.apply().await?;
         Ok(controller)
     }
 
-    /// Returns the members and the Raft groups in which each votes.
-    fn members(
-        &self,
-        view: &View,
-        addresses: &BTreeMap<NodeId, PeerAddress>,
-        unconfirmed_groups: &BTreeSet<GroupId>,
-    ) -> Vec<Member> {
-        let bootstrap = self.cluster.config.bootstrap.as_ref();
-        let votes = |node: NodeId| -> Vec<GroupId> {
-            if view.directory.cluster().is_none() {
-                // Initial voters vote in all groups from the start, and must not take any from
-                // gossip.
-                let groups = bootstrap.filter(|f| f.voters.contains(&node.0)).map(|f| 0..=f.groups);
-                return groups.into_iter().flatten().map(GroupId).collect();
-            }
-            let placements =
-                view.directory.placements().filter(|p| p.members().any(|n| n == node.0));
-            placements.map(|p| GroupId(p.group)).collect()
-        };
-        let may_vote = |group: &GroupId| self.admissions.may_vote(&self.cluster, view, *group);
-        let votes_in = votes(self.cluster.me).into_iter().filter(may_vote).collect();
-        let mut local = self.local_groups(view, votes_in);
-        local.extend(unconfirmed_groups);
-        local.sort_unstable();
-        local.dedup();
-        let mut members = vec![Member {
-            node: self.cluster.me,
-            region: self.cluster.region.clone(),
-            voter_of: local,
-        }];
-        members.extend(addresses.iter().map(|(node, address)| Member {
-            node: *node,
-            region: address.region.clone(),
-            voter_of: votes(*node),
-        }));
-        members
+    /// Returns the members and the Raft groups in which each votes. `own` are those of this node.
+    fn members(&self, topology: &AppliedTopology, own: Vec<GroupId>) -> Vec<Member> {
+        let me =
+            Member { node: self.cluster.me, region: self.cluster.region.clone(), voter_of: own };
+        let peers = topology.addresses.iter().map(|(node, address)| {
+            let groups = topology.placements.iter().filter(|p| p.members().any(|n| n == node.0));
+            let voter_of = groups.map(|placement| GroupId(placement.group)).collect();
+            Member { node: *node, region: address.region.clone(), voter_of }
+        });
+        [me].into_iter().chain(peers).collect()
     }
 
-    /// Returns the groups with a local log while the directory is older than before the restart,
-    /// and so may not list this node as their voter yet. Gossip must not overwrite them, and their
-    /// logs are kept.
-    fn unconfirmed_groups(&self, view: &View) -> Result<BTreeSet<GroupId>, ControllerError> {
-        let position = view.positions.get(self.cluster.origin(GroupId::DIRECTORY));
-        let is_behind = joining::read(self.cluster.store(), GroupId::DIRECTORY)? > position;
-        let is_empty = view.directory.cluster().is_none();
-        Ok(if is_behind || is_empty {
-            stored_groups(self.cluster.store())?
-        } else {
-            BTreeSet::new()
-        })
-    }
-
-    /// Returns the groups that this node votes in, adjusted for recoveries in progress.
-    fn local_groups(&self, view: &View, votes: Vec<GroupId>) -> Vec<GroupId> {
-        let recoveries = self.cluster.recoveries();
-        let mut local: BTreeSet<GroupId> = votes.into_iter().collect();
-        for placement in view.directory.placements() {
-            let group = GroupId(placement.group);
-            let Some(row) = recoveries.in_progress(view, group) else { continue };
-            let is_seed = row.phase >= phase::OPEN && row.seed == self.cluster.me.0;
-            // A group whose log was committed by a recovery keeps the resulting state.
-            if is_seed || row.phase == phase::HARVESTED {
-                local.insert(group);
-            } else {
-                local.remove(&group);
+    /// Deletes this node's log of a group if its ID is retired, and creates one for a granted claim.
+    async fn update_log(&self, placement: &Placement) -> Result<(), ControllerError> {
+        let (cluster, store, group) =
+            (&self.cluster, self.cluster.store(), GroupId(placement.group));
+        if let Some(log) = LogIdentity::read(group, store)? {
+            if !placement.has_retired(log.generation, log.id()) {
+                return Ok(());
             }
+            cluster.stop_group(group).await;
+            delete_log(group, store).await?;
+            tracing::info!(%group, id = %log.id(), "deleted the log of a retired Raft ID");
         }
-        local.into_iter().collect()
-    }
-
-    /// Returns true unless a recovery has halted the group on this node.
-    fn may_run(&self, view: &View, group: GroupId) -> bool {
-        let row = self.cluster.recoveries().in_progress(view, group);
-        row.is_none_or(|row| row.phase >= phase::OPEN && row.seed == self.cluster.me.0)
+        let Some(listed) = placement.log_of(cluster.me.0) else { return Ok(()) };
+        if read_claim(store, group)? == Some(listed.claim)
+            || listed.claim != 0 && cluster.platform.has_bug(InjectedBug::ReuseRaftId)
+        {
+            let id = RaftId(listed.id);
+            assert!(is_log_blank(group, store)?, "{id} would inherit a vote in {group}");
+            let mut batch = Batch::default();
+            LogIdentity::new(id, placement.generation()).write(group, &mut batch);
+            batch.delete(Tree::Meta, claim_key(group));
+            store.committer().commit(&batch).await?;
+            tracing::info!(%group, %id, "created a Raft log");
+        }
+        Ok(())
     }
 
     /// Applies the configured fault injection rules, once development mode is confirmed.
@@ -266,103 +235,57 @@ impl TopologyController {
         self.cluster.clock().follow(view.directory.cluster());
         self.set_links(&view);
         let addresses = peer_addresses(&self.cluster, &view);
-        let unconfirmed_groups = self.unconfirmed_groups(&view)?;
-        let members = self.members(&view, &addresses, &unconfirmed_groups);
-        let ended = self.cluster.recoveries().all_ended(&view);
-        let current = Some(AppliedTopology {
-            members: members.clone(),
-            addresses: addresses.clone(),
-            ended: ended.clone(),
-            unconfirmed_groups: unconfirmed_groups.clone(),
-        });
-        if self.last_applied == current {
+        let is_unchanged = |last: &AppliedTopology| {
+            last.addresses == addresses && last.placements.iter().eq(view.directory.placements())
+        };
+        if self.last_applied.as_ref().is_some_and(is_unchanged) {
             return Ok(());
         }
-        self.cluster.peers().set(&addresses);
-        let local = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
-        let before = self.last_applied.as_ref().map(|applied| applied.ended.clone());
-        let has_ended = before.unwrap_or_default() != ended;
-        if has_ended {
-            self.cluster.gossip().send(GossipInput::GenerationsEnded(ended)).await;
+        self.last_applied = None;
+        let cluster = &*self.cluster;
+        cluster.peers().set(&addresses);
+        // A recovery step stops groups and rewrites their logs too.
+        let _guard = self.recovery_lock.0.lock().await;
+        let ended = cluster.recoveries().all_ended(&view);
+        if self.ended != ended {
+            self.ended.clone_from(&ended);
+            cluster.gossip().send(GossipInput::GenerationsEnded(ended)).await;
         }
-        // Before the handover: a later push must see the gap, or it would be stored across it.
-        for (origin, position) in self.stop_left_groups(&view, &local).await? {
-            tracing::warn!(
-                %origin,
-                position,
-                "left Raft group before its log caught up with gossip; resyncing"
-            );
-            self.cluster.gossip().send(GossipInput::LeftEarly { origin, position }).await;
+        for placement in view.directory.placements() {
+            self.update_log(placement).await?;
         }
-        self.cluster.gossip().set_own_groups(local.clone()).await;
+        let (mut runnable, mut own) = (Vec::new(), Vec::new());
+        for (group, log) in LogIdentity::read_all(cluster.store())? {
+            let recovery = cluster.recoveries().in_progress(&view, group).map(|row| row.phase);
+            let may_run = !log.is_abandoned
+                && log.generation == cluster.generation(&view, group)
+                && recovery.is_none_or(|reached| reached == phase::OPEN);
+            // A group whose log was committed by a recovery keeps the resulting state.
+            if may_run || recovery == Some(phase::HARVESTED) {
+                own.push(group);
+            } else if cluster.group(group).is_some() {
+                cluster.stop_group(group).await;
+            }
+            runnable.extend((may_run && cluster.group(group).is_none()).then_some((group, log)));
+        }
+        cluster.gossip().set_own_groups(own.clone()).await;
         // After the handover: the driver has stored everything it accepted before the end was
         // known.
-        if has_ended && has_discarded_entries(&self.cluster, self.cluster.store())? {
-            self.cluster.peers().report_eviction();
+        if has_discarded_entries(cluster, cluster.store())? {
+            cluster.peers().report_eviction();
         }
-        self.cluster.gossip().send(GossipInput::Members(members.clone())).await;
-        for group in local {
-            let is_running = self.cluster.group(group).is_some();
-            let is_waiting = unconfirmed_groups.contains(&group)
-                && group != GroupId::DIRECTORY
-                && !view
-                    .directory
-                    .placement(group)
-                    .is_some_and(|p| p.members().any(|n| n == self.cluster.me.0));
-            if !is_running && !is_waiting && self.may_run(&view, group) {
-                let initial_voters: Vec<NodeId> = members
-                    .iter()
-                    .filter(|m| m.voter_of.contains(&group))
-                    .map(|m| m.node)
-                    .collect();
-                // Only a new cluster's groups initialize themselves; later voters wait for the
-                // leader.
-                let changed = view.directory.placement(group).is_some_and(|p| p.changes > 0)
-                    || self.cluster.recoveries().row(group).is_some()
-                    || self.admissions.predates_store(group)
-                    || unconfirmed_groups.contains(&group);
-                let initial_voters = if changed { &[][..] } else { &initial_voters };
-                let handle = self.start_group(group, initial_voters).await?;
-                self.fail_node_if_stopped(&handle);
-                self.cluster.add_group(handle);
-            }
+        let topology = AppliedTopology {
+            placements: view.directory.placements().cloned().collect(),
+            addresses,
+        };
+        cluster.gossip().send(GossipInput::Members(self.members(&topology, own))).await;
+        for (group, log) in runnable {
+            let handle = self.start_group(&view, group, log).await?;
+            self.fail_node_if_stopped(&handle);
+            cluster.add_group(handle);
         }
-        self.last_applied = current;
+        self.last_applied = Some(topology);
         Ok(())
-    }
-
-    /// Stops the groups that this node no longer votes in; gossip replicates them from now on.
-    /// Returns those whose stored position is behind the view, with that position.
-    async fn stop_left_groups(
-        &self,
-        view: &View,
-        local: &[GroupId],
-    ) -> Result<Vec<(Origin, u64)>, ControllerError> {
-        let mut left_early = Vec::new();
-        let placements = view.directory.placements().map(|p| GroupId(p.group));
-        // A group in recovery keeps its log until every node has its contents.
-        let is_recovering =
-            |group: &GroupId| self.cluster.recoveries().in_progress(view, *group).is_some();
-        for group in placements.filter(|g| !local.contains(g) && !is_recovering(g)) {
-            if self.cluster.stop_group(group).await {
-                tracing::info!(%group, "stopped voting in Raft group");
-                let view_position = joining::read(self.cluster.store(), group)?;
-                let (past, current) =
-                    generations(group, &self.cluster.recoveries().ended(view, group));
-                let origins = past.into_iter().chain([(current, view_position)]);
-                for (origin, view_position) in origins.filter(|_| view_position > 0) {
-                    let position = self.cluster.store().position(origin)?;
-                    left_early.extend((position < view_position).then_some((origin, position)));
-                }
-            }
-            // An old copy of a log is kept until the group no longer needs it.
-            if !self.admissions.must_keep_log(group)
-                && has_stored_state(group, self.cluster.store())?
-            {
-                delete_group_state(group, self.cluster.store()).await?;
-            }
-        }
-        Ok(left_early)
     }
 
     /// Fails the node if the group stops with an error, because its view would become stale.
@@ -379,16 +302,24 @@ impl TopologyController {
 
     async fn start_group(
         &self,
+        view: &View,
         group: GroupId,
-        initial_voters: &[NodeId],
+        log: LogIdentity,
     ) -> Result<Group, ControllerError> {
-        let cluster = &self.cluster;
-        if is_partially_deleted(group, self.cluster.store())? {
-            delete_group_state(group, self.cluster.store()).await?;
+        let (cluster, store) = (&self.cluster, self.cluster.store());
+        // The first voters of a new group all start from the same entry. One that knows the group
+        // to be running waits for a snapshot instead.
+        if let Some(placement) = view.directory.placement(group)
+            && (log.generation, log.id().incarnation(), placement.settled) == (0, 0, 0)
+            && is_log_blank(group, store)?
+            && store.group_clock(group)?.is_empty()
+            && cluster.views.load().positions.latest_of_group(group).is_none()
+        {
+            let voters = placement.settled_voters.iter().map(|node| RaftId::new(NodeId(*node), 0));
+            initialize_log(group, store, log, &voters.collect::<Vec<_>>(), (0, 0)).await?;
         }
-        let applied = applied_index(group, self.cluster.store())?;
-        let ended = cluster.recoveries().ended(&cluster.views.load(), group);
-        let generation = u32::try_from(ended.len()).unwrap_or(u32::MAX);
+        let applied = applied_index(group, store)?;
+        let ended = cluster.recoveries().ended(view, group);
         let context = cluster.machine_context(ended);
         let machine = GroupMachine::open(group, applied, context)?;
         let raft = &cluster.config.raft;
@@ -400,7 +331,6 @@ impl TopologyController {
         };
         let clock = Arc::clone(cluster.clock());
         let config = GroupConfig {
-            me: cluster.me,
             group,
             timings,
             now: Arc::new(move |voters| clock.confirmed_wall(voters).map(|time| time.0)),
@@ -408,15 +338,11 @@ impl TopologyController {
         let transport = Arc::new(PeerTransport {
             peers: Arc::clone(cluster.peers()),
             forks: Arc::clone(cluster.forks()),
-            generation,
         });
         let handle =
             Group::start(config, self.cluster.store().clone(), transport, Arc::new(machine))
                 .await?;
-        // One voter initializes the group, and the others learn of it.
-        if initial_voters.iter().min() == Some(&cluster.me) {
-            handle.initialize(initial_voters).await?;
-        }
+        handle.campaign();
         Ok(handle)
     }
 }

@@ -3,7 +3,7 @@
 use tidegate_base::units;
 use tidegate_proto::cluster::v1::DescribeClusterResponse;
 
-use super::{Findings, Level, Sample, level};
+use super::{Findings, Level, Sample, level, serving_voters};
 
 /// Warn when an audit log has reached this percentage of its limit. A window stays below it.
 const AUDIT_LOG_WARN_PERCENT: u64 = 85;
@@ -13,7 +13,7 @@ pub(super) fn check(
     samples: &[Sample],
     findings: &mut Findings,
 ) {
-    let single = cluster.groups.iter().filter(|group| group.voters.len() == 1);
+    let single = cluster.groups.iter().filter(|group| serving_voters(group).len() == 1);
     let single: Vec<String> = single.map(|group| format!("g{}", group.id)).collect();
     if !single.is_empty() && !cluster.development {
         let message = format!(
@@ -59,7 +59,7 @@ fn check_audit_log(cluster: &DescribeClusterResponse, sample: &Sample, findings:
              audit.bytes_max and send the node SIGHUP";
         findings.add(Level::Warn, "audit log", &sample.name, message, advice);
     }
-    let mut voters = cluster.groups.iter().flat_map(|group| &group.voters);
+    let mut voters = cluster.groups.iter().flat_map(|g| g.voters.iter().chain(&g.leaving));
     if usage.window && voters.any(|voter| format!("n{voter}") == sample.info.node.node) {
         let message = "this voter keeps only a window of the audit log".to_owned();
         let advice = "set audit.keep = \"full\" and restart the node; it then fetches the rest";

@@ -38,7 +38,7 @@ fn names(nodes: impl IntoIterator<Item = u64>) -> BTreeSet<String> {
     nodes.into_iter().map(|n| format!("n{n}")).collect()
 }
 
-/// Returns the IDs of the current and outgoing voters.
+/// Returns the IDs of the target and outgoing voters.
 fn voter_ids(cluster: &DescribeClusterResponse) -> impl Iterator<Item = u64> {
     cluster.groups.iter().flat_map(|g| g.voters.iter().chain(&g.leaving)).copied()
 }
@@ -138,11 +138,8 @@ pub(super) fn check_sealing_keys(
     findings: &mut Findings,
 ) {
     const CHECK: &str = "sealing key";
-    let holders = names(
-        cluster
-            .iter()
-            .flat_map(|c| c.groups.iter().flat_map(|g| &g.voters).chain(&c.standbys).copied()),
-    );
+    let holders =
+        names(cluster.iter().flat_map(|c| voter_ids(c).chain(c.standbys.iter().copied())));
     let has_reported = |name: &str| samples.iter().any(|s| s.info.node.node == name);
     let unknown: Vec<String> = holders.iter().filter(|name| !has_reported(name)).cloned().collect();
     let holders: Vec<&Sample> =

@@ -16,6 +16,7 @@ use tidegate_proto::{
 pub use self::{
     outage::{Outage, explain_outage},
     reachability::check_profile,
+    voters::{describe_pending_change, serving_voters},
 };
 
 /// Warn about certificates that expire within this time.
@@ -209,20 +210,9 @@ fn check_node(sample: &Sample, development: bool, now_ms: i64, findings: &mut Fi
         message,
         "look up the errors from the node's log in docs/guides/monitoring.md#alarm-reference",
     );
-    check_learners(sample, findings);
+    voters::check_participation(sample, findings);
     check_fenced_accounts(sample, findings);
     check_injected_faults(sample, development, findings);
-}
-
-/// Reports Raft groups in which the node is still a learner.
-fn check_learners(sample: &Sample, findings: &mut Findings) {
-    let names: Vec<String> = sample.info.node.learning.iter().map(|g| format!("g{g}")).collect();
-    if !names.is_empty() {
-        let message = format!("still catching up and not yet voting in {}", names.join(", "));
-        let advice = "keep the other voters running and check again in a few seconds; the node's \
-             log shows what it is waiting for";
-        findings.add(Level::Fail, "vote", &sample.name, message, advice);
-    }
 }
 
 /// Reports accounts whose state differs from the voters'.
@@ -387,6 +377,7 @@ mod outage;
 mod reachability;
 mod replication;
 mod trust_policies;
+mod voters;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_base::text::escape;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 
-use super::Sample;
+use super::{Sample, serving_voters, voters::Responses};
 
 /// The cause of a loss of quorum, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Outage {
     pub command: Option<String>,
 }
 
-/// Returns the outage if a Raft group has no quorum without the `unreachable` nodes.
+/// Returns the outage if a Raft group has no quorum without the `unreachable` nodes and lost logs.
 ///
 /// `trusted` has the samples of the nodes that the profile trusts. The command names only one of
 /// those, so that a read replica cannot direct the operator to itself.
@@ -27,15 +27,21 @@ pub fn explain_outage(
     trusted: &[&Sample],
     unreachable: &[(String, String)],
 ) -> Option<Outage> {
-    let is_down = |id: &u64| unreachable.iter().any(|(name, _)| *name == format!("n{id}"));
-    let has_no_quorum = |group: &&Group| {
-        let down = group.voters.iter().filter(|id| is_down(id)).count();
-        down > 0 && down * 2 >= group.voters.len()
-    };
+    let responses = Responses { samples: trusted, unreachable };
+    let has_no_quorum =
+        |group: &&Group| responses.lacks_quorum(group, responses.required_voters(group));
     let groups: Vec<&Group> = cluster.groups.iter().filter(has_no_quorum).collect();
     let region = &groups.first()?.region;
-    let voters = groups.iter().flat_map(|group| &group.voters).copied();
-    let (down, surviving): (BTreeSet<u64>, BTreeSet<u64>) = voters.partition(is_down);
+    let (mut down, mut surviving) = (BTreeSet::new(), BTreeSet::new());
+    for group in &groups {
+        for &id in responses.required_voters(group).iter().chain(serving_voters(group)) {
+            if responses.is_unavailable(group, id) {
+                down.insert(id);
+            } else {
+                surviving.insert(id);
+            }
+        }
+    }
 
     let names = down.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ");
     let missing = if surviving.is_empty() && groups.iter().all(|group| group.region == *region) {
@@ -50,7 +56,7 @@ pub fn explain_outage(
         cluster.groups.len()
     );
 
-    let other_voters = cluster.groups.iter().flat_map(|group| &group.voters);
+    let other_voters = cluster.groups.iter().flat_map(serving_voters);
     let command = surviving.iter().chain(&cluster.standbys).chain(other_voters).find_map(|id| {
         let sample = trusted.iter().find(|sample| sample.name == format!("n{id}"))?;
         let key =

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
 use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
 
-use super::{Finding, Findings, Level, Sample, level};
+use super::{
+    Finding, Findings, Level, Sample, level,
+    voters::{Responses, VoterState, check_change, names},
+};
 
 const RESTART: &str = "check whether the process is running, read its log, and restart it";
 const CATCHING_UP: &str =
@@ -18,34 +21,22 @@ const WRONG_CLUSTER: &str =
 const NOT_A_MEMBER: &str = "it is not a member of the cluster; unless it is about to join, \
     remove it from the profile with `tidegate init DIR --remove-node N`";
 
-/// Returns whether an error means that the node's store is empty or rolled back.
-fn is_store_lost(error: &str) -> bool {
-    error.contains(STORE_CATCHING_UP)
-}
-
 /// Checks that a majority of voters respond. Voters that have lost their store do not count.
-fn check_quorum(
-    group: &Group,
-    samples: &[Sample],
-    unreachable: &[(String, String)],
-    findings: &mut Findings,
-) {
+fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Findings) {
     let subject = format!("g{}", group.id);
-    let voters: Vec<String> = group.voters.iter().map(|voter| format!("n{voter}")).collect();
-    let up = voters.iter().filter(|v| samples.iter().any(|s| s.info.node.node == **v));
-    let up: Vec<&str> = up.map(String::as_str).collect();
-    let lost_store = voters
-        .iter()
-        .filter(|v| unreachable.iter().any(|(n, error)| n == *v && is_store_lost(error)));
-    let lost_store: Vec<&str> = lost_store.map(String::as_str).collect();
-    let total = voters.len();
-    if lost_store.len() * 2 >= total {
-        let intact = if up.is_empty() { "none".to_owned() } else { up.join(", ") };
+    let voters = responses.required_voters(group);
+    let select = |state: VoterState| -> Vec<u64> {
+        voters.iter().copied().filter(|id| responses.state(group, *id) == state).collect()
+    };
+    let (up, lost_store) = (select(VoterState::Up), select(VoterState::Lost));
+    let (total, lacks_quorum) = (voters.len(), responses.lacks_quorum(group, voters));
+    if lacks_quorum && !lost_store.is_empty() {
+        let intact = if up.is_empty() { "none".to_owned() } else { names(&up) };
         let message = format!(
             "{} of {total} voters have lost their stores ({}); reachable and intact: {intact}. \
              Writes and strong reads are unavailable",
             lost_store.len(),
-            lost_store.join(", ")
+            names(&lost_store)
         );
         let advice = "restore the lost disks or start the stopped voters; otherwise, run \
              `tidegate cluster recover` to continue from the remaining nodes; see \
@@ -53,10 +44,8 @@ fn check_quorum(
         findings.add(Level::Fail, "quorum", &subject, message, advice);
         return;
     }
-    // A voter that is not in the profile was not queried, and may be running.
-    let down = voters.iter().filter(|v| unreachable.iter().any(|(n, _)| n == *v)).count();
-    let unchecked = total.saturating_sub(up.len() + down);
-    if unchecked > 0 && down * 2 < total {
+    let unchecked = select(VoterState::Unchecked).len();
+    if unchecked > 0 && !lacks_quorum {
         let message = format!("{unchecked} of {total} voters are not in the profile");
         let advice = "copy the current `endpoints` from the admin profile";
         findings.add(Level::Warn, "quorum", &subject, message, advice);
@@ -67,9 +56,10 @@ fn check_quorum(
         if level == Level::Fail { ": writes and strong reads are unavailable" } else { "" };
     let message = format!("{} of {total} voters are reachable{consequence}", up.len());
     let advice = if level == Level::Fail {
-        "restart a majority of the voters; if they are lost, see docs/guides/recovery.md"
+        "restart a majority of the voters; if they are lost, run `tidegate cluster recover`; \
+         see docs/guides/recovery.md"
     } else {
-        "see the `reachable` check of the missing voters; a majority must be running"
+        "see the `reachable` and `vote` checks of the missing voters; a majority must be running"
     };
     findings.add(level, "quorum", &subject, message, advice);
 }
@@ -78,7 +68,8 @@ fn check_quorum(
 /// a trusted node.
 pub fn check_profile(cluster: &DescribeClusterResponse, sample: &Sample) -> Option<Finding> {
     let node = cluster.nodes.iter().find(|node| format!("n{}", node.id) == sample.name)?;
-    let is_voter = cluster.groups.iter().any(|group| group.voters.contains(&node.id));
+    let is_voter =
+        cluster.groups.iter().any(|g| g.voters.contains(&node.id) || g.leaving.contains(&node.id));
     // A node that is about to become a voter already has the sealing key.
     let has_secrets = is_voter
         || cluster.development
@@ -109,7 +100,9 @@ pub(super) fn check_reachability(
     }
     for (name, error) in unreachable {
         let advice = match error {
-            _ if is_store_lost(error) => CATCHING_UP,
+            _ if error.contains(STORE_CATCHING_UP) || error.contains("has not joined") => {
+                CATCHING_UP
+            }
             _ if error.contains(LOG_REPLAY) => REPLAYING,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
             _ if error.contains("from this node's clock") => WRONG_CLOCK,
@@ -150,19 +143,10 @@ pub(super) fn check_reachability(
             );
         }
     }
+    let samples: Vec<&Sample> = samples.iter().collect();
+    let responses = Responses { samples: &samples, unreachable };
     for group in &cluster.groups {
-        check_quorum(group, samples, unreachable, findings);
-        if group.changing {
-            let message = "membership change in progress".to_owned();
-            let subject = format!("g{}", group.id);
-            findings.add(
-                Level::Warn,
-                "voters",
-                &subject,
-                message,
-                "check again in a minute; the change continues automatically once its voters are \
-                 running",
-            );
-        }
+        check_quorum(group, &responses, findings);
+        check_change(group, &responses, findings);
     }
 }

@@ -13,7 +13,7 @@ use super::{Findings, Level, Sample, duration, level};
 /// Number of log positions that a node may lag without a warning.
 const LAG_WARN: u64 = 100;
 /// Warn about staleness above this.
-const STALENESS_WARN: Duration = Duration::from_secs(5);
+pub(super) const STALENESS_WARN: Duration = Duration::from_secs(5);
 
 /// Checks each Raft group's leader, digests and replication lag.
 pub(super) fn check_groups(

@@ -480,3 +480,49 @@ fn outage_names_the_cause_and_a_trusted_node_to_recover_on() {
 
     assert_eq!(explain(&[1, 2, 3], &[]).unwrap().command, None);
 }
+
+/// Diagnoses a change from n1, n2, n3 to n1, n4, n5 while n4 and n5 are down. Returns whether a
+/// recovery is suggested, and the description of the change.
+fn diagnose_change(has_joined: bool, change: fn(&mut Sample)) -> (bool, String) {
+    let mut cluster = cluster();
+    let group = &mut cluster.groups[0];
+    (group.settled_voters, group.voters) = (vec![1, 2, 3], vec![1, 4, 5]);
+    (group.leaving, group.changing) = (vec![2, 3], true);
+    let waiting = if has_joined { &mut group.catching_up } else { &mut group.not_joined };
+    waiting.extend([4, 5]);
+    let mut samples = [1, 2, 3].map(sample);
+    samples.iter_mut().for_each(change);
+    let down = ["n4", "n5"].map(|name| (name.to_owned(), "gone".to_owned()));
+    let findings = diagnose(Some(&cluster), &samples, &[], &down, NOW);
+    let suggests_recovery = findings.iter().any(|f| f.advice.contains("cluster recover"));
+    assert_eq!(explain_outage(&cluster, &samples.each_ref(), &down).is_some(), suggests_recovery);
+    (suggests_recovery, findings.into_iter().find(|f| f.check == "voters").unwrap().message)
+}
+
+#[test]
+fn pending_change_needs_no_recovery() {
+    let change = "changing the voters from n1, n2, n3 to n1, n4, n5: waiting for n4, n5";
+    assert_eq!(diagnose_change(false, |_| {}), (false, format!("{change} to join")));
+    assert_eq!(diagnose_change(true, |_| {}), (false, format!("{change} to catch up")));
+    assert!(!diagnose_change(false, |s| s.status.groups[0].leader.clear()).0);
+}
+
+#[test]
+fn joint_consensus_needs_the_target_voters() {
+    assert!(diagnose_change(true, |s| s.status.groups[0].leader.clear()).0);
+    assert!(diagnose_change(true, |s| s.status.groups[0].staleness_bound = None).0);
+}
+
+#[test]
+fn lost_logs_do_not_count_towards_a_quorum() {
+    assert!(diagnose_change(false, |s| s.info.node.lost_logs = vec![1]).0);
+    assert!(!diagnose_change(false, |s| s.info.node.lost_logs = vec![2]).0);
+    let problems = problems_after(|s| s.info.node.lost_logs = vec![1]);
+    assert_eq!(problems, [(Level::Fail, "quorum"), (Level::Fail, "vote")]);
+}
+
+#[test]
+fn reports_stuck_node_and_unfinished_recovery() {
+    assert_eq!(problems_after(|s| s.info.node.stuck = vec![1]), [(Level::Fail, "stuck")]);
+    assert_eq!(problems_after(|s| s.info.node.recovering = vec![1]), [(Level::Fail, "recovery")]);
+}

@@ -13,6 +13,41 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// The ID of one log within a generation of a Raft group. It is never reused (ADR 42).
+///
+/// The low 32 bits are the node's number, and the high 32 bits are the log's incarnation.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RaftId(pub u64);
+
+impl RaftId {
+    /// Returns the ID of a node's log. Both numbers must fit in 32 bits.
+    pub const fn new(node: NodeId, incarnation: u64) -> Self {
+        Self(incarnation << 32 | node.0)
+    }
+
+    /// Returns the node that stores the log.
+    pub const fn node(self) -> NodeId {
+        NodeId(self.0 & 0xffff_ffff)
+    }
+
+    /// Returns the incarnation. It is 0 for the logs with which a generation starts.
+    pub const fn incarnation(self) -> u64 {
+        self.0 >> 32
+    }
+}
+
+impl fmt::Display for RaftId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.node(), self.incarnation())
+    }
+}
+
+impl fmt::Debug for RaftId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 /// A Raft group's ID. Group 0 is the directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);

@@ -122,7 +122,7 @@ mod staleness;
 pub use clock::{Clock, INCARNATIONS_MAX};
 pub use coverage::{Coverage, CoverageScope};
 pub use digest::StateDigest;
-pub use id::{Dot, GroupId, NodeId, Origin, RegionName, RegionNameError};
+pub use id::{Dot, GroupId, NodeId, Origin, RaftId, RegionName, RegionNameError};
 pub use machine::{
     Alarm, CaughtUp, Channel, ConfirmId, MergeBatch, MergeId, Output, PullResponse, Replacement,
     Replica, ReplicaConfig, ReplicaCounters,

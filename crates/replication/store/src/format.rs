@@ -161,6 +161,7 @@ mod tests {
         check_data_directory(&directory).unwrap();
         assert!(!directory.exists());
         fs::create_dir_all(directory.join("lost+found")).unwrap();
+        fs::write(directory.join("bootstrap-permit"), "").unwrap();
         open(&directory).unwrap();
     }
 }

@@ -366,6 +366,29 @@ impl NodeStore {
         Ok(batch)
     }
 
+    /// Returns the stored position of each generation of a Raft group.
+    pub fn group_clock(&self, group: GroupId) -> Result<Clock, StoreError> {
+        Ok(self.clock()?.iter().filter(|(origin, _)| origin.group() == Some(group)).collect())
+    }
+
+    /// Builds a batch that replaces everything from the origins in `clock` with `records`. Unlike
+    /// with a merge, the result does not depend on what was stored.
+    pub fn replace(&self, records: &[Record], clock: &Clock) -> Result<Batch, StoreError> {
+        let mut batch = Batch::default();
+        for (origin, upto) in clock.iter() {
+            batch.append(self.remove_origin(origin)?);
+            // Tombstones that the sender has collected are now missing here too.
+            for tree in [Tree::Clock, Tree::Floor] {
+                batch.put(tree, origin.to_bytes().to_vec(), upto.to_be_bytes().to_vec());
+            }
+        }
+        for record in records {
+            batch.put(Tree::Record, record.key.clone(), rows::write(record));
+            put_index(&mut batch, record);
+        }
+        Ok(batch)
+    }
+
     /// Adds copies of an origin's records to `batch`. They outlast [`Self::remove_origin`], and are
     /// neither indexed nor replicated.
     pub fn retain(&self, origin: Origin, batch: &mut Batch) -> Result<(), StoreError> {

@@ -14,8 +14,6 @@ const COPIED: &[u8] = b"copied";
 const WIPED_MARKER: &[u8] = b"wiped";
 /// Key of the store format, which survives a wipe.
 const FORMAT: &[u8] = b"format";
-/// Key of a Raft vote, which survives a wipe so that the node never votes twice in a term.
-const VOTE: &[u8] = b"vote";
 /// Rows per batch.
 const CHUNK_ROWS: usize = 4_096;
 /// Trees to wipe, with the store's own metadata last.
@@ -148,11 +146,8 @@ impl NodeStore {
     }
 
     fn wipe_tree(&self, tree: Tree) -> Result<(), StoreError> {
-        let is_retained = |key: &Bytes| match tree {
-            Tree::Meta => key.get(4..) == Some(VOTE),
-            Tree::Store => **key == *WIPE_MARKER || **key == *FORMAT,
-            _ => false,
-        };
+        let is_retained =
+            |key: &Bytes| tree == Tree::Store && (**key == *WIPE_MARKER || **key == *FORMAT);
         for_each_chunk(self.engine().as_ref(), tree, |rows| {
             let mut batch = Batch::default();
             for (key, _) in rows.iter().filter(|(key, _)| !is_retained(key)) {

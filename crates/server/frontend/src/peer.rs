@@ -12,18 +12,18 @@ use futures::{
 use tidegate_api::Api;
 use tidegate_audit_log::pull;
 use tidegate_cluster::{
-    Cluster, health,
-    peer_authz::{self, PeerRule as _},
+    Cluster, health, peer_authz,
     peers::{
         PEER_MESSAGE_MAX,
         dial::{WRONG_CLUSTER_KEY, check_key, claimed_cluster},
         mode_code,
     },
+    rosters,
     router::ProposeFailure,
 };
 use tidegate_controllers::{
     consistency_check,
-    membership::{decommission, rejoin, voter_admission},
+    membership::{decommission, rejoin, startup_checks},
     recovery, rollback_detection,
 };
 use tidegate_net::{
@@ -31,13 +31,13 @@ use tidegate_net::{
     log_throttle::LogThrottle,
 };
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, AccountDigestsResponse, Applied, Channel, ForwardCallRequest,
-    ForwardCallResponse, ForwardRequest, ForwardResponse, GossipRequest, GossipResponse,
-    GrantRequest, GrantResponse, GroupPosition, IntroduceRequest, IntroduceResponse,
-    PullAuditLogRequest, PullAuditLogResponse, RaftRequest, RaftResponse, ReadClockRequest,
-    ReadClockResponse, ReadFollowersRequest, ReadFollowersResponse, ReadIndexRequest,
-    ReadIndexResponse, ReadVoterStatusRequest, ReadVoterStatusResponse, RecoverRequest,
-    RecoverResponse, RejoinRequest, RejoinResponse, ReportStoreCounterRequest,
+    AccountDigestsRequest, AccountDigestsResponse, Applied, Channel, ExchangeRostersRequest,
+    ExchangeRostersResponse, ForwardCallRequest, ForwardCallResponse, ForwardRequest,
+    ForwardResponse, GossipRequest, GossipResponse, GrantRequest, GrantResponse, GroupPosition,
+    IntroduceRequest, IntroduceResponse, PullAuditLogRequest, PullAuditLogResponse, RaftRequest,
+    RaftResponse, ReadClockRequest, ReadClockResponse, ReadFollowersRequest, ReadFollowersResponse,
+    ReadIndexRequest, ReadIndexResponse, ReadVoterStatusRequest, ReadVoterStatusResponse,
+    RecoverRequest, RecoverResponse, RejoinRequest, RejoinResponse, ReportStoreCounterRequest,
     ReportStoreCounterResponse, TransferLeaderRequest, TransferLeaderResponse,
     forward_response::Result as Forwarded,
     gossip_request::Frame,
@@ -128,16 +128,10 @@ fn same_cluster(
 }
 
 async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> RaftResponse {
-    let group_id = GroupId(request.group);
-    let result = match cluster.group(group_id) {
-        Some(group) => match request.check(&cluster, from) {
-            Ok(()) => group.handle(request.kind, request.body).await,
-            Err(rejection) => Err(rejection.message().to_owned()),
-        },
-        None => Err("this node is not yet a voter in that Raft group".to_owned()),
-    };
+    let number = request.number;
+    let result = peer_authz::deliver_raft(&cluster, from, request).await;
     let result = Some(result.map_or_else(RaftResult::Rejection, RaftResult::Body));
-    RaftResponse { number: request.number, result }
+    RaftResponse { number, result }
 }
 
 /// Handles the RPCs that peer authorization has admitted.
@@ -198,6 +192,7 @@ guarded! {
     rejoin(RejoinRequest) -> RejoinResponse;
     forward_call(ForwardCallRequest) -> ForwardCallResponse;
     grant(GrantRequest) -> GrantResponse;
+    exchange_rosters(ExchangeRostersRequest) -> ExchangeRostersResponse;
     introduce(IntroduceRequest) -> IntroduceResponse;
     report_store_counter(ReportStoreCounterRequest) -> ReportStoreCounterResponse;
     pull_audit_log(PullAuditLogRequest) -> PullAuditLogResponse;
@@ -384,7 +379,6 @@ impl PeerHandler {
     ) -> Result<Response<RecoverResponse>, Status> {
         recovery::steps::handle(
             &self.cluster,
-            &self.api.controllers.admissions,
             &self.api.controllers.recovery_lock,
             request.into_inner(),
         )
@@ -404,12 +398,17 @@ impl PeerHandler {
     async fn introduce(
         &self,
         _: NodeId,
-        request: Request<IntroduceRequest>,
+        _: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
-        let request = request.into_inner();
-        voter_admission::handle(&self.cluster, &self.api.controllers.admissions, request)
-            .await
-            .map(Response::new)
+        Ok(Response::new(startup_checks::handle(&self.cluster)))
+    }
+
+    async fn exchange_rosters(
+        &self,
+        from: NodeId,
+        request: Request<ExchangeRostersRequest>,
+    ) -> Result<Response<ExchangeRostersResponse>, Status> {
+        Ok(Response::new(rosters::handle(&self.cluster, from, request.get_ref())))
     }
 
     async fn report_store_counter(

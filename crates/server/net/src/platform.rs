@@ -42,9 +42,23 @@ pub trait Listener: Send {
     fn local_address(&self) -> String;
 }
 
+/// A bug that the simulator can switch on, to show that its checks detect it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InjectedBug {
+    /// A node that has lost its log creates an empty one under the same Raft ID.
+    ReuseRaftId,
+    /// A leader promotes learners without waiting for them.
+    PromoteEarly,
+}
+
 /// Sockets, clocks and randomness. Nothing else in this crate touches the network, the clock or the
 /// entropy source.
 pub trait Platform: Send + Sync + fmt::Debug + 'static {
+    /// Returns true if the node must behave as if it had `bug`. Only the simulator overrides this.
+    fn has_bug(&self, _bug: InjectedBug) -> bool {
+        false
+    }
+
     /// Binds `address` (`host:port`).
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>>;
     /// Connects to `address` (`host:port`).

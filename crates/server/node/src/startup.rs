@@ -13,7 +13,7 @@ use tidegate_controllers::{
     Controllers, consistency_check,
     membership::{
         node_revocation,
-        voter_admission::{self, StartupError},
+        startup_checks::{self, StartupError},
     },
     topology::{self, TopologyController},
     upgrade,
@@ -69,9 +69,8 @@ impl Node {
             // Initializing these during the first request would block all others.
             let _services = catalog::services();
             grpc::prepare();
-            let admissions = Arc::clone(&controllers.admissions);
-            let topology =
-                TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
+            let lock = Arc::clone(&controllers.recovery_lock);
+            let topology = TopologyController::start(Arc::clone(&cluster), lock, links).await?;
             let listeners =
                 Listeners::start(&cluster, &api, tls, console_handshake, &mut supervisor).await?;
 
@@ -107,8 +106,7 @@ fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), Star
 
 /// Checks with the peers that the cluster key is theirs and that the node's ID is not in use.
 async fn check_with_peers(cluster: &Cluster, controllers: &Controllers) -> Result<(), StartError> {
-    let Controllers { admissions, store_counters, .. } = controllers;
-    let result = voter_admission::check_at_startup(cluster, admissions, store_counters).await;
+    let result = startup_checks::check_at_startup(cluster, &controllers.store_counters).await;
     result.map_err(|error| match error {
         StartupError::WrongClusterKey { .. } => StartError::Open(OpenError::ClusterKey {
             path: cluster.config.cluster_key.clone(),

@@ -29,7 +29,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Operations",
         &[
-            "node", "gateway", "agent", "cluster", "health", "doctor", "backup", "restore",
+            "node",
+            "bootstrap",
+            "gateway",
+            "agent",
+            "cluster",
+            "health",
+            "doctor",
+            "backup",
+            "restore",
             "metadata",
         ],
     ),

@@ -35,8 +35,7 @@ pub(crate) struct NodeArgs {
     join: Option<String>,
     /// Fetch the cluster metadata (the directory) again from the configured peers
     ///
-    /// Pass this flag once if every directory voter that the node knew was replaced while it was
-    /// offline.
+    /// Pass this flag once if the node missed a recovery, and the recovery key was changed since.
     #[arg(long)]
     resync: bool,
     /// Revoke a node at startup, without an operator's access key

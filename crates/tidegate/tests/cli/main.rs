@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod analysis;
+mod bootstrap;
 mod client;
 mod common;
 mod compatibility;

@@ -76,26 +76,38 @@ async fn detects_injected_bugs_and_cleans_up() {
     assert_eq!(users_strong(&cluster.client(1).await).await, before);
 }
 
-/// Runs the checker against its own cluster, with every kind of fault.
-fn check_under_faults(nodes: &str, duration: &str) {
-    let (faults, seed) = ("kill,pause,partition,delay", seed_or(rand::random()).to_string());
+/// Runs the checker against its own cluster, and returns the report.
+fn check_under_faults(nodes: &str, duration: &str, faults: &str) -> Value {
+    let seed = seed_or(rand::random()).to_string();
     let args = ["--local", nodes, "--duration", duration, "--nemesis", faults, "--pause", "60ms"];
     let (code, report, _) = check(&[&args[..], &["--seed", &seed]].concat(), None);
     assert_eq!((code, verdicts(&report, "violated")), (Some(0), Vec::new()), "{report:#}");
     assert!(!report["faults"].as_array().unwrap().is_empty(), "{report:#}");
     println!("{report:#}");
+    report
 }
 
 #[test]
 #[ignore = "integration tier"]
 fn all_guarantees_hold_under_kills_pauses_partitions_and_delays() {
-    check_under_faults("5", "12s");
+    check_under_faults("5", "12s", "kill,pause,partition,delay");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn all_guarantees_hold_under_voter_changes_and_disk_replacements() {
+    let covered = ["12s", "24s", "60s"].iter().any(|duration| {
+        let report = check_under_faults("7", duration, "voters,disk");
+        report["voter_changes"] != 0 && report["replaced_disks"] != 0
+    });
+    assert!(covered, "one of the faults was never injected");
 }
 
 mod soak {
     #[test]
     #[ignore = "soak test"]
     fn all_guarantees_hold_on_nine_nodes() {
-        super::check_under_faults("9", &format!("{}s", crate::harness::soak_duration().as_secs()));
+        let duration = format!("{}s", crate::harness::soak_duration().as_secs());
+        super::check_under_faults("9", &duration, "kill,pause,partition,delay,voters,disk");
     }
 }

@@ -16,7 +16,7 @@ use tidegate_proto::{
 use toml::Value;
 
 use crate::{
-    disk,
+    bootstrap, disk,
     harness::{
         Cluster, NODES, any_authorize_request, authorize, call, create, create_user, eventually,
         status, users, users_strong,
@@ -57,6 +57,7 @@ async fn fill_the_only_voters_disk() {
             settings.insert("data".to_owned(), Value::String(data.clone()));
         });
     }
+    bootstrap::permit(&cluster);
     cluster.start_all().await;
     let client = cluster.client(1).await;
     let mut acknowledged = BTreeSet::new();
@@ -126,6 +127,7 @@ async fn fill_the_leaders_disk() -> Duration {
     let mounted = disk::create(&image, 256 * MIB, &cluster.path().join("small"), "noatime");
     let data = mounted.path.join("store").to_str().unwrap().to_owned();
     cluster.configure(1, |settings| drop(settings.insert("data".to_owned(), Value::String(data))));
+    bootstrap::permit(&cluster);
     cluster.start_all().await;
     cluster.wait_converged(&NODES).await;
     let client = cluster.client(2).await;

@@ -26,6 +26,7 @@ mod audit;
 mod backup;
 mod bad_input;
 mod black_hole;
+mod bootstrap;
 mod check;
 mod clock;
 mod compromised_node;

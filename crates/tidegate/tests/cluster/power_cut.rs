@@ -19,6 +19,7 @@ use toml::Value;
 
 use crate::{
     audit::{self, Sessions},
+    bootstrap,
     disk::{self, Mounted},
     flood::{self, Flood},
     harness::{Cluster, NODES, create_user, eventually, seed_or, setup, until, users_strong},
@@ -67,7 +68,7 @@ impl Machine {
         Self { outer_fs, cluster, fsync, flood_writers, rng }
     }
 
-    fn start(&mut self, mount_point: &Path) {
+    fn start(&mut self, mount_point: &Path, is_first_start: bool) {
         let data = mount_point.join("store").to_str().unwrap().to_owned();
         // Keep the audit log on another disk, so that its fsyncs do not flush the store.
         let audit_config =
@@ -78,6 +79,10 @@ impl Machine {
             }
             settings.insert("data".to_owned(), Value::String(data));
         });
+        // Without fsync, a power cut can lose the whole cluster.
+        if is_first_start || !self.fsync {
+            bootstrap::permit(&self.cluster);
+        }
         self.cluster.start(1);
     }
 
@@ -88,7 +93,7 @@ impl Machine {
         let copy = self.cluster.path().join("copy.img");
         let mounted =
             disk::mount(&image, &self.cluster.path().join("here"), MOUNT_OPTIONS).unwrap();
-        self.start(&mounted.path);
+        self.start(&mounted.path, round == 0);
         self.cluster.wait_ready(1).await;
         let sessions = Sessions::start(&self.cluster, &[1], &format!("r{round}")).await;
         let flood =
@@ -110,7 +115,7 @@ impl Machine {
             disk::mount(&crash_image, &self.cluster.path().join("elsewhere"), MOUNT_OPTIONS);
         let Ok(mounted) = mounted else { return CutOutcome::FailsToOpen };
         let _old = fs::remove_file(self.cluster.log(1));
-        self.start(&mounted.path);
+        self.start(&mounted.path, false);
         if !self.cluster.wait_ready_or_exit(1).await {
             return CutOutcome::FailsToOpen;
         }
@@ -164,6 +169,9 @@ async fn rejection_of(cluster: &Cluster, key: &Credentials) -> Option<String> {
 async fn cut_power_after_deletion(cluster: &mut Cluster, outer_fs: &Mounted, round: usize) -> bool {
     let (image, here) = (outer_fs.path.join("disk.img"), cluster.path().join("here"));
     let mounted = disk::mount(&image, &here, MOUNT_OPTIONS).unwrap();
+    if round == 0 {
+        bootstrap::permit(cluster);
+    }
     cluster.start_all().await;
     let (client, user_name) = (cluster.client(1).await, format!("user{round}"));
     create_user(&client, &user_name).await;

@@ -276,7 +276,7 @@ async fn recovers_in_other_region_and_rejects_dropped_tokens() {
     assert!(has_voters(&cluster, 4, &[4, 6, 7]).await, "n1 is not a voter");
 }
 
-/// Such a voter has dropped its gossiped copy of the directory, including the current generation.
+/// Such a voter has an empty log, and no longer receives the directory by gossip.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrives() {
@@ -288,7 +288,7 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     eventually("one node votes", async || has_voters(&cluster, 4, &[3]).await).await;
 
     // Node 1 bootstrapped the cluster and returns as a read replica. Node 6 is new.
-    let filter = "warn,openraft=off,tidegate_cluster::state_machine=info";
+    let filter = "warn,openraft=off,tidegate_controllers::topology=info";
     cluster.environment.push(("TIDEGATE_LOG".to_owned(), filter.to_owned()));
     cluster.start(1);
     let sixth = cluster.join_via(3, 6, "eu-central-1").await;
@@ -298,37 +298,36 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     .await;
     cluster.wait_converged(&[1, 3]).await;
 
-    // Block the voter's snapshot. The new voters learn of the change from the other regions.
     let voter = cluster.client(3).await;
-    let set_partitioned = async |partitioned| {
+    // Delay the voter's messages past the timeout of a Raft request, so that it sends no snapshot.
+    let set_delay = async |millis| {
         let (from_region, to_region) = ("eu-central-1".to_owned(), "eu-central-1".to_owned());
-        let link = Some(Link { from_region, to_region, partitioned, ..Link::default() });
+        let delay = Duration::from_millis(millis).try_into().ok();
+        let link = Some(Link { from_region, to_region, delay, ..Link::default() });
         voter.send(&SetLinkRequest { link }).await.unwrap();
     };
-    set_partitioned(true).await;
+    set_delay(400).await;
     let change = ChangeVotersRequest { voters: vec![1, 3, 6], ..ChangeVotersRequest::default() };
     eventually("the change is accepted", async || voter.send(&change).await.is_ok()).await;
-    let drops = |cluster: &Cluster, node| {
+    let logs = |cluster: &Cluster, node| {
         let log = std::fs::read_to_string(cluster.log(node)).unwrap();
         log.lines()
-            .filter(|l| l.contains("rebuilding gossiped Raft group") && l.contains(r#""g0""#))
+            .filter(|l| l.contains("created a Raft log") && l.contains(r#""g0""#))
             .count()
     };
     for node in [1, 6] {
-        eventually("it drops the directory", async || drops(&cluster, node) > 0).await;
+        eventually("it creates its log", async || logs(&cluster, node) > 0).await;
         cluster.stop(node).await;
     }
-    set_partitioned(false).await;
+    assert!(!has_voters(&cluster, 3, &[1, 3, 6]).await, "the change is still waiting");
+    set_delay(0).await;
     cluster.start(1);
     cluster.start(6);
     for address in [cluster.profile.address(1), &sixth] {
         eventually("all three vote", async || has_voters_at(&cluster, address, &[1, 3, 6]).await)
             .await;
     }
-    assert!(
-        drops(&cluster, 1) > 1 && drops(&cluster, 6) > 1,
-        "gossip delivered the directory again"
-    );
+    assert_eq!((logs(&cluster, 1), logs(&cluster, 6)), (1, 1), "each node keeps its Raft ID");
     cluster.kill_nine(3);
     let client = cluster.client(1).await;
     eventually("the remaining two voters accept writes", async || {

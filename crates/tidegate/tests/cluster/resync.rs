@@ -1,16 +1,12 @@
-//! A node that was offline while all the directory voters that it knew were replaced rejoins only
-//! when started with `--resync`.
+//! A node that was offline while all the directory voters that it knew were replaced catches up
+//! by itself. `--resync` also works.
 
-use tidegate_proto::{
-    cluster::v1::{
-        ChangeVotersRequest, DescribeClusterRequest, DescribeClusterResponse, RemoveNodeRequest,
-        RemoveNodeResponse,
-    },
-    common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
-    iam::v1::ListUsersRequest,
+use tidegate_proto::cluster::v1::{
+    ChangeVotersRequest, DescribeClusterRequest, DescribeClusterResponse, RemoveNodeRequest,
+    RemoveNodeResponse,
 };
 
-use crate::harness::{Cluster, call, create_user, eventually, rejection, setup, users};
+use crate::harness::{Cluster, call, create_user, eventually, setup, users};
 
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const REMOVE: &str = "/tidegate.cluster.v1.ClusterService/RemoveNode";
@@ -19,7 +15,7 @@ const NEW_VOTERS: [u64; 3] = [6, 7, 8];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn resync_flag_recovers_node_that_knows_no_voter() {
+async fn node_that_knows_no_voter_catches_up() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     create_user(&home, "ada").await;
@@ -40,7 +36,7 @@ async fn resync_flag_recovers_node_that_knows_no_voter() {
         })
     })
     .await;
-    let token = create_user(&new, "bob").await.metadata.unwrap().token;
+    create_user(&new, "bob").await;
     for node in [1, 2, 3, 4] {
         let message = RemoveNodeRequest { request_id: format!("{node} goes"), id: node };
         eventually("a node is removed", async || {
@@ -50,6 +46,15 @@ async fn resync_flag_recovers_node_that_knows_no_voter() {
         .await;
         cluster.kill_nine(node);
     }
+
+    let has_user = async |cluster: &Cluster, name: &str| {
+        let Some(client) = cluster.profile.connect(OFFLINE_NODE).await else { return false };
+        users(&client, None).await.is_ok_and(|present| present.contains(name))
+    };
+    cluster.start(OFFLINE_NODE);
+    eventually("the node learns the voters", async || has_user(&cluster, "bob").await).await;
+    cluster.kill_nine(OFFLINE_NODE);
+    create_user(&new, "cy").await;
 
     // Point its config at the new voters.
     let mut peers = Vec::new();
@@ -63,18 +68,6 @@ async fn resync_flag_recovers_node_that_knows_no_voter() {
     cluster.configure(OFFLINE_NODE, |settings| {
         settings.insert("peers".to_owned(), toml::Value::Array(peers));
     });
-    let has_new_user = async |cluster: &Cluster| {
-        let Some(client) = cluster.profile.connect(OFFLINE_NODE).await else { return false };
-        users(&client, None).await.is_ok_and(|present| present.contains("bob"))
-    };
-    cluster.start(OFFLINE_NODE);
-    cluster.wait_ready(OFFLINE_NODE).await;
-    // A read that waits for the write runs into its deadline.
-    let mode = Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] }));
-    let read = ListUsersRequest { consistency: Some(Consistency { mode }), ..Default::default() };
-    rejection(&cluster.client(OFFLINE_NODE).await, &read).await;
-    assert!(!has_new_user(&cluster).await, "the node does not trust unknown voters");
-    cluster.kill_nine(OFFLINE_NODE);
     cluster.start_with(OFFLINE_NODE, &["--resync"]);
-    eventually("the node has caught up", async || has_new_user(&cluster).await).await;
+    eventually("the node has caught up", async || has_user(&cluster, "cy").await).await;
 }

@@ -30,7 +30,7 @@ fn change(voters: &[u64]) -> ChangeVotersRequest {
 }
 
 /// Waits until a node sees exactly these voters in every Raft group.
-async fn wait_for_voters(cluster: &Cluster, node: u64, voters: &[u64]) {
+pub(crate) async fn wait_for_voters(cluster: &Cluster, node: u64, voters: &[u64]) {
     eventually("the voters are changed", async || {
         let Some(client) = cluster.profile.connect(node).await else { return false };
         let described: Result<DescribeClusterResponse, _> =

@@ -10,9 +10,13 @@ use tidegate_authn::{ClusterKey, Secret, Session, SessionAttributes, SessionKind
 use tidegate_client::Credentials;
 use tidegate_model::{
     CallerRef, Command, Envelope,
-    command::{AnnounceNode, ChangeVoters, CreateUser, RemoveNode, VotersChanged, caller_kind},
+    command::{
+        AnnounceNode, ChangeVoters, ClaimLogs, CreateUser, RecordRoster, RemoveNode, VotersChanged,
+        caller_kind,
+    },
     ids,
     membership::{AddSigningKey, EvictNode, MembershipChange, SetIssuing},
+    record::{Placement, Roster, SignedRoster},
     recovery::{RecoverGroups, RecoveredGroup},
 };
 use tidegate_proto::{
@@ -45,11 +49,28 @@ impl AdversaryState {
         self.random.random_range(0..=GROUPS)
     }
 
+    /// Signs a roster that makes the adversary the directory's only voter.
+    pub(super) fn forged_roster(&mut self) -> SignedRoster {
+        let (me, position) = (self.baseline.compromised, u64::MAX);
+        let placement = Placement::default().changing_to(vec![me]);
+        let roster = Roster { placement, ..Roster::default() }.encode_to_vec();
+        let bytes = [&[0; 4][..], &position.to_be_bytes(), &roster].concat();
+        let message = [self.baseline.cluster.id.as_bytes(), &bytes];
+        SignedRoster {
+            position,
+            signature: self.key.sign("tidegate roster v1", &message).to_vec().into(),
+            roster: roster.into(),
+            signer: self.pick(&[me, 1]),
+            key: self.key.public().to_vec().into(),
+            ..SignedRoster::default()
+        }
+    }
+
     /// Builds a command that the adversary is not authorized to propose.
     fn command(&mut self) -> pb::ForwardRequest {
         let (me, node, group) =
             (self.baseline.compromised, self.pick(&self.baseline.honest()), self.foreign_group());
-        let command = match self.random.random_range(0..10) {
+        let command = match self.random.random_range(0..12) {
             0 => Command::RemoveNode(RemoveNode { node }),
             1 => MembershipChange::Evict(EvictNode { node }).into(),
             2 => Command::ChangeVoters(ChangeVoters { voters: vec![me], groups: Vec::new() }),
@@ -63,12 +84,12 @@ impl AdversaryState {
             }),
             6 => Command::VotersChanged(VotersChanged { group, change: 0 }),
             7 => {
-                let groups = self.pick(&[
-                    Vec::new(),
-                    vec![RecoveredGroup { group, generation: 0, base: 0, seed: me }],
-                ]);
+                let groups = self
+                    .pick(&[Vec::new(), vec![RecoveredGroup { group, ended: vec![0], seed: me }]]);
                 Command::RecoverGroups(RecoverGroups { groups, voters: vec![me], lost: vec![node] })
             }
+            8 => Command::ClaimLogs(ClaimLogs { node, claims: Vec::new() }),
+            9 => Command::RecordRoster(Box::new(RecordRoster { roster: self.forged_roster() })),
             _ => Command::CreateUser(CreateUser {
                 name: FORGED.to_owned(),
                 id: "AIDAFORGED".to_owned(),
@@ -92,7 +113,8 @@ impl AdversaryState {
     /// Builds a recovery step whose plan is self-signed or unsigned.
     fn recovery(&mut self) -> pb::RecoverRequest {
         let (seed, group) = (self.baseline.compromised, self.foreign_group());
-        let groups = vec![PlannedGroup { group, generation: 0, seeds: vec![seed] }];
+        let groups =
+            vec![PlannedGroup { group, generation: 0, seeds: vec![seed], ..Default::default() }];
         let cluster_id = self.baseline.cluster.id.clone();
         let plan = RecoveryPlan {
             cluster_id,
@@ -103,15 +125,12 @@ impl AdversaryState {
         }
         .encode_to_vec();
         let signature = self.key.sign(tidegate_authn::RECOVERY_PURPOSE, &[&plan]).to_vec();
-        let end_positions = self
-            .clock
-            .latest_of_group(GroupId(group))
-            .map(|(_, position)| position)
-            .into_iter()
-            .collect();
+        let base = self.clock.latest_of_group(GroupId(group)).map_or(0, |(_, position)| position);
         let recover_group = pb::RecoverGroup {
             group,
-            ended: end_positions,
+            ended: Vec::new(),
+            base,
+            resumes: self.random.random(),
             seed,
             position: self.near(0),
             digest: self.noise(),
@@ -222,6 +241,7 @@ impl Adversary {
                     kind: self.draw(AdversaryState::group),
                     body,
                     number: to,
+                    recipient: to,
                     generation: 0,
                 };
                 let Ok(responses) = peer.raft(stream::iter([request])).await else {
@@ -232,7 +252,7 @@ impl Adversary {
                 // A decoding error means that the request passed authorization.
                 let is_rejected = |a: &RaftAnswer| {
                     matches!(a, RaftAnswer::Rejection(reason)
-                        if reason.contains("voters may send") || reason.contains("not yet a voter"))
+                        if reason.contains("voters may send"))
                 };
                 ("Raft", response.is_some_and(|response| !is_rejected(&response)))
             }
@@ -265,12 +285,15 @@ impl Adversary {
                 ("AccountDigests", false)
             }
             2 => {
-                let response =
-                    peer.introduce(pb::IntroduceRequest { node, groups, bootstrap: true }).await;
-                (
-                    "Introduce",
-                    response.is_ok_and(|a| node != me || !a.get_ref().removed_from.is_empty()),
-                )
+                if groups.is_empty() {
+                    let _allowed = peer.introduce(pb::IntroduceRequest {}).await;
+                    return ("Introduce", false);
+                }
+                let rosters = vec![self.draw(AdversaryState::forged_roster).encode_to_vec().into()];
+                let request = pb::ExchangeRostersRequest { rosters, ..Default::default() };
+                let response = peer.exchange_rosters(request).await;
+                let known = response.ok().and_then(|response| response.into_inner().known);
+                ("ExchangeRosters", known.is_some_and(|known| known.index == u64::MAX))
             }
             3 => {
                 let request = pb::ReportStoreCounterRequest {

@@ -103,12 +103,9 @@ impl PeerService for Adversary {
         state.counts.add("hostile responses to Rejoin", 1);
         let status =
             state.pick(&[pb::MembershipStatus::Evicted, pb::MembershipStatus::Removed]).into();
-        let (order, order_signature) = (state.noise(), state.noise());
         Ok(Response::new(pb::RejoinResponse {
             status,
             generation: u32::MAX,
-            plan: order,
-            plan_signature: order_signature,
             positions: Vec::new(),
         }))
     }
@@ -142,11 +139,15 @@ impl PeerService for Adversary {
         &self,
         _: Request<pb::IntroduceRequest>,
     ) -> RpcResult<pb::IntroduceResponse> {
-        Ok(Response::new(pb::IntroduceResponse {
-            has_cluster: false,
-            removed_from: vec![0, 1, 2],
-            empty: vec![0, 1, 2],
-        }))
+        Ok(Response::new(pb::IntroduceResponse { has_cluster: false }))
+    }
+
+    async fn exchange_rosters(
+        &self,
+        _: Request<pb::ExchangeRostersRequest>,
+    ) -> RpcResult<pb::ExchangeRostersResponse> {
+        let rosters = vec![prost::Message::encode_to_vec(&self.0.lock().forged_roster()).into()];
+        Ok(Response::new(pb::ExchangeRostersResponse { known: None, rosters }))
     }
 
     async fn read_index(

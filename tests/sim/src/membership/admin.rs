@@ -168,6 +168,8 @@ impl Admin {
             group: g.group,
             generation: g.generation,
             seeds: vec![g.seed, g.fallback_seed],
+            resumes: g.resumes,
+            seed_keys: g.seed_keys.clone(),
         };
         let plan = RecoveryPlan {
             cluster_id: preview.cluster_id,

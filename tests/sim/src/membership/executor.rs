@@ -59,6 +59,8 @@ pub(super) struct Executor<'a, 'b> {
     last_fault: Duration,
     /// Whether a node's task has failed, after which the simulation cannot continue.
     pub(super) is_broken: bool,
+    /// Whether the run has failed. Further violations must not interrupt its report.
+    pub(super) is_reporting: bool,
 }
 
 pub(super) fn registration(id: u64) -> RegisterNodeRequest {
@@ -105,6 +107,7 @@ impl<'a, 'b> Executor<'a, 'b> {
             has_network_fault: false,
             last_fault: Duration::ZERO,
             is_broken: false,
+            is_reporting: false,
         }
     }
 
@@ -121,7 +124,8 @@ impl<'a, 'b> Executor<'a, 'b> {
     fn tick(&mut self) -> Result<(), BoxError> {
         self.cluster.supervise(self.sim);
         self.sim.step().inspect_err(|_| self.is_broken = true)?;
-        self.admin.observer.lock().violation.take().map_or(Ok(()), |error| Err(error.into()))
+        let violation = self.admin.observer.lock().violation.take().filter(|_| !self.is_reporting);
+        violation.map_or(Ok(()), |error| Err(error.into()))
     }
 
     fn run_until(

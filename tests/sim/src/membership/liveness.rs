@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How long the operator waits before each intervention.
-const PATIENCE: Duration = Duration::from_secs(8);
+const INTERVENTION_DELAY: Duration = Duration::from_secs(8);
 /// Time allowed for convergence after the last intervention.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(45);
 const INTERVENTIONS_MAX: u32 = 8;
@@ -107,7 +107,7 @@ impl Executor<'_, '_> {
                 return Ok(Some(survey));
             }
             let waited = self.sim.elapsed().saturating_sub(since);
-            if waited > PATIENCE && interventions > 0 && self.intervene(&survey)? {
+            if waited > INTERVENTION_DELAY && interventions > 0 && self.intervene(&survey)? {
                 interventions -= 1;
                 since = self.sim.elapsed();
             } else if waited > CONVERGENCE_TIMEOUT {

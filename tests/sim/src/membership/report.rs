@@ -116,8 +116,8 @@ impl Executor<'_, '_> {
     pub(super) fn report(&mut self) -> String {
         let mut lines = vec![String::new(), "steps:".to_owned()];
         lines.extend(self.admin.ledger.borrow().journal.iter().map(|line| format!("  {line}")));
-        // Further violations must not interrupt the survey.
-        if core::mem::replace(&mut self.admin.observer.lock().may_fork, true) {
+        self.is_reporting = true;
+        if self.admin.observer.lock().may_fork {
             lines.push("an undetectable rollback or a second seed allowed a fork".to_owned());
         }
         for group in 0..=GROUPS {

@@ -146,7 +146,7 @@ fn random_action(random: &mut ChaCha8Rng, kind: usize, nodes: u64) -> Vec<Step> 
         12 if !others.is_empty() => {
             let mut steps = vec![Step::PowerLoss(set), Step::Recover(others.clone())];
             if random.random_bool(0.4) {
-                steps.extend([Step::Jitter(8_000), Step::PowerLoss(others.clone())]);
+                steps.extend([Step::Jitter(20_000), Step::PowerLoss(others.clone())]);
                 steps.extend(others.iter().copied().map(Step::Start));
                 steps.extend([Step::Wait(3_000), Step::Recover(others)]);
             }

@@ -62,7 +62,7 @@ struct DiskFaults {
 pub(super) struct SimDisk {
     node: u64,
     rows: MemoryEngine,
-    bug: NodeBug,
+    pub(super) bug: NodeBug,
     alerts: Alerts,
     /// Lets the common, fault-free path skip the lock.
     has_faults: AtomicBool,

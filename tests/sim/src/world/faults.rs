@@ -194,10 +194,7 @@ impl SimCluster {
                     self.cut_power(sim, *node, kept);
                 }
                 if matches!(fault, Fault::Offline(_)) {
-                    let voters = self.roster.lock().voters.clone();
-                    for node in victims {
-                        self.known_voters.entry(*node).or_insert_with(|| voters.clone());
-                    }
+                    self.offline.extend(victims);
                 }
             }
             (Fault::FullDisk(_), _) => {

@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use rand::RngCore;
 use rand_chacha::ChaCha8Rng;
 use tidegate_base::UnixMillis;
-use tidegate_net::platform::{AcceptFuture, BoxFuture, BoxedIo, Listener, Platform};
+use tidegate_net::platform::{AcceptFuture, BoxFuture, BoxedIo, InjectedBug, Listener, Platform};
 use tidegate_replica::NodeId;
 use tidegate_store::Engine;
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::disk::SimDisk;
+use super::{NodeBug, disk::SimDisk};
 use crate::network::{EPOCH, elapsed};
 
 /// Maximum wall-clock offset, far more than NTP allows.
@@ -108,6 +108,13 @@ impl Listener for SimListener {
 }
 
 impl Platform for SimPlatform {
+    fn has_bug(&self, bug: InjectedBug) -> bool {
+        match bug {
+            InjectedBug::ReuseRaftId => self.disk.bug == NodeBug::ReuseRaftId,
+            InjectedBug::PromoteEarly => self.disk.bug == NodeBug::PromoteEarly,
+        }
+    }
+
     fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
         // Bind to all addresses. The host name is only for dialing.
         let port = address.rsplit(':').next().unwrap_or_default().to_owned();

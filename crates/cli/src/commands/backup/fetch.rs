@@ -8,6 +8,7 @@ use std::{
 };
 
 use tidegate_client::{CallError, Client};
+use tidegate_doctor::serving_voters;
 use tidegate_proto::cluster::v1::{
     CreateBackupRequest, CreateBackupResponse, DescribeClusterResponse,
     cluster_service_client::ClusterServiceClient,
@@ -64,7 +65,7 @@ impl Fetcher<'_> {
         audit_since: SystemTime,
     ) -> Result<(), BoxError> {
         let mut remaining: BTreeMap<u32, &[u64]> =
-            cluster.groups.iter().map(|group| (group.id, &group.voters[..])).collect();
+            cluster.groups.iter().map(|group| (group.id, serving_voters(group))).collect();
         while let Some((&first, &voters)) = remaining.first_key_value() {
             let groups = remaining.keys().copied().collect();
             let request = CreateBackupRequest { groups, ..CreateBackupRequest::default() };
@@ -73,7 +74,7 @@ impl Fetcher<'_> {
         }
         // A read replica is not trusted to report the other nodes' events.
         let directory = cluster.groups.iter().filter(|group| group.id == 0);
-        let voters: BTreeSet<u64> = directory.flat_map(|group| &group.voters).copied().collect();
+        let voters: BTreeSet<u64> = directory.flat_map(serving_voters).copied().collect();
         let audit_log_since = Some(audit_since.into());
         let request = CreateBackupRequest { audit_log_since, ..CreateBackupRequest::default() };
         self.fetch_part("the audit log", &Vec::from_iter(voters), request).await.map(drop)

@@ -13,7 +13,8 @@ verbs! {
         Cluster/DescribeCluster [] ("nodes", &["id", "region", "peer_address", "client_address"]);
     "cluster" "groups" "List Raft groups and their voters"
         Cluster/DescribeCluster []
-        ("groups", &["id", "region", "voters", "leaving", "changing", "apply_version"]);
+        ("groups", &["id", "region", "voters", "leaving", "changing", "not_joined",
+            "catching_up", "apply_version"]);
     "cluster" "register-node" "Register a node before starting it"
         Cluster/RegisterNode [
             f("node.id", "NODE", ArgKind::Required, "Node ID; must never have been used"),
@@ -31,7 +32,8 @@ verbs! {
                 "Token lifetime, such as 30m [default: 15m]"),
         ] NO_LIST;
     "cluster" "change-voters"
-        "Change the voters of Raft groups\n\nCheck progress with `tidegate cluster groups`."
+        "Change the voters of Raft groups\n\nWaits until the new voters have taken over. Exits \
+         with 3 if the change is still pending after --timeout."
         Cluster/ChangeVoters [
             f("voters", "VOTERS", ArgKind::Required, "Node IDs in the home region, such as 1,2,6"),
             f("groups", "groups", ArgKind::Option,
@@ -52,7 +54,8 @@ verbs! {
         ] NO_LIST;
     "cluster" "decommission"
         "Gracefully remove a node\n\nThe node first transfers its voter roles and local records. \
-         Check progress with `tidegate cluster members`."
+         Check progress with `tidegate cluster members`. With --replacement, waits like \
+         `change-voters`."
         Membership/RetireNode [
             NODE,
             f("replacement", "replacement", ArgKind::Option, "Node that replaces it as a voter"),

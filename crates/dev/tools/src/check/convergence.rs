@@ -22,6 +22,7 @@ use tidegate_proto::{
 
 use super::{
     fleet::FleetNode,
+    membership::is_settled,
     operations::{self, ReadOptions},
     workload::WorkloadState,
 };
@@ -61,14 +62,20 @@ pub(crate) async fn watch(shared: Arc<WorkloadState>) {
 }
 
 /// Waits up to `timeout` until every node has reached the highest positions observed after the
-/// faults stopped.
-pub(crate) async fn wait_for_convergence(shared: &WorkloadState, timeout: Duration) {
+/// faults stopped. With `must_settle`, all membership changes must also be complete.
+pub(crate) async fn wait_for_convergence(
+    shared: &WorkloadState,
+    timeout: Duration,
+    must_settle: bool,
+) {
     let start = shared.recorder.now();
     let mut target: Option<BTreeMap<u32, u64>> = None;
     loop {
         let mut statuses = Vec::new();
         for node in &shared.fleet.nodes {
-            statuses.extend(poll_status(shared, node).await);
+            if !must_settle || is_settled(&node.client()).await {
+                statuses.extend(poll_status(shared, node).await);
+            }
         }
         let elapsed = shared.recorder.now().saturating_sub(start);
         if statuses.len() == shared.fleet.nodes.len() {

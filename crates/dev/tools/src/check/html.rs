@@ -65,6 +65,8 @@ fn timeline(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
                 super::nemesis::FaultKind::Pause => "#d98324",
                 super::nemesis::FaultKind::Partition => "#5b4b9a",
                 super::nemesis::FaultKind::Delay => "#2f7fb5",
+                super::nemesis::FaultKind::Voters => "#2e7d32",
+                super::nemesis::FaultKind::Disk => "#795548",
             };
             let (from, to) = (x(outcome, fault.start), x(outcome, fault.end));
             write!(
@@ -160,7 +162,7 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
     write!(
         render,
         "<h2>Nodes and faults</h2><p>Red: killed. Orange: paused. Violet: partitioned. Blue: \
-         delayed. Dots: evidence of a violation.</p>{}",
+         delayed. Green: new voters. Brown: new disk. Dots: evidence of a violation.</p>{}",
         timeline(outcome)?
     )?;
     write!(

@@ -25,6 +25,8 @@ pub(crate) struct LocalCluster {
     dir: TempDir,
     layout: DevLayout,
     processes: BTreeMap<u64, Child>,
+    /// The nodes of the home region, which are the initial voters.
+    pub(crate) home: Vec<u64>,
 }
 
 impl Drop for LocalCluster {
@@ -38,9 +40,9 @@ impl Drop for LocalCluster {
 }
 
 /// Assigns `count` nodes to three regions. The first gets the voters (at least three if possible),
-/// and the rest are split evenly.
-pub(crate) fn regions(count: u64) -> Vec<(String, Vec<u64>)> {
-    let first = (count / 3).max(3).min(count);
+/// and the rest are split evenly. For voter changes, it gets five if each other region keeps one.
+pub(crate) fn regions(count: u64, changes_voters: bool) -> Vec<(String, Vec<u64>)> {
+    let first = if changes_voters && count >= 7 { 5 } else { (count / 3).max(3).min(count) };
     let rest = count - first;
     let sizes = [first, rest.div_ceil(2), rest / 2];
     let mut next = 1;
@@ -54,11 +56,13 @@ pub(crate) fn regions(count: u64) -> Vec<(String, Vec<u64>)> {
 
 impl LocalCluster {
     /// Starts `count` nodes and waits until all are ready.
-    pub(crate) async fn start_all(count: u64) -> Result<Self, BoxError> {
+    pub(crate) async fn start_all(count: u64, changes_voters: bool) -> Result<Self, BoxError> {
         let dir = tempfile::tempdir()?;
         let layout = DevLayout::new(dir.path());
-        layout.create_regions(&regions(count), &NetworkOptions::any_port())?;
-        let mut local = Self { dir, layout, processes: BTreeMap::new() };
+        let regions = regions(count, changes_voters);
+        let home = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+        layout.create_regions(&regions, &NetworkOptions::any_port())?;
+        let mut local = Self { dir, layout, processes: BTreeMap::new(), home };
         local.start_missing()?;
         let profile = local.profile()?;
         for endpoint in &profile.endpoints {
@@ -143,6 +147,16 @@ impl LocalCluster {
         Ok(())
     }
 
+    /// Kills a node, and starts it with an empty data directory.
+    pub(crate) fn replace_disk(&mut self, node: u64) -> Result<(), BoxError> {
+        self.kill(node)?;
+        let data = self.layout.config(node)?.data;
+        if data.exists() {
+            fs::remove_dir_all(data)?;
+        }
+        self.start(node)
+    }
+
     /// Starts every node that is not running.
     pub(crate) fn start_missing(&mut self) -> Result<(), BoxError> {
         for node in self.nodes() {
@@ -162,11 +176,12 @@ mod tests {
 
     #[test]
     fn spreads_nodes_over_three_regions() {
-        let sizes = |count| regions(count).iter().map(|(_, n)| n.len()).collect::<Vec<_>>();
+        let sizes = |count| regions(count, false).iter().map(|(_, n)| n.len()).collect::<Vec<_>>();
         assert_eq!(sizes(9), [3, 3, 3]);
         assert_eq!(sizes(5), [3, 1, 1]);
         assert_eq!(sizes(4), [3, 1]);
         assert_eq!(sizes(1), [1]);
-        assert_eq!(regions(9).pop().unwrap().1, [7, 8, 9]);
+        assert_eq!(regions(9, false).pop().unwrap().1, [7, 8, 9]);
+        assert_eq!(regions(7, true)[0].1, [1, 2, 3, 4, 5]);
     }
 }

@@ -7,6 +7,7 @@
 //! - [`recorder`]: the event log, timed by the checker's clock.
 //! - [`workload`]: client sessions that write, read, pass tokens and wait for propagation.
 //! - [`nemesis`]: kills, pauses, partitions and delays.
+//! - [`membership`]: voter changes and disk replacements.
 //! - [`local`]: a cluster of child processes.
 //! - [`convergence`]: waits for convergence, reads the final state and cleans up.
 //! - [`report`] and [`html`]: machine-readable and human-readable results.
@@ -16,6 +17,7 @@ pub(crate) mod fleet;
 pub(crate) mod followers;
 pub(crate) mod html;
 pub(crate) mod local;
+pub(crate) mod membership;
 pub(crate) mod nemesis;
 pub(crate) mod operations;
 pub(crate) mod recorder;

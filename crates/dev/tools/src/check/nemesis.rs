@@ -1,5 +1,5 @@
 //! Injects one fault at a time: killing or pausing a node's process, or partitioning or delaying a
-//! region.
+//! region. Voter changes and disk replacements are only started, so they overlap with later faults.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::BoxError;
 use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
 
-use super::{local::LocalCluster, workload::WorkloadState};
+use super::{local::LocalCluster, membership::Membership, workload::WorkloadState};
 
 /// Maximum number of attempts to configure a link on a node.
 const SET_LINK_ATTEMPTS: u32 = 40;
@@ -26,6 +26,17 @@ pub(crate) enum FaultKind {
     Partition,
     /// Delay a region's messages
     Delay,
+    /// Change the voters to random nodes of the home region
+    Voters,
+    /// Kill a node's process and restart it with an empty disk
+    Disk,
+}
+
+impl FaultKind {
+    /// Returns whether the fault makes Raft groups change their members.
+    pub(crate) fn changes_membership(self) -> bool {
+        matches!(self, Self::Voters | Self::Disk)
+    }
 }
 
 /// A fault that was injected.
@@ -51,6 +62,7 @@ pub(crate) struct Nemesis {
     /// Process IDs of externally started nodes.
     pub(crate) pids: BTreeMap<u64, u32>,
     shared: Arc<WorkloadState>,
+    membership: Membership,
     random: StdRng,
     faults: Vec<Fault>,
 }
@@ -70,7 +82,9 @@ impl Nemesis {
         seed: u64,
     ) -> Self {
         let random = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
-        Self { kinds, local, pids, shared, random, faults: Vec::new() }
+        let membership =
+            Membership::new(local.as_ref().map(|l| l.home.clone()).unwrap_or_default());
+        Self { kinds, local, pids, shared, membership, random, faults: Vec::new() }
     }
 
     fn pid(&mut self, node: u64) -> Option<u32> {
@@ -90,7 +104,10 @@ impl Nemesis {
     /// Injects faults until the run ends, then heals the cluster. Returns the injected faults.
     pub(crate) async fn run(mut self) -> (Vec<Fault>, Option<LocalCluster>) {
         while !self.is_over() {
-            let interval = self.random_duration(1_000, 3_000);
+            let overlaps = self.faults.last().is_some_and(|fault| fault.kind.changes_membership())
+                && self.random.random_bool(0.6);
+            let (from, to) = if overlaps { (1, 500) } else { (1_000, 3_000) };
+            let interval = self.random_duration(from, to);
             self.sleep(interval).await;
             if self.is_over() || self.kinds.is_empty() {
                 continue;
@@ -154,6 +171,18 @@ impl Nemesis {
                 ))
             }
             FaultKind::Partition | FaultKind::Delay => self.inject_link_fault(kind).await,
+            FaultKind::Voters => {
+                let voters =
+                    self.membership.change_voters(&self.shared.fleet, &mut self.random).await?;
+                let description = format!("the voters were changed to {voters:?}");
+                Ok((voters, description))
+            }
+            FaultKind::Disk => {
+                let node = self.membership.select_disk(&self.shared.fleet, &mut self.random).await;
+                let node = node.ok_or("no disk can be replaced safely at the moment")?;
+                self.local.as_mut().ok_or("disk requires --local")?.replace_disk(node)?;
+                Ok((vec![node], format!("the disk of n{node} was replaced")))
+            }
         }
     }
 

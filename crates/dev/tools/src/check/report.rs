@@ -10,7 +10,11 @@ use tidegate_history::{
     log::Log,
 };
 
-use super::{convergence::FINAL_READ, nemesis::Fault, recorder::RequestCounts};
+use super::{
+    convergence::FINAL_READ,
+    nemesis::{Fault, FaultKind},
+    recorder::RequestCounts,
+};
 
 /// Maximum number of violations listed per guarantee. The rest are only counted.
 const MAX_REPORTED_VIOLATIONS: usize = 5;
@@ -121,6 +125,10 @@ impl CheckReport {
         events.map(|event| self.log.describe(event)).collect()
     }
 
+    fn count_faults(&self, kind: FaultKind) -> usize {
+        self.faults.iter().filter(|fault| fault.kind == kind).count()
+    }
+
     /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> Value {
         let finding = |f: &&Finding| json!({ "message": f.message, "evidence": self.evidence(f) });
@@ -163,6 +171,8 @@ impl CheckReport {
             "events": self.log.events.len(),
             "calls": calls,
             "faults": self.faults.iter().map(fault).collect::<Vec<_>>(),
+            "voter_changes": self.count_faults(FaultKind::Voters),
+            "replaced_disks": self.count_faults(FaultKind::Disk),
             "converged_ms": self.log.converged.map(millis),
             "leftovers": self.leftovers,
         })
@@ -200,6 +210,11 @@ impl CheckReport {
              faults, seed {}",
             self.seed
         )?;
+        let changes = self.count_faults(FaultKind::Voters);
+        let disks = self.count_faults(FaultKind::Disk);
+        if changes + disks > 0 {
+            writeln!(out, "membership: {changes} voter changes, {disks} replaced disks")?;
+        }
         writeln!(out, "convergence: {}", self.convergence())?;
         for leftover in &self.leftovers {
             writeln!(out, "failed to delete: {leftover}")?;

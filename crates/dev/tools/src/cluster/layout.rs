@@ -290,6 +290,11 @@ impl DevLayout {
                 config.listen.console = SocketAddr::new(address, *console).to_string();
             }
             write_private(&self.config_path(peer.node), &config.to_toml()?)?;
+            // The nodes may be run as separate processes, which need a permit.
+            if voters.iter().min() == Some(&peer.node) {
+                fs::create_dir_all(&config.data).map_err(io_error(&config.data))?;
+                write_private(&config.bootstrap_permit(), "")?;
+            }
         }
         let host = network.host();
         let endpoints: Vec<Endpoint> = peers
@@ -399,6 +404,7 @@ fn node_config(
         operator_email: OPERATOR_EMAIL.to_owned(),
         operator_access_key_id: key_id.to_owned(),
         operator_secret_file: dir.join("operator.secret"),
+        is_permitted: false,
     });
     NodeConfig {
         cluster: "dev".to_owned(),

@@ -108,7 +108,10 @@ impl DevCluster {
         let mut numbers = DevLayout::nodes();
         numbers.rotate_left(1);
         for number in numbers {
-            let config = self.layout.config(number)?;
+            let mut config = self.layout.config(number)?;
+            if let Some(bootstrap) = &mut config.bootstrap {
+                bootstrap.is_permitted = true;
+            }
             let platform = match self.storage {
                 StorageMode::Disk => TokioPlatform::new(),
                 StorageMode::Memory { .. } => TokioPlatform::in_memory(),

@@ -53,7 +53,7 @@ pub struct CheckArgs {
     /// Faults to inject
     ///
     /// kill and pause require --local or --pids. partition and delay require a cluster in
-    /// development mode and operator credentials.
+    /// development mode and operator credentials. voters and disk require --local.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     nemesis: Vec<FaultKind>,
     /// Start a temporary three-region cluster with this many nodes
@@ -93,6 +93,9 @@ async fn check_nemesis(args: &CheckArgs, fleet: &Fleet) -> Result<(), BoxError> 
     let has = |kinds: &[FaultKind]| args.nemesis.iter().any(|k| kinds.contains(k));
     if has(&[FaultKind::Kill, FaultKind::Pause]) && args.local.is_none() && args.pids.is_empty() {
         return Err(UsageError("kill and pause require --local or --pids".to_owned()).into());
+    }
+    if has(&[FaultKind::Voters, FaultKind::Disk]) && args.local.is_none_or(|nodes| nodes < 3) {
+        return Err(UsageError("voters and disk require --local 3 or more".to_owned()).into());
     }
     if has(&[FaultKind::Partition, FaultKind::Delay]) {
         let node = fleet.nodes.first().ok_or("the profile has no endpoints")?;
@@ -140,7 +143,8 @@ async fn run_workload(
     sessions.await;
     watch.await?;
     eprintln!("faults stopped; waiting for the nodes to converge");
-    convergence::wait_for_convergence(shared, *args.settle).await;
+    let must_settle = args.nemesis.iter().any(|kind| kind.changes_membership());
+    convergence::wait_for_convergence(shared, *args.settle, must_settle).await;
     convergence::read_final_state(shared).await;
     Session::new(0, seed, Arc::clone(shared)).read_final_followers(*args.settle).await;
     Ok(result)
@@ -152,7 +156,8 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         let local = match args.local {
             Some(count) => {
                 eprintln!("starting {count} nodes");
-                Some(LocalCluster::start_all(count).await?)
+                let changes_voters = args.nemesis.contains(&FaultKind::Voters);
+                Some(LocalCluster::start_all(count, changes_voters).await?)
             }
             None => None,
         };

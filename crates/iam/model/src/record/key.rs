@@ -105,6 +105,8 @@ pub enum Key {
     Fence(u64, u64),
     /// A node's signing key, by node ID and key number.
     SigningKey(u64, u32),
+    /// A signed roster, by the position of the directory that it describes.
+    Roster(u64),
     /// A resource behind a gateway, by its ARN without the partition. Case is preserved.
     Registration(String),
 }
@@ -158,6 +160,7 @@ impl Key {
             Self::AccountCreation(a, id) => encode(102, *a, &[], &[id]),
             Self::CustomKeyId(id) => encode(69, 0, &[], &[id]),
             Self::Registration(name) => encode(96, 0, &[], &[name]),
+            Self::Roster(position) => encode(103, *position, &[], &[]),
             Self::Departed(n) => encode(75, *n, &[], &[]),
             Self::ApplyVersion(g) => encode(89, u64::from(*g), &[], &[]),
             Self::MigrationSource(a, epoch) => encode(77, *a, &epoch.to_be_bytes(), &[]),
@@ -224,6 +227,7 @@ impl Key {
             100 => Some(Self::ControlPolicy(number, text(rest)?)),
             101 => Some(Self::OrganizationTags(number, text(rest)?)),
             102 => Some(Self::AccountCreation(number, text(rest)?)),
+            103 => without_suffix(Self::Roster(number)),
             75 => without_suffix(Self::Departed(number)),
             89 => without_suffix(Self::ApplyVersion(number.try_into().ok()?)),
             77 => Some(Self::MigrationSource(number, u64::from_be_bytes(rest.try_into().ok()?))),
@@ -274,6 +278,7 @@ mod tests {
             Key::AccountCreation(7, t("id")),
             Key::CustomKeyId(t("AKIAIOSFODNN7EXAMPLE")),
             Key::Departed(3),
+            Key::Roster(9),
             Key::ApplyVersion(3),
             Key::MigrationSource(7, 2),
             Key::Fence(7, 1),

@@ -20,7 +20,7 @@ use crate::{
     BadRecord, Key, LocalRow, Rejection, ids,
     record::{
         AccountPlacement, ApplyVersion, Cluster, ControlMinimum, DepartedNode, EmailOwner,
-        KeyOwner, Node, Placement, SigningKey,
+        KeyOwner, Node, Placement, SignedRoster, SigningKey,
     },
 };
 
@@ -45,6 +45,8 @@ pub struct DirectoryState {
     pub(crate) reserved_keys: OrdMap<Arc<str>, u64>,
     /// Keyed by node ID and key number.
     pub(crate) signing_keys: OrdMap<(u64, u32), Arc<SigningKey>>,
+    /// Keyed by position.
+    rosters: OrdMap<u64, Arc<SignedRoster>>,
     pub(crate) registry: Registry,
     pub(crate) requests: IdempotencyStore,
     version: Option<u32>,
@@ -159,6 +161,7 @@ impl DirectoryState {
             Key::Cluster => self.cluster = value.map(decode).transpose()?.map(Arc::new),
             Key::Node(n) => apply_entry(&mut self.nodes, n, value)?,
             Key::Departed(n) => apply_entry(&mut self.departed, n, value)?,
+            Key::Roster(position) => apply_entry(&mut self.rosters, position, value)?,
             Key::Placement(g) => apply_entry(&mut self.placements, g, value)?,
             Key::AccountPlacement(a) => {
                 let account = value.map(decode::<AccountPlacement>).transpose()?;

@@ -92,6 +92,7 @@ fn links_are_validated_and_require_development_mode() {
     let development = |development, link: &LinkConfig| {
         let mut config = example();
         config.bootstrap = Some(BootstrapConfig {
+            is_permitted: false,
             development,
             groups: 4,
             voters: vec![config.node],

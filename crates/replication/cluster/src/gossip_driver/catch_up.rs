@@ -2,13 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_replica::{CaughtUp, Clock, GroupId, Message, NodeId, Origin, PullResponse, Record};
+use tidegate_replica::{
+    CaughtUp, Clock, GroupId, Message, NodeId, Origin, PullResponse, Record, SetHash,
+};
 use tidegate_store::{Batch, RecordChange, StoreError};
 
 use super::GossipDriver;
 use crate::{
-    signing::{AttestedStore, signed_state_hash},
-    state_machine::joining,
+    resync,
+    signing::{AttestedStore, is_ended_generation, signed_state_hash},
 };
 
 impl GossipDriver {
@@ -70,11 +72,24 @@ impl GossipDriver {
         let directory = &self.views.load().directory;
         Ok(origin.group() == Some(group)
             && self.pending.incomplete.contains(&group)
-            // A recovered Raft group is never resynced.
-            && directory.placement(group).is_some_and(|placement| placement.generation() == 0)
             && !directory.is_trusted_voter(from.0, group)
             && !self.attestation.is_bootstrap_peer(from)
-            && upto < joining::read(&self.store, group)?)
+            && upto < resync::read(&self.store, group)?)
+    }
+
+    /// Returns the hash of one generation's records after `changes`.
+    fn hash_of_generation(
+        &self,
+        origin: Origin,
+        changes: &[RecordChange],
+    ) -> Result<[u8; 32], StoreError> {
+        let mut hash = SetHash::default();
+        self.store.page(origin, 0, usize::MAX)?.records.iter().for_each(|record| hash.add(record));
+        for RecordChange { old, new } in changes {
+            old.iter().filter(|old| old.dot.origin == origin).for_each(|old| hash.remove(old));
+            hash.add(new);
+        }
+        Ok(hash.to_bytes())
     }
 
     /// Verifies the result of a catch-up against its signed hash. All merges so far must be stored.
@@ -91,9 +106,33 @@ impl GossipDriver {
             let clock = Clock::from_iter([(state.origin, state.upto)]);
             let (_batch, changes) =
                 self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
-            let resulting_hash = self.digests.hash_after(group, &changes);
+            let is_ended = is_ended_generation(&state.proof);
+            let resulting_hash = if is_ended {
+                self.hash_of_generation(state.origin, &changes)?
+            } else {
+                self.digests.hash_after(group, &changes)
+            };
             is_genuine =
                 signed_state_hash(&state.proof).is_some_and(|signed| signed[..] == resulting_hash);
+            // After a recovery, this node can have records that the sender has since overwritten in
+            // a later generation, or deleted in one whose tombstones are gone.
+            let is_empty = self.store.group_clock(group)?.is_empty();
+            let is_refilling = is_empty || self.pending.incomplete.contains(&group);
+            let is_voter = self.views.load().directory.is_trusted_voter(state.from.0, group)
+                || group == GroupId::DIRECTORY && self.attestation.is_bootstrap_peer(state.from);
+            let is_usable = if is_ended {
+                is_genuine && is_refilling && is_voter
+            } else {
+                let is_recovered = matches!(state.origin, Origin::Group { generation: 1.., .. });
+                is_genuine
+                    || !is_recovered
+                    || !(is_refilling || is_voter || state.replaced.is_some())
+            };
+            if !is_usable {
+                self.pending.needs_resync.extend((is_voter && !is_empty).then_some(group));
+                self.replica.check_inconclusive(now, &state);
+                return Ok(());
+            }
             if is_genuine && !self.replica.is_authoritative(state.from, state.origin) {
                 self.drop_unproven(&mut state, &changes)?;
             } else if !is_genuine && !state.spilled && self.self_check(group) {

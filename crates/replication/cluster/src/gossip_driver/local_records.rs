@@ -11,7 +11,8 @@ use tidegate_store::StoreError;
 use super::GossipDriver;
 use crate::{
     local_log::{SWEEP_INTERVAL, WriterState, are_records_obsolete},
-    state_machine::{AnyGroupState, generations, joining},
+    resync,
+    state_machine::AnyGroupState,
 };
 
 /// Removes a Raft group's state from a view.
@@ -51,16 +52,16 @@ impl GossipDriver {
         if self.replica.votes_in(group) {
             return;
         }
-        let (_, origin) = generations(group, &[]);
         let discard = || -> Result<(), StoreError> {
-            let position = self.store.position(origin)?.max(joining::read(&self.store, group)?);
-            let mut batch = self.store.remove_origin(origin)?;
-            if group == GroupId::DIRECTORY {
+            let stored = self.store.group_clock(group)?;
+            let position = stored.latest_of_group(group).map_or(0, |(_, position)| position);
+            let mut batch = resync::discard(&self.store, group)?;
+            if group == GroupId::DIRECTORY && !self.pending.incomplete.contains(&group) {
                 // Without a directory, a restarted node would trust its configured peers.
-                self.store.retain(origin, &mut batch)?;
+                stored.iter().try_for_each(|(origin, _)| self.store.retain(origin, &mut batch))?;
             }
             // Until the resync completes, freshness from before a restart does not apply.
-            joining::write(&mut batch, group, position);
+            resync::write(&mut batch, group, position.max(resync::read(&self.store, group)?));
             self.store.apply_buffered(&batch)
         };
         if let Err(error) = discard() {
@@ -69,7 +70,10 @@ impl GossipDriver {
         }
         self.digests.reset(group);
         self.gossip.suspicions.set_self_check(group, None);
-        self.replica.rewind(origin, 0);
+        let merged = self.replica.merged_clock().clone();
+        for (origin, _) in merged.iter().filter(|(origin, _)| origin.group() == Some(group)) {
+            self.replica.rewind(origin, 0);
+        }
         self.pending.incomplete.insert(group);
     }
 

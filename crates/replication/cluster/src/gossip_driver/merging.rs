@@ -5,7 +5,10 @@ use tidegate_replica::{Clock, GroupId, MergeBatch};
 use tidegate_store::StoreError;
 
 use super::GossipDriver;
-use crate::signing::put_state_proof;
+use crate::{
+    resync,
+    signing::{is_ended_generation, put_state_proof},
+};
 use tidegate_net::telemetry::trace;
 
 /// Records stored per step, which takes a few milliseconds.
@@ -17,7 +20,9 @@ fn split_into_steps(merges: Vec<MergeBatch>) -> Vec<Vec<MergeBatch>> {
     let needs_own_step = |merge: &MergeBatch| !merge.publish || merge.replaced.is_some();
     let mut steps: Vec<Vec<MergeBatch>> = Vec::new();
     let mut records = 0;
-    for merge in merges {
+    for mut merge in merges {
+        // An ended generation is published together with the current one.
+        merge.publish &= !merge.proof.as_ref().is_some_and(is_ended_generation);
         records += merge.writes.len();
         match steps.last_mut() {
             Some(step)
@@ -84,12 +89,21 @@ impl GossipDriver {
         }
         let (mut batch, changes) = self.store.merge(&writes, &clock, replaced.as_ref())?;
         for (proof, (origin, upto)) in &heads {
-            put_state_proof(&mut batch, *origin, *upto, proof);
+            match origin.group().filter(|_| is_ended_generation(proof)) {
+                Some(group) => {
+                    self.pending.incomplete.insert(group);
+                    resync::set_partial(&mut batch, group, true);
+                }
+                None => put_state_proof(&mut batch, *origin, *upto, proof),
+            }
         }
-        let fills_directory = self.pending.incomplete.contains(&GroupId::DIRECTORY)
-            && clock.latest_of_group(GroupId::DIRECTORY).is_some();
-        if publish && fills_directory {
-            self.store.delete_retained(&mut batch)?;
+        let is_filled = |group: &GroupId| publish && clock.latest_of_group(*group).is_some();
+        let filled: Vec<GroupId> = self.pending.incomplete.extract_if(.., is_filled).collect();
+        for group in &filled {
+            resync::set_partial(&mut batch, *group, false);
+            if *group == GroupId::DIRECTORY {
+                self.store.delete_retained(&mut batch)?;
+            }
         }
         self.store.apply_buffered(&batch)?;
         self.digests.apply_changes(&changes);
@@ -100,10 +114,13 @@ impl GossipDriver {
             pending.spilled.extend(writes.iter().map(|r| r.dot.origin));
             return Ok(());
         }
+        for group in &filled {
+            clock.join(&self.store.group_clock(*group)?);
+        }
+        pending.replaced_groups.extend(&filled);
         for (origin, _) in clock.iter() {
-            let filled = origin.group().filter(|group| pending.incomplete.remove(group));
-            pending.replaced_groups.extend(filled);
-            if pending.spilled.remove(&origin) || filled.is_some() {
+            let is_filled = origin.group().is_some_and(|group| filled.contains(&group));
+            if pending.spilled.remove(&origin) || is_filled {
                 // Publish the whole state atomically, as of the sender's cut.
                 pending.records.extend(self.store.page(origin, 0, usize::MAX)?.records);
             }

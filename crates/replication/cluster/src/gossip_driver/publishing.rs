@@ -6,7 +6,7 @@ use tidegate_replica::Origin;
 use tidegate_store::StoreError;
 
 use super::{FULL_DISK_RETRY_INTERVAL, GossipDriver, PendingMerges, local_records};
-use crate::{propagation_delay::ViewUpdate, state_machine::joining};
+use crate::{propagation_delay::ViewUpdate, resync};
 use tidegate_net::telemetry::metrics::GroupLabel;
 
 impl GossipDriver {
@@ -97,7 +97,7 @@ impl GossipDriver {
             !is_reached
         });
         for group in &finished {
-            if let Err(error) = joining::delete(&self.store, *group) {
+            if let Err(error) = resync::delete(&self.store, *group) {
                 tracing::warn!(%error, %group, "failed to record that the resync is complete");
             }
         }

@@ -78,7 +78,11 @@ impl GossipDriver {
     /// finds one.
     fn request_comparison(&self, group: GroupId) {
         let view = self.views.load();
-        let mut voters = view.directory.placement(group).into_iter().flat_map(|p| &p.voters);
+        let mut voters = view
+            .directory
+            .placement(group)
+            .into_iter()
+            .flat_map(|p| p.settled_voters.iter().chain(&p.voters));
         if let Some(voter) = voters.find(|node| view.directory.is_trusted_voter(**node, group)) {
             self.gossip.suspicions.add(group, NodeId(*voter));
         }

@@ -98,7 +98,7 @@ fn evaluate(me: NodeId, placements: &[&Placement], availability: &Availability) 
         let others = placement.voters.iter().copied().map(NodeId).filter(|node| *node != me);
         let (available, missing): (Vec<NodeId>, Vec<NodeId>) = others
             .partition(|node| availability.get(node).is_some_and(|groups| groups.contains(&group)));
-        let problem = if placement.changes != placement.settled {
+        let problem = if placement.is_changing() {
             "the voters are changing".to_owned()
         } else if 2 * available.len() > placement.voters.len() {
             continue;

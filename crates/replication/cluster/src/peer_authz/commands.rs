@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tidegate_base::AccountId;
 use tidegate_model::{
     Command, Envelope,
-    command::caller_kind,
+    command::{AddSigningKey, ClaimLogs, caller_kind},
     membership::{MembershipChange, MigrationStep},
     recovery::RecoverGroups,
 };
@@ -52,9 +52,10 @@ pub(super) fn check_forwarded_command(
                 "a standby must have the sealing key that is in use",
             )
         }
-        Some(Command::AddSigningKey(key)) => {
-            check_is_self(peer, key.node).and_then(|()| check_small())
-        }
+        Some(
+            Command::AddSigningKey(AddSigningKey { node, .. })
+            | Command::ClaimLogs(ClaimLogs { node, .. }),
+        ) => check_is_self(peer, *node).and_then(|()| check_small()),
         // An evicted node may no longer know any voter, so any member may forward its readmission.
         Some(Command::ChangeMembership(c))
             if matches!(c.change, Some(MembershipChange::Readmit(_))) =>

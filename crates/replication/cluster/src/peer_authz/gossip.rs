@@ -11,7 +11,7 @@ use tidegate_replica::{Clock, Continuation, Dot, Frame, GroupId, Message, NodeId
 use tidegate_service::View;
 use tonic::{Status, metadata::MetadataValue};
 
-use super::{check_trusted, membership};
+use super::{check_trusted, is_member};
 use crate::{
     cluster::{Cluster, ClusterHandle},
     forks,
@@ -24,12 +24,12 @@ use crate::{
 /// Maximum number of Raft groups or directory generations that a peer may be ahead by.
 pub(super) const MAX_UNKNOWN: usize = 64;
 
-/// Rejects gossip from an evicted node, with metadata that notifies it of the eviction.
+/// Rejects gossip from an evicted or removed node, with metadata that notifies it.
 pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status> {
-    if !view.directory.departed(peer.0).is_some_and(|departed| departed.can_rejoin) {
+    if view.directory.departed(peer.0).is_none() {
         return Ok(());
     }
-    let mut status = Status::permission_denied(format!("{peer} was evicted"));
+    let mut status = Status::permission_denied(format!("{peer} was evicted or removed"));
     status.metadata_mut().insert(EVICTED_HEADER, MetadataValue::from_static("1"));
     Err(status)
 }
@@ -195,7 +195,7 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Gos
     let view = cluster.views.load();
     check_trusted(&view, from)?;
     check_not_evicted(&view, from)?;
-    if !membership(cluster, &view, from).is_member {
+    if !is_member(cluster, &view, from) {
         // The peer's registration may still be propagating, so keep its stream open.
         return Ok(None);
     }

@@ -57,7 +57,7 @@ const AGENT_PREFIX: &str = "tidegate-cluster/";
 const KEY_PREFIX: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
-const PROTOCOL: &str = "v2-";
+const PROTOCOL: &str = "v3-";
 /// The start of the error message for a caller with incompatible cluster keys.
 pub const WRONG_CLUSTER_KEY: &str = "cluster key mismatch";
 

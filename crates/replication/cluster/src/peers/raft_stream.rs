@@ -133,6 +133,7 @@ impl InFlight {
         RaftRequest {
             group: message.group.0,
             generation: message.generation,
+            recipient: message.recipient.0,
             kind: message.kind,
             body: message.body,
             number: self.last,
@@ -159,13 +160,19 @@ impl InFlight {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_replica::GroupId;
+    use tidegate_replica::{GroupId, RaftId};
 
     use super::*;
 
     fn queued_request() -> (QueuedRequest, oneshot::Receiver<Result<Bytes, PeerCallError>>) {
         let (reply, response) = oneshot::channel();
-        let message = RaftMessage { group: GroupId(1), generation: 0, kind: 1, body: Bytes::new() };
+        let message = RaftMessage {
+            group: GroupId(1),
+            recipient: RaftId(1),
+            generation: 0,
+            kind: 1,
+            body: Bytes::new(),
+        };
         (QueuedRequest { message, reply }, response)
     }
 

@@ -2,7 +2,6 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
-use tidegate_model::record::Placement;
 use tidegate_replica::{GroupId, Header, NodeId, Origin, Proof, RangePage, Records};
 use tidegate_store::{Batch, NodeStore, Tree};
 
@@ -81,14 +80,9 @@ impl Records for AttestedStore<'_> {
         // Node-local records contain their own proofs.
         let Some(group) = origin.group() else { return Proof::NotRequired };
         let view = self.attestation.views.load();
-        let is_ended = |p: &Placement| {
-            matches!(
-                origin,
-                Origin::Group { generation, .. } if generation < p.generation()
-            )
-        };
         if self.attestation.has_state_hashes(group) {
-            if view.directory.placement(group).is_some_and(is_ended) {
+            let Ok(stored) = self.store.group_clock(group) else { return Proof::Missing };
+            if stored.latest_of_group(group).is_some_and(|(latest, _)| origin < latest) {
                 return self.attestation.sign_ended_generation(self.store, group, origin, position);
             }
             return self.attestation.sign_state(group, origin, position);

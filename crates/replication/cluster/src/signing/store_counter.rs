@@ -30,7 +30,7 @@ fn history_bytes(signed: &SignedHistory) -> Vec<u8> {
 
 impl Attestation {
     /// Returns the key ID and the signature, or `None` if this node's key is not registered yet.
-    fn sign_bytes(&self, purpose: &str, bytes: &[u8]) -> Option<(Bytes, Bytes)> {
+    pub(crate) fn sign_bytes(&self, purpose: &str, bytes: &[u8]) -> Option<(Bytes, Bytes)> {
         let view = self.views.load();
         let signature = self
             .is_registered(&view)
@@ -38,7 +38,7 @@ impl Attestation {
         Some((key_id(&self.key.public()), Bytes::copy_from_slice(&signature)))
     }
 
-    fn verify_bytes(
+    pub(crate) fn verify_bytes(
         &self,
         node: u64,
         id: &[u8],

@@ -209,8 +209,7 @@ impl Attestation {
         }
         let dot = Dot { origin: frame.origin, sequence: frame.upto };
         let Some(bytes) = &frame.proof else {
-            // A voter signs only once it has seen its key registered. A learner that replays the
-            // log can serve a state from that time.
+            // A voter signs only once it has seen its key registered.
             let is_old =
                 (group == GroupId::DIRECTORY || page.is_some()) && view.positions.covers(dot);
             return if is_old || self.may_sign(view, group, from.0) {

@@ -4,15 +4,15 @@ mod outbox;
 
 use tidegate_base::AccountId;
 use tidegate_model::{
-    CallerRef, Command, Key,
+    CallerRef, Command,
     command::{CreateUser, InitAccount, caller_kind},
-    record::{AccessKey, Placement},
+    record::AccessKey,
 };
 use tidegate_replica::NodeId;
 use tidegate_service::View;
 use tidegate_store::{Committer, Engine, MemoryEngine, RecordChange};
 
-use tidegate_model::{DirectoryState, GroupState};
+use tidegate_model::GroupState;
 
 use super::*;
 use tidegate_net::platform::TokioPlatform;
@@ -141,49 +141,17 @@ fn history() -> Vec<Envelope> {
 }
 
 #[test]
-fn rebuild_resumes_after_restart() {
+fn resumes_after_restart() {
     let (store, history) = (store(), history());
     let before = fixture(store.clone(), 0);
     let outcomes: Vec<_> = (1..).zip(&history).take(3).map(|(n, e)| before.apply(n, e)).collect();
-    // Gossip had reached a position that the log has not.
-    let mut published = Batch::default();
-    joining::write(&mut published, GROUP, 9);
-    store.engine().apply(&published).unwrap();
     let after = fixture(store.clone(), 3);
     assert_eq!(after.digest(), before.digest());
     assert_eq!(after.apply(4, &history[3]), replayed(&outcomes[2]), "idempotency records survive");
-    assert!(joining::any(&store).unwrap(), "the rebuild is still recorded");
 
     // A store that is ahead of its applied log is corrupt.
     let error = try_open(store, 2, &[]).err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-}
-
-#[test]
-fn recorded_voters_count_only_while_view_is_behind() {
-    let (store, mut directory, mut batch) = (store(), DirectoryState::default(), Batch::default());
-    let mut placement =
-        Placement { group: GROUP.0, voters: vec![6, 9], leaving: vec![2], ..Placement::default() };
-    placement.generation_ends.push(7);
-    let record = Record {
-        key: Key::Placement(GROUP.0).encode(),
-        value: Some(placement.encode_to_vec().into()),
-        stamp: Stamp::default(),
-        dot: Dot { origin: origin(GroupId::DIRECTORY), sequence: 59 },
-    };
-    directory.apply_record(&record).unwrap();
-    joining::write(&mut batch, GROUP, 59);
-    joining::write_voters(&mut batch, GROUP, &directory);
-    store.engine().apply(&batch).unwrap();
-    let later = |published| -> Vec<u64> {
-        let is_later =
-            |n: &u64| joining::is_recorded_voter(&store, GROUP, published, NodeId(*n)).unwrap();
-        (0..10).filter(is_later).collect()
-    };
-    assert_eq!([(0, 0), (1, 58), (1, 59)].map(later), [vec![2, 6, 9], vec![2, 6, 9], vec![]]);
-    assert!(later((2, 58)).is_empty(), "the group was recovered at a lower index");
-    joining::delete(&store, GROUP).unwrap();
-    assert!(later((0, 0)).is_empty());
 }
 
 fn replayed(first: &tidegate_model::Outcome) -> tidegate_model::Outcome {
@@ -226,29 +194,29 @@ fn snapshot_replaces_stored_idempotency_records() {
     assert_eq!(restarted, rows(leader));
 }
 
-/// A new voter already has the records from gossip. Its log must not be applied on top of them.
+/// A new voter already has the records from gossip. A wrong one must not survive the snapshot.
 #[test]
-fn rebuild_never_moves_view_backward() {
+fn snapshot_replaces_gossiped_state() {
     let history = history();
     let leader = fixture(store(), 0);
     for (n, envelope) in (1..).zip(&history) {
         leader.apply(n, envelope);
     }
     let gossiped = store();
-    let page = leader.store.page(origin(GROUP), 0, usize::MAX).unwrap();
+    let mut page = leader.store.page(origin(GROUP), 0, usize::MAX).unwrap();
+    page.records[0].stamp.revision = 99;
     let clock: Clock = [(origin(GROUP), 4)].into_iter().collect();
     let (batch, _) = gossiped.merge(&page.records, &clock, None).unwrap();
     gossiped.engine().apply(&batch).unwrap();
 
     let late = fixture(gossiped, 0);
-    for (n, envelope) in (1..).zip(&history) {
-        assert_eq!(late.users(), ["ada", "bob"], "the view keeps the gossiped state");
-        assert_eq!(late.views.load().positions.get(origin(GROUP)), 4);
-        let outcome = late.apply(n, envelope);
-        assert!(outcome.into_result().is_ok(), "entry {n} must not see later records");
-    }
-    assert_eq!(late.users(), ["ada", "bob"]);
+    assert_eq!(fixture(late.store.clone(), 0).users(), ["ada", "bob"], "a restart keeps the state");
+    assert_eq!(late.machine.initial_position(), 4);
+    assert_ne!(late.digest(), leader.digest());
+    let batch = late.machine.restore(leader.machine.freeze().unwrap().chunks(), 4).unwrap();
+    late.store.engine().apply(&batch).unwrap();
     assert_eq!(late.digest(), leader.digest());
+    assert_eq!(fixture(late.store.clone(), 4).digest(), leader.digest());
     assert_eq!(late.store.clock().unwrap(), clock);
 }
 

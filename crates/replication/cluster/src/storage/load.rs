@@ -6,10 +6,7 @@ use tidegate_replica::{GroupId, Origin, Record};
 use tidegate_service::View;
 use tidegate_store::{NodeStore, StoreError};
 
-use crate::{
-    read_ahead::pipeline,
-    state_machine::{StateHashes, joining},
-};
+use crate::{read_ahead::pipeline, resync, state_machine::StateHashes};
 
 /// Records that are read and applied together.
 const PAGE_RECORDS: usize = 1_024;
@@ -21,6 +18,7 @@ pub(crate) fn load(
     store: &NodeStore,
     is_parallel: bool,
 ) -> Result<(View, StateHashes), StoreError> {
+    resync::discard_partial(store)?;
     let (mut view, mut scan) = build_view(store, is_parallel)?;
     if !scan.unfinished.is_empty() {
         for origin in scan.unfinished {
@@ -30,7 +28,7 @@ pub(crate) fn load(
         drop(view);
         (view, scan) = build_view(store, is_parallel)?;
     }
-    joining::delete_reached(store)?;
+    resync::delete_reached(store)?;
     view.positions = store.clock()?;
     let digests = scan.digests;
     let loaded = digests.current(view.positions.iter().filter_map(|(o, _)| o.group()));

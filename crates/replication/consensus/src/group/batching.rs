@@ -11,7 +11,7 @@ use core::{
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use openraft::{Raft, errors::RaftError};
+use openraft::{Raft, errors::RaftError, raft::WriteOption};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, oneshot},
@@ -130,7 +130,7 @@ async fn write(raft: &Raft<Types, StateMachineDriver>, batch: Vec<QueuedProposal
         batch.into_iter().map(|queued| (queued.entry, queued.outcome)).unzip();
     let entries = pack(proposals);
     let counts: Vec<usize> = entries.iter().map(|entry| entry.commands.len()).collect();
-    let mut results = raft.client_write_many(entries).await.ok()?;
+    let mut results = raft.client_write_many(entries, WriteOption::default()).await.ok()?;
     let mut callers = callers.into_iter();
     for count in counts {
         let outcomes: Vec<Outcome> = match results.next().await?.ok()? {

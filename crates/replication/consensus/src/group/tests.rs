@@ -7,7 +7,12 @@ use core::{
     ops::Bound,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
-use std::{collections::BTreeSet, future::Future, io, pin::Pin};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::Future,
+    io,
+    pin::Pin,
+};
 
 use openraft::testing::log::{StoreBuilder, Suite};
 use tidegate_store::{Batch, Committer, Engine, MemoryEngine, SledEngine, SledOptions, Tree};
@@ -15,10 +20,13 @@ use tidegate_store::{Batch, Committer, Engine, MemoryEngine, SledEngine, SledOpt
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{ApplyResult, CommittedEntry, EntryPosition, FrozenState, RaftMessage, TransportError};
+use crate::{
+    ApplyResult, CommittedEntry, EntryPosition, FrozenState, TransportError, initialize_log,
+};
 
 mod durability;
 mod idle;
+mod recovery;
 
 /// An applied entry: log index, time and payload.
 type Row = (u64, u64, Bytes);
@@ -118,7 +126,7 @@ impl Transport for LocalTransport {
             let Some(group) = target else {
                 return Err(TransportError::Unreachable("down".into()));
             };
-            let response = tokio::time::timeout(deadline, group.handle(message.kind, message.body));
+            let response = tokio::time::timeout(deadline, group.handle(message));
             response.await.map_err(|_| TransportError::Timeout)?.map_err(TransportError::Rejected)
         })
     }
@@ -143,15 +151,35 @@ impl Cluster {
         };
         for node in VOTERS {
             cluster.engines.insert(node, Arc::default());
+            let (store, voters) = (cluster.store(node), VOTERS.map(|n| RaftId::new(n, 0)));
+            let identity = LogIdentity::new(RaftId::new(node, 0), 0);
+            initialize_log(GroupId(1), &store, identity, &voters, (0, 0)).await.unwrap();
             cluster.start_node(node).await;
         }
-        cluster.group(NodeId(1)).initialize(&VOTERS).await.unwrap();
+        cluster.group(NodeId(1)).campaign();
         cluster
     }
 
-    async fn start_node(&mut self, node: NodeId) {
+    fn store(&self, node: NodeId) -> NodeStore {
         let engine: Arc<dyn Engine> = self.engines[&node].clone();
-        let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
+        NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap()
+    }
+
+    /// Changes the voters by joint consensus, and keeps the former ones as learners.
+    async fn change_voters(&self, new: BTreeSet<RaftId>) {
+        let group = self.group(self.leader());
+        let Members { voters: old, all } = group.members();
+        for voters in [old.clone(), vec![old[0].clone(), new.clone()], vec![new.clone()]] {
+            let (observed, next) =
+                (group.confirm_members().await.unwrap(), Members { voters, all: &all | &new });
+            group.set_members(&observed, &next).await.unwrap();
+            assert!(group.set_members(&observed, &next).await.is_err(), "the observation is stale");
+            assert!(new.is_subset(&group.caught_up(&new).await));
+        }
+    }
+
+    async fn start_node(&mut self, node: NodeId) {
+        let store = self.store(node);
         let machine = Arc::new(RecordingMachine::read(&*engine_of(&store)));
         self.machines.insert(node, Arc::clone(&machine));
         let timings = Timings {
@@ -162,7 +190,7 @@ impl Cluster {
         };
         let clock = Arc::clone(self.clocks.entry(node).or_default());
         let now = Arc::new(move |_: &[NodeId]| Some(clock.load(Ordering::Relaxed)));
-        let config = GroupConfig { me: node, group: GroupId(1), timings, now };
+        let config = GroupConfig { group: GroupId(1), timings, now };
         let group =
             Group::start(config, store, Arc::new(self.transport.clone()), machine).await.unwrap();
         self.transport.0.lock().insert(node, group);
@@ -532,57 +560,4 @@ fn openrafts_suite_passes_in_memory() {
 fn openrafts_suite_passes_on_sled() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(Runtime::scope(1, Suite::test_all(Build { sled: true }))).unwrap();
-}
-
-/// Two of three voters are lost. The survivor commits its log, restarts alone after it, and adds
-/// new voters by snapshot.
-#[tokio::test(start_paused = true)]
-async fn survivor_restarts_after_its_last_entry() {
-    let mut cluster = Cluster::start().await;
-    let mut written = 0;
-    for n in 0..20 {
-        written = cluster.propose(&format!("a{n}")).await.index;
-    }
-    let survivor = VOTERS.into_iter().find(|n| *n != cluster.leader()).unwrap();
-    // The other two form a quorum, so the survivor could otherwise lag arbitrarily.
-    cluster.rows(survivor, written).await;
-    let last = cluster.propose("acknowledged").await;
-    for node in VOTERS {
-        cluster.stop_node(node).await;
-    }
-    let engine: Arc<dyn Engine> = cluster.engines[&survivor].clone();
-    let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
-    let machine = || Arc::new(RecordingMachine::read(&*engine_of(&store)));
-    let end = crate::log_end(GroupId(1), &store).unwrap();
-    let tail = crate::unapplied_entries(GroupId(1), &store, machine()).unwrap();
-    assert_eq!(end.last - end.applied, tail.len() as u64);
-    let base = crate::commit_tail(GroupId(1), &store, machine()).await.unwrap();
-    assert_eq!((base, crate::log_end(GroupId(1), &store).unwrap().applied), (end.last, end.last));
-    // The survivor may or may not have the last entry, but it has all earlier ones.
-    assert!(base + 1 >= last.index);
-
-    crate::reinitialize_at(GroupId(1), &store, survivor, base, 7).await.unwrap();
-    let reinit = crate::log_end(GroupId(1), &store).unwrap();
-    assert!(reinit.term > end.term && (reinit.last, reinit.applied) == (base, base));
-    let others: BTreeSet<NodeId> = VOTERS.into_iter().filter(|n| *n != survivor).collect();
-    for node in &others {
-        cluster.engines.insert(*node, Arc::default());
-        cluster.start_node(*node).await;
-    }
-    cluster.start_node(survivor).await;
-    let first = cluster.propose("restarted").await;
-    assert!(first.index > base, "indexes continue after the base");
-    for _ in 0..50 {
-        let group = cluster.group(survivor);
-        if group.change_voters(&VOTERS.into(), Duration::from_secs(5)).await == Ok(true) {
-            break;
-        }
-    }
-    let after = cluster.propose("by three").await;
-    for node in VOTERS {
-        let rows = cluster.rows(node, after.index).await;
-        let texts: Vec<&[u8]> = rows.iter().map(|(_, _, b)| &**b).collect();
-        assert!(texts.len() >= 22 && texts.contains(&&b"a19"[..]), "{node}");
-        assert!(texts.ends_with(&[b"by three"]) && texts.contains(&&b"restarted"[..]), "{node}");
-    }
 }

@@ -18,14 +18,14 @@ use tidegate_cluster::{
     read_keys,
     state_machine::{generations, read_chunks},
 };
-use tidegate_consensus::reinitialize_at;
+use tidegate_consensus::{LogIdentity, initialize_log};
 use tidegate_model::{
     DirectoryState, Key, ResourceKind,
     record::{AccountPlacement, AuditGap, Cluster, Placement},
     registered_resource::Registration,
 };
 use tidegate_net::platform::{Platform, TokioPlatform};
-use tidegate_replica::{Clock, Dot, GroupId, NodeId, Record, Stamp};
+use tidegate_replica::{Clock, Dot, GroupId, NodeId, RaftId, Record, Stamp};
 use tidegate_store::{
     Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
     init_data_directory,
@@ -151,21 +151,14 @@ fn rewrite_directory(
     for mut record in records {
         let Some(value) = record.value.take() else { continue };
         record.value = match Key::decode(&record.key) {
-            Some(Key::Node(_) | Key::Departed(_) | Key::SigningKey(..)) => continue,
+            Some(Key::Node(_) | Key::Departed(_) | Key::SigningKey(..) | Key::Roster(_)) => {
+                continue;
+            }
             Some(Key::Cluster) => Some(cluster.encode_to_vec().into()),
             Some(Key::Placement(_)) => {
                 let old = Placement::decode(value).map_err(unsupported)?;
-                let settled = old.changes;
-                let (region, voters) = (config.region.clone(), vec![config.node]);
-                let leaving = Vec::new();
-                let new = Placement {
-                    region,
-                    voters,
-                    former_voters: Vec::new(),
-                    leaving,
-                    settled,
-                    ..old
-                };
+                let (region, former_voters) = (config.region.clone(), Vec::new());
+                let new = Placement { region, former_voters, ..old }.seeded_by(config.node);
                 Some(new.encode_to_vec().into())
             }
             Some(Key::AccountPlacement(_)) => {
@@ -227,7 +220,9 @@ async fn write_group(
         }
     }
     store.engine().apply(&batch)?;
-    reinitialize_at(group, store, NodeId(config.node), image.index, image.time).await?;
+    let id = RaftId::new(NodeId(config.node), 0);
+    let log = LogIdentity::new(id, placement.generation());
+    initialize_log(group, store, log, &[id], (image.index, image.time)).await?;
     Ok(())
 }
 

@@ -109,7 +109,7 @@ pub async fn wait_for_leadership_transfer(
     timeout: Duration,
 ) -> Result<(), ServiceError> {
     let view = cluster.views.load();
-    let groups = view.directory.placements().filter(|p| p.voters.contains(&node.0));
+    let groups = view.directory.placements().filter(|p| p.members().any(|n| n == node.0));
     let waits = groups.map(|placement| async move {
         let group = GroupId(placement.group);
         // Only the leader responds to a read.
@@ -143,7 +143,7 @@ fn successor(
         // A voter of the directory may still be learning the group.
         *n != me.0 && active && is_alive && voters.contains(&NodeId(*n))
     };
-    let eligible: Vec<u64> = placement.voters.iter().copied().filter(eligible).collect();
+    let eligible: Vec<u64> = placement.members().filter(eligible).collect();
     let index = usize::try_from(placement.group).ok()?.checked_rem(eligible.len())?;
     eligible.get(index).copied().map(NodeId)
 }

@@ -24,7 +24,6 @@ use tonic::Status;
 
 use crate::{
     error::ControllerError,
-    recovery::signed_plan::{self, SignedPlan},
     runner::{Controller, Requeue},
 };
 
@@ -41,8 +40,8 @@ const FRAME_BYTES: usize = 256 << 10;
 #[derive(Debug, thiserror::Error)]
 enum RejoinError {
     #[error(
-        "no voter of the directory is reachable; if all were replaced, start this node with \
-         --resync"
+        "no voter of the directory is reachable; if none of the nodes that this one knows is left, \
+         update `peers` and start it with --resync"
     )]
     NoVoterReachable,
     #[error("request to peer failed")]
@@ -61,7 +60,8 @@ impl Controller for Rejoin {
     const RETRY_DELAY: Duration = CHECK_INTERVAL;
 
     async fn triggered(&mut self, cluster: &Cluster) {
-        if !cluster.needs_resync_generation() {
+        let must_resync = has_discarded_entries(cluster, cluster.store()).unwrap_or_default();
+        if !must_resync && !cluster.needs_resync_generation() {
             cluster.peers().wait_for_eviction_report().await;
         }
     }
@@ -95,28 +95,12 @@ async fn send_request(
         .await
 }
 
-/// Returns true if a peer's response may cause this node to wipe its store: the peer votes in the
-/// directory, or shows a signed recovery command that replaced the directory and made it a voter.
-fn is_trusted(cluster: &Cluster, peer: NodeId, response: &RejoinResponse) -> bool {
+/// Returns true if a peer's response may cause this node to wipe its store.
+fn is_trusted(cluster: &Cluster, peer: NodeId) -> bool {
     let view = cluster.views.load();
-    let voters = view.directory.placement(GroupId::DIRECTORY);
-    if cluster.attestation().is_bootstrap_peer(peer)
-        || voters.is_none()
+    cluster.attestation().is_bootstrap_peer(peer)
+        || view.directory.placement(GroupId::DIRECTORY).is_none()
         || view.directory.is_trusted_voter(peer.0, GroupId::DIRECTORY)
-    {
-        return true;
-    }
-    let generation = cluster.generation(&view, GroupId::DIRECTORY);
-    let Some(key) = &cluster.recovery_key() else { return false };
-    let signed =
-        SignedPlan { plan: response.plan.clone(), signature: response.plan_signature.clone() };
-    signed_plan::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|plan| {
-        plan.voters.contains(&peer.0)
-            && plan
-                .groups
-                .iter()
-                .any(|g| g.group == GroupId::DIRECTORY.0 && g.generation >= generation)
-    })
 }
 
 async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
@@ -127,7 +111,7 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     let responses = futures::future::join_all(responses).await;
     let responses =
         responses.into_iter().filter_map(|(peer, response)| Some((peer, response.ok()?)));
-    let responses = responses.filter(|(peer, response)| is_trusted(cluster, *peer, response));
+    let responses = responses.filter(|(peer, _)| is_trusted(cluster, *peer));
     // Voters that a recovery replaced still know each other, and know nothing of the recovery.
     let mut conclusive: Vec<_> =
         responses.filter(|(_, a)| a.status() != MembershipStatus::Unspecified).collect();
@@ -295,13 +279,10 @@ pub async fn handle(
         }
     }
     let positions = encode_positions(&node_local(&cluster.views.load().positions));
-    let row = cluster.recoveries().row(GroupId::DIRECTORY).unwrap_or_default();
     Ok(RejoinResponse {
         status: membership.into(),
         positions,
         generation: cluster.generation(&view, GroupId::DIRECTORY),
-        plan: row.plan,
-        plan_signature: row.plan_signature,
     })
 }
 

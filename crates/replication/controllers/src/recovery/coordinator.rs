@@ -1,5 +1,7 @@
 //! Coordinates a recovery across all reachable nodes, from the node that received the request.
 
+mod report;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -7,14 +9,14 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use tidegate_cluster::recovery::is_revoked_voter;
-use tidegate_cluster::{Cluster, ClusterHandle, forks};
+use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_model::{
     CallerRef, Command, Envelope,
+    record::Placement,
     recovery::{RecoverGroups, RecoveredGroup},
 };
 use tidegate_proto::{
-    membership::v1::{GroupRecovery, RecoverClusterResponse},
+    membership::v1::RecoverClusterResponse,
     peer::v1::{RecoverGroup, RecoverRequest, RecoveryState, RecoveryStep},
 };
 use tidegate_replica::{Clock, GroupId, NodeId};
@@ -22,18 +24,19 @@ use tidegate_service::{Reason, ServiceError};
 
 use super::{
     RecoveryLock,
-    plan::{BaseSource, GroupPlan, StatesByNode, branches, plan},
+    plan::{BaseSource, GroupPlan, StatesByNode, branches, plan, starting_point, trusted},
     sealing_keys::RequiredKeys,
     signed_plan::{self, SignedPlan},
     steps,
 };
-use crate::admissions::Admissions;
 
 /// The timeout of a state query. A node that exceeds it counts as lost.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of a step on one node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the reachable nodes have to reach the same position.
+/// How long other nodes than the seed have to reach the base. Those that do not resync later.
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the seed has to reach the base.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay between two state queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -58,7 +61,6 @@ pub struct RecoveryRequest {
 /// The node that coordinates the recovery.
 struct Coordinator<'a> {
     cluster: &'a Cluster,
-    admissions: &'a Admissions,
     lock: &'a RecoveryLock,
 }
 
@@ -86,9 +88,7 @@ async fn step(
     let request =
         RecoverRequest { step: step.into(), groups, plan: order, plan_signature: order_signature };
     let response = if node == local.cluster.me.0 {
-        steps::handle(local.cluster, local.admissions, local.lock, request)
-            .await
-            .map_err(|e| e.message().to_owned())
+        steps::handle(local.cluster, local.lock, request).await.map_err(|e| e.message().to_owned())
     } else {
         let timeout = if step == RecoveryStep::Inspect { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
         let call = local
@@ -121,11 +121,15 @@ async fn run_on_nodes(
     futures::future::try_join_all(steps).await.map(drop)
 }
 
-async fn survey(local: &Coordinator<'_>) -> Survey {
+async fn survey(local: &Coordinator<'_>, groups: &[RecoverGroup]) -> Survey {
     let view = local.cluster.views.load();
     let nodes: Vec<u64> = view.directory.nodes().map(|n| n.id).collect();
     let inspections = nodes.iter().map(|node| async move {
-        (*node, step(local, *node, RecoveryStep::Inspect, Vec::new(), &SignedPlan::default()).await)
+        (
+            *node,
+            step(local, *node, RecoveryStep::Inspect, groups.to_vec(), &SignedPlan::default())
+                .await,
+        )
     });
     let mut survey =
         Survey { states: BTreeMap::new(), reachable: BTreeSet::new(), lost: Vec::new() };
@@ -146,24 +150,58 @@ async fn survey(local: &Coordinator<'_>) -> Survey {
     survey
 }
 
+/// Surveys, for every Raft group, the generation that a recovery would end.
+async fn survey_all(local: &Coordinator<'_>, voters: &[u64]) -> Result<Survey, ServiceError> {
+    let view = local.cluster.views.load();
+    let targets = |states: &BTreeMap<u32, StatesByNode>| -> Vec<RecoverGroup> {
+        let target = |placement: &Placement| {
+            let states = states.get(&placement.group).cloned().unwrap_or_default();
+            let (ended, _) = starting_point(placement, &states, voters);
+            RecoverGroup { group: placement.group, ended, ..RecoverGroup::default() }
+        };
+        view.directory.placements().map(target).collect()
+    };
+    let mut asked = targets(&BTreeMap::new());
+    for _attempt in 0..2 {
+        let found = survey(local, &asked).await;
+        for placement in view.directory.placements() {
+            let Some(states) = found.states.get(&placement.group) else { continue };
+            let is_newer =
+                |s: &RecoveryState| !s.has_begun && s.ended.len() > placement.generation_ends.len();
+            if let Some((node, _)) = trusted(placement, states, voters).find(|(_, s)| is_newer(s)) {
+                return Err(not_ready(format!("n{node} knows of a later recovery; retry on it")));
+            }
+        }
+        if core::mem::replace(&mut asked, targets(&found.states)) == asked
+            && view.directory.placements().eq(local.cluster.views.load().directory.placements())
+        {
+            return Ok(found);
+        }
+    }
+    Err(not_ready("the nodes changed while the recovery was being planned; retry".to_owned()))
+}
+
+/// Returns the unreachable nodes, except for members of Raft groups that are not recovered.
+fn evicted(cluster: &ClusterHandle, survey: &Survey, plans: &[GroupPlan]) -> Vec<u64> {
+    let view = cluster.views.load();
+    let others =
+        view.directory.placements().filter(|p| plans.iter().all(|plan| plan.group != p.group));
+    let kept: BTreeSet<u64> = others.flat_map(Placement::members).collect();
+    survey.lost.iter().copied().filter(|node| !kept.contains(node)).collect()
+}
+
 /// Returns plans for the Raft groups that have lost their quorum.
 async fn plans(cluster: &Cluster, survey: &Survey, voters: &[u64]) -> Vec<GroupPlan> {
     let view = cluster.views.load();
     let empty = StatesByNode::new();
     let found = view.directory.placements().filter_map(|placement| {
         let states = survey.states.get(&placement.group).unwrap_or(&empty);
-        let mut plan = plan(placement, states, voters)?;
-        // A halted node forwards and accepts the last state that such a voter signed.
-        if plan.lost_voters.iter().any(|n| is_revoked_voter(&view, GroupId(plan.group), *n)) {
-            plan.survivors = states.keys().copied().collect();
-        }
-        Some(plan)
+        plan(placement, states, voters)
     });
     let found: Vec<GroupPlan> = found.collect();
     // The voters may be unreachable only from here, so each node also checks for itself.
     let is_healthy = found.iter().map(|plan| async {
-        plan.source != BaseSource::EarlierAttempt
-            && cluster.read_index(GroupId(plan.group), INSPECT_TIMEOUT).await.is_ok()
+        !plan.resumes && cluster.read_index(GroupId(plan.group), INSPECT_TIMEOUT).await.is_ok()
     });
     let is_healthy = futures::future::join_all(is_healthy).await;
     found
@@ -226,70 +264,10 @@ fn check_sealing_keys(
     Err(ServiceError::new(Reason::ValidationError, message))
 }
 
-/// Describes the possible data loss for the operator.
-fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
-    let mut losses = Vec::new();
-    for fork in forks::describe(cluster) {
-        losses.push(format!(
-            "all changes to g{} from position {} onward that exist only in the other history",
-            fork.group, fork.position
-        ));
-    }
-    if !lost.is_empty() {
-        losses.push(format!(
-            "recently acknowledged changes that reached only {}; their consistency tokens will \
-             be reported as dropped",
-            format_nodes(lost)
-        ));
-        losses.push(format!(
-            "anything that {} write from now on; they are evicted, and their stores are set \
-             aside when they return",
-            format_nodes(lost)
-        ));
-    }
-    let wiped = plans.iter().flat_map(|p| p.lost_voters.iter().filter(|v| !lost.contains(v)));
-    let wiped: BTreeSet<u64> = wiped.copied().collect();
-    if !wiped.is_empty() {
-        let wiped: Vec<u64> = wiped.into_iter().collect();
-        losses.push(format!(
-            "recently acknowledged changes that existed only in the previous stores of {}",
-            format_nodes(&wiped)
-        ));
-    }
-    let groups_with_source = |source| -> Vec<String> {
-        let found = plans.iter().filter(|p| p.source == source);
-        found.map(|p| format!("g{}", p.group)).collect()
-    };
-    let gossip = groups_with_source(BaseSource::Gossip);
-    if !gossip.is_empty() {
-        losses.push(format!(
-            "idempotency records in {}; a retried request may be applied twice",
-            gossip.join(", ")
-        ));
-    }
-    let log = groups_with_source(BaseSource::Log);
-    if !log.is_empty() {
-        losses.push(format!(
-            "nothing that the surviving voters have in {}; their unacknowledged changes will \
-             take effect",
-            log.join(", ")
-        ));
-    }
-    let moving = cluster.views.load().directory.migrating().count();
-    if moving > 0 {
-        losses.push(format!(
-            "{moving} accounts are being migrated; check that they complete with `tidegate \
-             cluster migrations`"
-        ));
-    }
-    losses
-}
-
 fn envelope(request: &RecoveryRequest, plans: &[GroupPlan], lost: &[u64]) -> Envelope {
     let recovered = |plan: &GroupPlan| RecoveredGroup {
         group: plan.group,
-        generation: plan.generation,
-        base: plan.base,
+        ended: [&plan.ended[..], &[plan.base]].concat(),
         seed: plan.seed,
     };
     let command = RecoverGroups {
@@ -302,38 +280,6 @@ fn envelope(request: &RecoveryRequest, plans: &[GroupPlan], lost: &[u64]) -> Env
         caller: Some(request.caller.clone()),
         command: Some(Command::RecoverGroups(command)),
         ..Envelope::default()
-    }
-}
-
-fn response(
-    cluster: &Cluster,
-    plans: &[GroupPlan],
-    lost: &[u64],
-    done: bool,
-) -> RecoverClusterResponse {
-    let group = |plan: &GroupPlan| GroupRecovery {
-        group: plan.group,
-        generation: plan.generation,
-        base: plan.base,
-        seed: plan.seed,
-        source: match plan.source {
-            BaseSource::Log => "log",
-            BaseSource::Gossip => "gossip",
-            BaseSource::EarlierAttempt => "an earlier attempt",
-        }
-        .to_owned(),
-        lost_voters: plan.lost_voters.clone(),
-        fallback_seed: plan.fallback.0,
-    };
-    let view = cluster.views.load();
-    RecoverClusterResponse {
-        groups: plans.iter().map(group).collect(),
-        lost: lost.to_vec(),
-        losses: losses(cluster, plans, lost),
-        executed: done,
-        cluster_id: view.cluster_id().to_owned(),
-        coordinator: cluster.me.0,
-        requires_signed_plan: cluster.recovery_key().is_some(),
     }
 }
 
@@ -358,7 +304,7 @@ fn check_signed_plan(
             signed_plan::check_group(
                 &signed_plan,
                 plan.group,
-                plan.generation,
+                plan.generation(),
                 Some(NodeId(plan.seed)),
             )
         })
@@ -374,14 +320,13 @@ fn check_signed_plan(
 /// Plans a recovery, and runs it if `execute` is set. An interrupted one can be retried.
 pub fn recover(
     cluster: Arc<Cluster>,
-    admissions: Arc<Admissions>,
     lock: Arc<RecoveryLock>,
     request: RecoveryRequest,
     execute: bool,
 ) -> BoxFuture<'static, Result<RecoverClusterResponse, ServiceError>> {
     Box::pin(async move {
-        let local = Coordinator { cluster: &cluster, admissions: &admissions, lock: &lock };
-        let survey = survey(&local).await;
+        let local = Coordinator { cluster: &cluster, lock: &lock };
+        let survey = survey_all(&local, &request.voters).await?;
         check_one_history(&survey)?;
         let mut plans = plans(&cluster, &survey, &request.voters).await;
         if plans.is_empty() {
@@ -389,13 +334,17 @@ pub fn recover(
                 "nothing to recover: every Raft group either has a quorum or has no surviving data";
             return Err(ServiceError::new(Reason::ValidationError, message));
         }
+        if let Some(voter) = request.voters.iter().find(|voter| survey.lost.contains(voter)) {
+            let message = format!("n{voter} is not an active node: it is unreachable");
+            return Err(ServiceError::new(Reason::ValidationError, message));
+        }
         // Dry-run the final command now, because the steps before it cannot be undone.
         let mut directory = cluster.views.load().directory.clone();
-        let dry_run = envelope(&request, &plans, &survey.lost);
+        let dry_run = envelope(&request, &plans, &evicted(&cluster, &survey, &plans));
         directory.apply(0, 0, &dry_run).outcome.into_result()?;
         let secrets_lost = check_sealing_keys(&cluster, &survey, &request)?;
         let respond = |plans: &[GroupPlan]| {
-            let mut response = response(&cluster, plans, &survey.lost, execute);
+            let mut response = report::response(&cluster, plans, &survey, execute);
             response.losses.extend(secrets_lost.clone());
             response
         };
@@ -408,14 +357,13 @@ pub fn recover(
             lost = ?survey.lost,
             "recovering Raft groups that lost their quorum"
         );
-        halt(&local, &mut plans, &request.signed).await?;
+        halt(&local, &survey.reachable, &mut plans, &request.signed).await?;
         wait_for_convergence(&local, &survey.reachable, &mut plans).await?;
-        close(&local, &survey.reachable, &plans, &request.signed).await?;
-        open(&local, &plans, &request.signed).await?;
+        restart(&local, &survey.reachable, &plans, &request.signed).await?;
         let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT).await;
         elected
             .map_err(|e| not_ready(format!("the directory has not restarted yet: {e}; retry")))?;
-        let command = envelope(&request, &plans, &survey.lost);
+        let command = envelope(&request, &plans, &evicted(&cluster, &survey, &plans));
         let (index, _) = cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT).await?;
         let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
         let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT).await;
@@ -423,29 +371,19 @@ pub fn recover(
     })
 }
 
-/// Halts the surviving voters, and commits one of their logs unless a node contradicts it.
+/// Halts the groups on all nodes, and commits the best log unless a node contradicts it.
 async fn halt(
     local: &Coordinator<'_>,
+    reachable: &BTreeSet<u64>,
     plans: &mut [GroupPlan],
     signed: &SignedPlan,
 ) -> Result<(), ServiceError> {
-    let mut halts: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
-    for plan in plans.iter().filter(|p| p.source != BaseSource::EarlierAttempt) {
-        let target = RecoverGroup { group: plan.group, ..RecoverGroup::default() };
-        for survivor in
-            plan.survivors.iter().filter(|n| plan.source == BaseSource::Gossip || **n != plan.seed)
-        {
-            halts.entry(*survivor).or_default().push(target.clone());
-        }
-    }
+    let salvages = |node, plan: &GroupPlan| plan.source == BaseSource::Log && plan.seed == node;
+    let halts = assign(reachable, plans, |node, plan| {
+        plan.source != BaseSource::EarlierAttempt && !salvages(node, plan)
+    });
     run_on_nodes(local, RecoveryStep::Halt, halts, signed).await?;
-    let mut harvests: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
-    for plan in plans.iter().filter(|p| p.source == BaseSource::Log) {
-        let (position, digest) = plan.check.clone().unwrap_or_default();
-        let (group, digest) = (plan.group, digest.into());
-        let target = RecoverGroup { group, position, digest, ..RecoverGroup::default() };
-        harvests.entry(plan.seed).or_default().push(target);
-    }
+    let harvests = assign(reachable, plans, salvages);
     for (node, target) in harvests {
         let states = step(local, node, RecoveryStep::Salvage, target, signed).await;
         let states = states
@@ -477,9 +415,11 @@ async fn wait_for_convergence(
     reachable: &BTreeSet<u64>,
     plans: &mut [GroupPlan],
 ) -> Result<(), ServiceError> {
-    let deadline = local.cluster.platform.monotonic() + CATCH_UP_TIMEOUT;
+    let started = local.cluster.platform.monotonic();
+    let targets: Vec<_> = plans.iter().map(GroupPlan::target).collect();
     loop {
-        let current = survey(local).await;
+        let current = survey(local, &targets).await;
+        let elapsed = local.cluster.platform.monotonic().saturating_sub(started);
         if let Some(missing) = reachable.difference(&current.reachable).next() {
             return Err(not_ready(format!("n{missing} is no longer reachable; retry")));
         }
@@ -492,71 +432,56 @@ async fn wait_for_convergence(
             )));
         }
         let mut behind = None;
-        for plan in plans.iter_mut() {
+        for plan in plans.iter_mut().filter(|plan| plan.source != BaseSource::EarlierAttempt) {
             let empty = StatesByNode::new();
             let states = current.states.get(&plan.group).unwrap_or(&empty);
-            if plan.source != BaseSource::EarlierAttempt {
-                // The seed fetches any entries found since the plan was made.
-                plan.base = states.get(&plan.seed).map_or(plan.base, |s| s.merged);
-                if let Some((node, ahead)) = states.iter().find(|(_, s)| s.merged > plan.base) {
-                    tracing::warn!(
-                        group = plan.group,
-                        node,
-                        merged = ahead.merged,
-                        "node is ahead of the recovery base"
-                    );
-                    (plan.base, plan.source) = (ahead.merged, BaseSource::Gossip);
-                }
-            }
+            // The seed fetches any entries found since the plan was made.
+            plan.base = states.values().map(|state| state.merged).max().unwrap_or_default();
+            let is_awaited = |node: &u64| {
+                *node == plan.seed || reachable.contains(node) && elapsed < REPLICA_TIMEOUT
+            };
             let lags = |s: &RecoveryState| s.merged != plan.base || s.published != plan.base;
-            let lagging = states.iter().find(|(node, s)| reachable.contains(node) && lags(s));
+            let lagging = states.iter().find(|(node, s)| is_awaited(node) && lags(s));
             behind =
                 lagging.map(|(node, s)| (plan.group, *node, s.published, plan.base)).or(behind);
         }
         let Some((group, node, position, base)) = behind else { return Ok(()) };
-        if local.cluster.platform.monotonic() >= deadline {
+        if elapsed >= CATCH_UP_TIMEOUT {
             return Err(not_ready(format!(
                 "n{node} is stuck at position {position} of g{group} and cannot reach {base}; \
-                 retry, or stop that node to treat it as lost"
+                 choose a voter that has that position, or stop the nodes that do"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Returns the ends of a group's generations after the plan is applied.
-fn ended(cluster: &ClusterHandle, plan: &GroupPlan) -> Vec<u64> {
-    let view = cluster.views.load();
-    [view.generation_ends(GroupId(plan.group)), &[plan.base]].concat()
+/// Returns, for each node, the targets of the plans that `is_assigned` selects.
+fn assign(
+    nodes: &BTreeSet<u64>,
+    plans: &[GroupPlan],
+    is_assigned: impl Fn(u64, &GroupPlan) -> bool,
+) -> BTreeMap<u64, Vec<RecoverGroup>> {
+    let targets = |node: &u64| {
+        let assigned = plans.iter().filter(|plan| is_assigned(*node, plan));
+        (*node, assigned.map(GroupPlan::target).collect::<Vec<_>>())
+    };
+    nodes.iter().map(targets).filter(|(_, targets)| !targets.is_empty()).collect()
 }
 
-async fn close(
+/// Closes the generations on all nodes, and starts the next ones. Each seed closes first, so that no
+/// node promises a base that the seed rejects.
+async fn restart(
     local: &Coordinator<'_>,
     reachable: &BTreeSet<u64>,
     plans: &[GroupPlan],
     signed: &SignedPlan,
 ) -> Result<(), ServiceError> {
-    let target = |plan: &GroupPlan| RecoverGroup {
-        group: plan.group,
-        ended: ended(local.cluster, plan),
-        seed: plan.seed,
-        ..RecoverGroup::default()
-    };
-    let all: Vec<RecoverGroup> = plans.iter().map(target).collect();
-    let groups_by_node = reachable.iter().map(|node| (*node, all.clone())).collect();
-    run_on_nodes(local, RecoveryStep::Close, groups_by_node, signed).await
-}
-
-async fn open(
-    local: &Coordinator<'_>,
-    plans: &[GroupPlan],
-    signed: &SignedPlan,
-) -> Result<(), ServiceError> {
-    let mut opens: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
-    for plan in plans {
-        let (group, ended) = (plan.group, ended(local.cluster, plan));
-        let target = RecoverGroup { group, ended, ..RecoverGroup::default() };
-        opens.entry(plan.seed).or_default().push(target);
+    let steps =
+        [(RecoveryStep::Close, true), (RecoveryStep::Close, false), (RecoveryStep::Open, true)];
+    for (step, is_for_seed) in steps {
+        let targets = assign(reachable, plans, |node, plan| (plan.seed == node) == is_for_seed);
+        run_on_nodes(local, step, targets, signed).await?;
     }
-    run_on_nodes(local, RecoveryStep::Open, opens, signed).await
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_model::record::Placement;
-use tidegate_proto::peer::v1::RecoveryState;
+use tidegate_proto::peer::v1::{RecoverGroup, RecoveryState, VoterSet};
 
 /// The reported states of one group, by node.
 pub(super) type StatesByNode = BTreeMap<u64, RecoveryState>;
@@ -23,8 +23,10 @@ pub(super) enum BaseSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GroupPlan {
     pub(super) group: u32,
-    /// The generation that ends.
-    pub(super) generation: u32,
+    /// The ends of the generations before the one that ends now.
+    pub(super) ended: Vec<u64>,
+    /// True if an earlier attempt has begun, so the recovery must be finished.
+    pub(super) resumes: bool,
     /// The index of the last entry that is kept. For a log this is its end, even after halting.
     pub(super) base: u64,
     /// The node that starts the next generation.
@@ -32,14 +34,78 @@ pub(super) struct GroupPlan {
     pub(super) source: BaseSource,
     /// Voters that are unreachable or have lost their store.
     pub(super) lost_voters: Vec<u64>,
-    /// Reachable voters, which must be halted.
-    pub(super) survivors: Vec<u64>,
     /// If the log extends past another node's state: that position and its digest, which the log
     /// must not contradict.
     pub(super) check: Option<(u64, Vec<u8>)>,
-    /// The seed and the base if the log contradicts it: a new voter, and the furthest position of
+    /// The seed and the base if the log contradicts it: an old or new voter, and the furthest position of
     /// any node.
     pub(super) fallback: (u64, u64),
+}
+
+impl GroupPlan {
+    /// Returns the generation that ends.
+    pub(super) fn generation(&self) -> u32 {
+        u32::try_from(self.ended.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the parameters of the plan's steps.
+    pub(super) fn target(&self) -> RecoverGroup {
+        let Self { group, ended, seed, base, resumes, check, .. } = self.clone();
+        let (position, digest) = check.unwrap_or_default();
+        RecoverGroup { group, ended, seed, base, resumes, position, digest: digest.into() }
+    }
+}
+
+/// Returns the states of the old and new voters. The seed owns the group, so no other node is
+/// trusted about logs and attempts.
+pub(super) fn trusted<'a>(
+    placement: &'a Placement,
+    states: &'a StatesByNode,
+    voters: &'a [u64],
+) -> impl Iterator<Item = (&'a u64, &'a RecoveryState)> {
+    states.iter().filter(|(n, _)| voters.contains(n) || placement.members().any(|s| s == **n))
+}
+
+/// Returns the ends of the generations before the one to end, and the seed and base of an earlier
+/// attempt if it can be resumed. If it cannot, its seed may have started the next generation, so
+/// that one is ended too.
+pub(super) fn starting_point(
+    placement: &Placement,
+    states: &StatesByNode,
+    voters: &[u64],
+) -> (Vec<u64>, Option<(u64, u64)>) {
+    let can_resume = |attempt: &RecoveryState| {
+        states.get(&attempt.seed).is_some_and(|seed| {
+            seed.can_resume && (seed.seed, &seed.ended) == (attempt.seed, &attempt.ended)
+        })
+    };
+    let attempts = trusted(placement, states, voters).map(|(_, state)| state);
+    let attempts = attempts.filter(|state| state.ended.len() > placement.generation_ends.len());
+    let Some(latest) = attempts.max_by_key(|state| (state.ended.len(), can_resume(state))) else {
+        return (placement.generation_ends.clone(), None);
+    };
+    // A later attempt may already have given up on that seed, and halted its generation.
+    let is_given_up = states.values().any(|state| state.ended == latest.ended && state.is_halted);
+    match latest.ended.split_last() {
+        Some((base, earlier)) if can_resume(latest) && !is_given_up => {
+            (earlier.to_vec(), Some((latest.seed, *base)))
+        }
+        _ => (latest.ended.clone(), None),
+    }
+}
+
+/// Returns true if one of these running logs can win an election among them.
+fn has_quorum(logs: &[&RecoveryState]) -> bool {
+    logs.iter().any(|candidate| {
+        let supports = |id: &&u64| {
+            let mut logs = logs.iter().filter(|log| log.raft_id == **id);
+            logs.any(|log| (log.term, log.last) <= (candidate.term, candidate.last))
+        };
+        let has_majority =
+            |set: &VoterSet| 2 * set.ids.iter().filter(supports).count() > set.ids.len();
+        candidate.voter_sets.iter().any(|set| set.ids.contains(&candidate.raft_id))
+            && candidate.voter_sets.iter().all(has_majority)
+    })
 }
 
 /// Groups the nodes that have entries past a fork by position and digest. A recovery keeps one
@@ -55,53 +121,41 @@ pub(super) fn branches(states: &StatesByNode) -> Vec<(u64, Vec<u64>)> {
     branches.into_iter().map(|((position, _), nodes)| (position, nodes)).collect()
 }
 
-/// Returns the plan for a group, or `None` if a quorum of its voters is reachable.
+/// Returns the plan for a group, or `None` if it needs no recovery. The states must describe the
+/// generation that [`starting_point`] returns.
 pub(super) fn plan(
     placement: &Placement,
     states: &StatesByNode,
     voters: &[u64],
 ) -> Option<GroupPlan> {
-    let (group, generation) = (placement.group, placement.generation());
-    let old_voters: BTreeSet<u64> = placement.voters.iter().copied().collect();
-    let votes = |voter: &u64| states.get(voter).is_some_and(|state| !state.lost_state);
-    let lost_voters: Vec<u64> = old_voters.iter().copied().filter(|v| !votes(v)).collect();
-    // A fork also freezes read replicas, and the halt unfreezes them.
+    let (ended, resumable) = starting_point(placement, states, voters);
+    let trusted = || trusted(placement, states, voters);
+    let resumes = trusted().any(|(_, state)| state.has_begun);
     let is_forked = states.values().any(|state| state.fork > 0);
-    let survivors =
-        states.keys().copied().filter(|n| is_forked || old_voters.contains(n)).collect();
-    // The seed owns the group, so only old and new voters are trusted about logs and attempts.
-    let trusted = || {
-        states.iter().filter(|(n, _)| voters.contains(n) || placement.members().any(|s| s == **n))
-    };
-    let earlier_attempt = trusted().find(|(_, s)| s.ended.len() > placement.generation_ends.len());
-    if lost_voters.len() * 2 < old_voters.len() && earlier_attempt.is_none() && !is_forked {
+    let logs: Vec<_> = trusted().map(|(_, s)| s).filter(|state| state.ended == ended).collect();
+    if has_quorum(&logs) && !resumes && !is_forked {
         return None;
     }
+    let has_log = |node: &u64| states.get(node).is_some_and(|s| s.raft_id != 0 || s.has_begun);
+    let lost_voters: BTreeSet<u64> = placement.members().filter(|node| !has_log(node)).collect();
     let furthest = states.values().max_by_key(|state| state.merged)?;
     // The seed fetches what it lacks from the others, with the old voters' signatures.
-    let seed = voters.iter().max_by_key(|node| states.get(node).map(|state| state.merged));
-    let fallback = (seed.copied().unwrap_or_default(), furthest.merged);
+    let seed =
+        trusted().max_by_key(|(n, s)| (s.has_earlier_generations, s.merged, voters.contains(n)));
+    let fallback = (*seed.map(|(node, _)| node).or(voters.first())?, furthest.merged);
     let plan = GroupPlan {
-        group,
-        generation,
+        group: placement.group,
+        ended,
+        resumes,
         base: fallback.1,
         seed: fallback.0,
         source: BaseSource::Gossip,
-        lost_voters,
-        survivors,
+        lost_voters: lost_voters.into_iter().collect(),
         check: None,
         fallback,
     };
-    // A node that has already started the next generation wins.
-    let open = trusted().find(|(_, s)| s.open && s.ended.len() > placement.generation_ends.len());
-    if let Some((_, state)) = open.or(earlier_attempt) {
-        let base = state.ended.last().copied().unwrap_or_default();
-        return Some(GroupPlan {
-            base,
-            seed: state.seed,
-            source: BaseSource::EarlierAttempt,
-            ..plan
-        });
+    if let Some((seed, base)) = resumable {
+        return Some(GroupPlan { base, seed, source: BaseSource::EarlierAttempt, ..plan });
     }
     let best = trusted().filter(|(_, s)| s.voter).max_by_key(|(_, s)| (s.term, s.last));
     let Some((voter, log)) = best.filter(|(_, log)| log.last >= fallback.1) else {
@@ -130,7 +184,17 @@ mod tests {
     }
 
     fn states(all: &[(u64, RecoveryState)]) -> StatesByNode {
-        all.iter().cloned().collect()
+        with_voters(&[&[1, 2, 3]], all)
+    }
+
+    /// Lets each node that has a log run it, with these sets of voters.
+    fn with_voters(sets: &[&[u64]], all: &[(u64, RecoveryState)]) -> StatesByNode {
+        let mut states: StatesByNode = all.iter().cloned().collect();
+        for (node, state) in states.iter_mut().filter(|(_, state)| state.voter) {
+            state.raft_id = *node;
+            state.voter_sets = sets.iter().map(|ids| VoterSet { ids: ids.to_vec() }).collect();
+        }
+        states
     }
 
     #[test]
@@ -141,13 +205,13 @@ mod tests {
 
     #[test]
     fn wiped_voters_do_not_count_toward_quorum() {
-        let wiped = RecoveryState { lost_state: true, ..gossiped(0) };
+        let wiped = gossiped(0);
         let one = [(1, log(1, 9, 9)), (2, log(1, 9, 9)), (3, wiped.clone())];
         assert_eq!(plan(&placement(), &states(&one), &[4]), None);
         let two = [(1, log(1, 9, 9)), (2, wiped.clone()), (3, wiped)];
         let plan = plan(&placement(), &states(&two), &[1]).unwrap();
         assert_eq!((plan.seed, plan.base, plan.source), (1, 9, BaseSource::Log));
-        assert_eq!((plan.survivors, plan.lost_voters), (vec![1, 2, 3], vec![2, 3]));
+        assert_eq!(plan.lost_voters, [2, 3]);
     }
 
     #[test]
@@ -175,7 +239,13 @@ mod tests {
             (4, 11, BaseSource::Gossip, None)
         );
         // A read replica claims a log, or an earlier attempt that made it the seed.
-        let opened = RecoveryState { ended: vec![9], seed: 5, open: true, ..gossiped(9) };
+        let opened = RecoveryState {
+            ended: vec![9],
+            seed: 5,
+            can_resume: true,
+            has_begun: true,
+            ..gossiped(9)
+        };
         for forged in [log(u64::MAX, 9, 9), opened] {
             assert_eq!(plan_of(&[(4, gossiped(9)), (5, forged)]), (4, 9, BaseSource::Gossip, None));
         }
@@ -184,20 +254,38 @@ mod tests {
     #[test]
     fn prefers_log_with_higher_term() {
         let placement = Placement { voters: vec![1, 2, 3, 4, 5], ..placement() };
-        let states = states(&[(1, log(3, 10, 8)), (2, log(2, 14, 8)), (6, gossiped(8))]);
+        let states = with_voters(
+            &[&placement.voters],
+            &[(1, log(3, 10, 8)), (2, log(2, 14, 8)), (6, gossiped(8))],
+        );
         let plan = plan(&placement, &states, &[6]).unwrap();
         assert_eq!((plan.seed, plan.base), (1, 10));
-        assert_eq!((plan.survivors, plan.lost_voters), (vec![1, 2], vec![3, 4, 5]));
+        assert_eq!(plan.lost_voters, [3, 4, 5]);
     }
 
     #[test]
-    fn resumes_interrupted_attempt() {
-        let closed = RecoveryState { ended: vec![11], seed: 4, open: false, ..gossiped(11) };
-        let open = RecoveryState { open: true, seed: 5, ended: vec![12], ..closed.clone() };
-        let two = states(&[(4, closed.clone()), (5, gossiped(11))]);
-        let found = plan(&placement(), &two, &[4]).unwrap();
-        assert_eq!((found.seed, found.base, found.source), (4, 11, BaseSource::EarlierAttempt));
-        let found = plan(&placement(), &states(&[(4, closed), (5, open)]), &[5]).unwrap();
-        assert_eq!((found.seed, found.base), (5, 12));
+    fn quorum_is_that_of_the_logs_and_not_of_the_placement() {
+        let placement = placement().changing_to(vec![1, 4, 5]);
+        let logs = [(1, log(1, 9, 9)), (2, log(1, 9, 9))];
+        assert_eq!(plan(&placement, &states(&logs), &[1]), None);
+        assert!(plan(&placement, &with_voters(&[&[1, 2, 3], &[1, 4, 5]], &logs), &[1]).is_some());
+    }
+
+    #[test]
+    fn resumes_interrupted_attempt_unless_its_seed_is_lost() {
+        let closed = RecoveryState {
+            ended: vec![11],
+            seed: 4,
+            can_resume: true,
+            has_begun: true,
+            ..gossiped(0)
+        };
+        let plan_of = |all: &[(u64, RecoveryState)]| {
+            let plan = plan(&placement(), &states(all), &[5]).unwrap();
+            (plan.seed, plan.ended, plan.base)
+        };
+        assert_eq!(plan_of(&[(4, closed.clone()), (5, closed.clone())]), (4, vec![], 11));
+        assert_eq!(plan_of(&[(4, gossiped(0)), (5, closed.clone())]), (5, vec![11], 0));
+        assert_eq!(plan_of(&[(5, closed)]), (5, vec![11], 0));
     }
 }

@@ -28,7 +28,7 @@ impl SignedPlan {
 }
 
 /// Verifies the signature and cluster of a command, but not its expiry.
-pub(crate) fn verify(
+fn verify(
     key: &[u8; PUBLIC_KEY_BYTES],
     cluster: &str,
     signed: &SignedPlan,
@@ -121,7 +121,12 @@ mod tests {
             coordinator: 0,
             cluster_id: "c1".to_owned(),
             voters: vec![4, 6, 7],
-            groups: vec![PlannedGroup { group: 1, generation: 2, seeds: vec![5] }],
+            groups: vec![PlannedGroup {
+                group: 1,
+                generation: 2,
+                seeds: vec![5],
+                ..PlannedGroup::default()
+            }],
             not_after_ms: NOW.0 + 1_000,
         }
     }

@@ -1,28 +1,29 @@
 //! The recovery steps that each node runs at the coordinator's request.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
 use tidegate_cluster::recovery::{RecoveryRecord, phase};
 use tidegate_cluster::{
     Cluster,
-    gossip::GossipInput,
-    state_machine::{GroupMachine, generations, joining},
+    state_machine::{GroupMachine, generations},
 };
 use tidegate_consensus::{
-    StateMachine, commit_tail, delete_group_state, log_end, reinitialize_at, unapplied_entries,
+    Group, LogIdentity, StateMachine, commit_tail, initialize_log, log_end, unapplied_entries,
 };
 use tidegate_proto::peer::v1::{
-    RecoverGroup, RecoverRequest, RecoverResponse, RecoveryState, RecoveryStep,
+    RecoverGroup, RecoverRequest, RecoverResponse, RecoveryState, RecoveryStep, VoterSet,
 };
-use tidegate_replica::{GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId, RaftId};
 use tonic::Status;
 
 use super::{
     RecoveryLock,
     signed_plan::{self, SignedPlan},
 };
-use crate::admissions::Admissions;
 
 /// How long a group must have lacked a quorum before an unsigned step is accepted.
 const MIN_OUTAGE: Duration = Duration::from_mins(2);
@@ -36,7 +37,6 @@ fn internal(error: impl core::fmt::Display) -> Status {
 /// Runs a step for all requested groups, and returns their state.
 pub fn handle<'a>(
     cluster: &'a Cluster,
-    admissions: &'a Admissions,
     lock: &'a RecoveryLock,
     request: RecoverRequest,
 ) -> BoxFuture<'a, Result<RecoverResponse, Status>> {
@@ -44,11 +44,8 @@ pub fn handle<'a>(
         let step = request.step();
         let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
         let mut target = request.groups;
-        if step == RecoveryStep::Inspect && target.is_empty() {
-            let view = cluster.views.load();
-            let all = view.directory.placements().map(|p| p.group);
-            target = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
-        }
+        // A node that does not know a group has nothing of it, and fetches it afterward.
+        target.retain(|g| cluster.views.load().directory.placement(GroupId(g.group)).is_some());
         // A read-only step never waits for the lock, or this node would count as lost. Nor can a
         // peer without a signed command block the operator.
         let rejection =
@@ -56,10 +53,13 @@ pub fn handle<'a>(
         let is_mutating = step != RecoveryStep::Inspect && rejection.is_none();
         let guard = if is_mutating { Some(lock.0.lock().await) } else { None };
         let quorums = target.iter().map(|g| async {
-            // Never end a working Raft group, unless this recovery restarted it.
-            let is_restarted =
-                cluster.recoveries().seed(&cluster.views.load(), GroupId(g.group)).is_some();
-            let is_healthy = is_mutating && !is_restarted;
+            // Never end a working Raft group, unless an earlier attempt has begun to.
+            let has_begun = g.resumes
+                || cluster
+                    .recoveries()
+                    .in_progress(&cluster.views.load(), GroupId(g.group))
+                    .is_some();
+            let is_healthy = is_mutating && !has_begun;
             is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT).await.is_ok()
         });
         let quorums = futures::future::join_all(quorums).await;
@@ -74,10 +74,7 @@ pub fn handle<'a>(
             } else {
                 run_step(cluster, step, target, &signed).await?
             };
-            groups.push(RecoveryState {
-                error: rejection,
-                ..inspect(cluster, admissions, GroupId(target.group))?
-            });
+            groups.push(RecoveryState { error: rejection, ..inspect(cluster, target)? });
         }
         drop(guard);
         Ok(RecoverResponse { groups })
@@ -121,42 +118,70 @@ fn authorize(
         cluster.platform.real_wall(),
         signed,
     )?;
-    let Some(placement) = view.directory.placement(GroupId(target.group)) else { return Ok(()) };
+    if target.resumes && !plan.groups.iter().any(|g| g.group == target.group && g.resumes) {
+        return Err(format!("the recovery plan does not resume g{}; retry", target.group));
+    }
     let seed = (step == RecoveryStep::Close).then_some(NodeId(target.seed));
-    signed_plan::check_group(&plan, target.group, placement.generation(), seed)
+    signed_plan::check_group(&plan, target.group, ending(target), seed)
 }
 
-/// Returns the local state of a group.
-fn inspect(
-    cluster: &Cluster,
-    admissions: &Admissions,
-    group: GroupId,
-) -> Result<RecoveryState, Status> {
-    let view = cluster.views.load();
+/// Returns the generation that a step ends.
+fn ending(target: &RecoverGroup) -> u32 {
+    u32::try_from(target.ended.len()).unwrap_or(u32::MAX)
+}
+
+/// Returns true if this node has stored and published each generation exactly up to its end.
+fn has_state_at(cluster: &Cluster, group: GroupId, ended: &[u64]) -> Result<bool, Status> {
+    let (view, stored) = (cluster.views.load(), cluster.store().clock().map_err(internal)?);
+    let (past, _) = generations(group, ended);
+    Ok(past
+        .iter()
+        .all(|(origin, end)| [stored.get(*origin), view.positions.get(*origin)] == [*end; 2]))
+}
+
+/// Returns the local state of the generation that a step ends.
+fn inspect(cluster: &Cluster, target: &RecoverGroup) -> Result<RecoveryState, Status> {
+    let (view, group, store) = (cluster.views.load(), GroupId(target.group), cluster.store());
     let row = cluster.recoveries().in_progress(&view, group);
-    let origin = view.origin(group);
-    let log = log_end(group, cluster.store()).map_err(internal)?;
-    let merged = cluster.store().position(origin).map_err(internal)?;
+    let (_, origin) = generations(group, &target.ended);
+    let log = log_end(group, store).map_err(internal)?;
+    let identity = LogIdentity::read(group, store).map_err(internal)?;
+    let merged = store.position(origin).map_err(internal)?;
     let published = view.positions.get(origin);
     let digest = cluster.published_hash(group).filter(|(position, _)| *position == published);
-    let digest = digest.map(|(_, digest)| digest.to_vec()).unwrap_or_default();
-    // A voter that is still rebuilding the group from its log has nothing that others lack.
-    let is_complete = joining::read(cluster.store(), group).map_err(internal)? == 0;
+    let running = cluster.group(group);
+    let voter_sets = running.as_ref().map(Group::members).unwrap_or_default().voters.into_iter();
+    let key = (group == GroupId::DIRECTORY).then(|| cluster.attestation().key().public().to_vec());
+    // An old copy of a store cannot tell whether the original went on to open the generation.
+    let is_reliable = !cluster.store_incomplete().load(Ordering::Acquire);
     Ok(RecoveryState {
         group: group.0,
         ended: cluster.recoveries().ended(&view, group),
         seed: row.as_ref().map_or(0, |row| row.seed),
-        open: row.as_ref().is_some_and(|row| row.phase >= phase::OPEN),
-        merged: merged.max(published),
+        can_resume: row.as_ref().is_some_and(|row| {
+            row.phase == phase::CLOSED && is_reliable
+                || row.phase == phase::OPEN && running.is_some()
+        }),
+        has_begun: row.is_some(),
+        is_halted: row.is_some_and(|row| row.phase < phase::CLOSED),
+        has_earlier_generations: has_state_at(cluster, group, &target.ended)?,
+        merged,
         published,
-        digest: digest.into(),
+        digest: digest.map(|(_, digest)| digest.to_vec()).unwrap_or_default().into(),
         sealing_keys: cluster.cluster_key().sealing_keys().collect(),
-        voter: log.last > 0 && is_complete,
+        // A log cannot be applied to a state that gossip has advanced since.
+        voter: identity.is_some_and(|log| log.generation == ending(target))
+            && log.last > target.ended.iter().copied().max().unwrap_or_default()
+            && (running.is_some() || log.applied == merged),
         term: log.term,
         last: log.last,
         applied: log.applied,
         error: String::new(),
-        lost_state: !admissions.may_vote(cluster, &view, group),
+        raft_id: running.map_or(0, |running| running.identity().id().0),
+        voter_sets: voter_sets
+            .map(|set| VoterSet { ids: set.iter().map(|id| id.0).collect() })
+            .collect(),
+        signing_key: key.unwrap_or_default().into(),
         fork: cluster.forks().fork_index(origin).unwrap_or_default(),
     })
 }
@@ -170,50 +195,47 @@ async fn run_step(
 ) -> Result<String, Status> {
     let group = GroupId(target.group);
     let view = cluster.views.load();
-    let Some(placement) = view.directory.placement(group) else {
-        return Ok(format!("{group} is unknown to this node"));
+    if step == RecoveryStep::Inspect {
+        return Ok(String::new());
+    }
+    let (generation, row) = (ending(target), cluster.recoveries().in_progress(&view, group));
+    if !target.ended.starts_with(view.generation_ends(group))
+        || row.as_ref().is_some_and(|row| row.generation > generation)
+    {
+        return Ok(format!("this node knows of a later recovery of {group}; retry on it"));
+    }
+    // The seed of an earlier attempt has signed the generation that this one ends.
+    let seed = row.as_ref().map_or(0, |row| row.seed);
+    let row = row.filter(|row| row.generation == generation);
+    let ended = target.ended.clone();
+    let halted = RecoveryRecord {
+        phase: phase::HALTED,
+        generation,
+        ended,
+        seed,
+        ..RecoveryRecord::default()
     };
-    let generation = placement.generation();
-    let row = cluster.recoveries().in_progress(&view, group);
-    let current_phase = row.as_ref().map_or(0, |row| row.phase);
+    let is_closed = row.as_ref().is_some_and(|row| row.phase >= phase::CLOSED);
     match step {
-        RecoveryStep::Halt | RecoveryStep::Salvage if current_phase >= phase::CLOSED => {
-            Ok(String::new())
+        RecoveryStep::Halt if !is_closed => halt(cluster, group, halted).await,
+        RecoveryStep::Salvage if !is_closed => {
+            halt(cluster, group, halted.clone()).await?;
+            commit_log(cluster, group, halted, target).await
         }
-        RecoveryStep::Halt => halt(cluster, group, generation, current_phase).await,
-        RecoveryStep::Salvage => {
-            let rejection = halt(cluster, group, generation, current_phase).await?;
-            if !rejection.is_empty() {
-                return Ok(rejection);
-            }
-            commit_log(cluster, group, generation, target).await
-        }
-        RecoveryStep::Close => close(cluster, group, generation, row, target, signed).await,
+        RecoveryStep::Close => close(cluster, group, row, target, signed).await,
         RecoveryStep::Open => open(cluster, group, row, target).await,
-        RecoveryStep::Inspect | RecoveryStep::Unspecified => Ok(String::new()),
+        _ => Ok(String::new()),
     }
 }
 
-/// Stops participating in the group.
-async fn halt(
-    cluster: &Cluster,
-    group: GroupId,
-    generation: u32,
-    current_phase: u32,
-) -> Result<String, Status> {
-    if current_phase != phase::HALTED {
-        let row = RecoveryRecord { phase: phase::HALTED, generation, ..RecoveryRecord::default() };
-        cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
-    }
+/// Stores a record under which the group does not run, and stops the group.
+async fn halt(cluster: &Cluster, group: GroupId, row: RecoveryRecord) -> Result<String, Status> {
+    assert!(row.phase < phase::OPEN, "{group} would start again");
+    cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
+    cluster.request_reconcile();
     if cluster.stop_group(group).await {
         tracing::warn!(%group, "stopped voting: Raft group is in recovery");
-        let origin = cluster.origin(group);
-        let position = cluster.store().position(origin).map_err(internal)?;
-        if position < joining::read(cluster.store(), group).map_err(internal)? {
-            cluster.gossip().send(GossipInput::LeftEarly { origin, position }).await;
-        }
     }
-    cluster.request_reconcile();
     Ok(String::new())
 }
 
@@ -221,7 +243,7 @@ async fn halt(
 async fn commit_log(
     cluster: &Cluster,
     group: GroupId,
-    generation: u32,
+    halted: RecoveryRecord,
     target: &RecoverGroup,
 ) -> Result<String, Status> {
     let ended = cluster.recoveries().ended(&cluster.views.load(), group);
@@ -240,7 +262,7 @@ async fn commit_log(
             ));
         }
     }
-    let row = RecoveryRecord { phase: phase::HARVESTED, generation, ..RecoveryRecord::default() };
+    let row = RecoveryRecord { phase: phase::HARVESTED, ..halted };
     cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     cluster.request_reconcile();
     let last = commit_tail(group, cluster.store(), shared()).await.map_err(internal)?;
@@ -252,14 +274,14 @@ async fn commit_log(
 async fn close(
     cluster: &Cluster,
     group: GroupId,
-    generation: u32,
     row: Option<RecoveryRecord>,
     target: &RecoverGroup,
     signed: &SignedPlan,
 ) -> Result<String, Status> {
     let SignedPlan { plan, signature: order_signature } = signed.clone();
+    let ended = [&target.ended[..], &[target.base]].concat();
     let closed = row.as_ref().filter(|row| row.phase >= phase::CLOSED);
-    if let Some(row) = closed.filter(|row| row.ended == target.ended && row.seed == target.seed) {
+    if let Some(row) = closed.filter(|row| row.ended == ended && row.seed == target.seed) {
         // The operator is retrying, perhaps with other voters.
         let row = RecoveryRecord { plan, plan_signature: order_signature, ..row.clone() };
         cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
@@ -268,36 +290,22 @@ async fn close(
     if closed.is_some_and(|row| row.phase >= phase::OPEN) {
         return Ok(format!("{group} has already restarted from a different base"));
     }
-    let (past, _) = generations(group, &target.ended);
-    let Some((origin, base)) = past.last().copied() else {
-        return Ok("the close step does not specify an end position".to_owned());
-    };
-    let local_position = cluster.store().position(origin).map_err(internal)?;
-    if past.len() != usize::try_from(generation).unwrap_or(usize::MAX).saturating_add(1) {
-        return Ok(format!("{group} is in generation {generation} on this node"));
-    }
-    if local_position != base {
+    // Any other node that is not at the base resyncs from the new voters.
+    if target.seed == cluster.me.0 && !has_state_at(cluster, group, &ended)? {
         return Ok(format!(
-            "{} has {origin} up to {local_position}, but the base is {base}",
-            cluster.me
+            "{} does not have {group} at position {}; retry",
+            cluster.me, target.base
         ));
     }
-    let ended = target.ended.clone();
     let row = RecoveryRecord {
         phase: phase::CLOSED,
-        generation,
+        generation: ending(target),
         ended,
         seed: target.seed,
         plan,
         plan_signature: order_signature,
     };
-    cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
-    if target.seed != cluster.me.0 {
-        // The log's contents are in the records of every node that has closed the generation.
-        delete_group_state(group, cluster.store()).await.map_err(internal)?;
-    }
-    cluster.request_reconcile();
-    Ok(String::new())
+    halt(cluster, group, row).await
 }
 
 /// Starts the next generation on this node.
@@ -313,12 +321,15 @@ async fn open(
     if row.phase >= phase::OPEN {
         return Ok(String::new());
     }
-    let base = row.ended.last().copied().unwrap_or_default();
-    if row.ended != target.ended {
+    let base = row.ended.iter().copied().max().unwrap_or_default();
+    if row.ended.last() != Some(&target.base) {
         return Ok(format!("{group} was closed at {base} on this node"));
     }
     let now = cluster.platform.wall().0;
-    reinitialize_at(group, cluster.store(), cluster.me, base, now).await.map_err(internal)?;
+    let id = RaftId::new(cluster.me, 0);
+    let log = LogIdentity::new(id, row.generation + 1);
+    assert!(cluster.group(group).is_none(), "{group} runs although it is closed");
+    initialize_log(group, cluster.store(), log, &[id], (base, now)).await.map_err(internal)?;
     let row = RecoveryRecord { phase: phase::OPEN, ..row };
     cluster.recoveries().write(cluster.store(), group, row).await.map_err(internal)?;
     tracing::warn!(%group, base, "restarting lost Raft group on this node");

@@ -40,12 +40,13 @@ impl Replica {
             .all(|(generation, end)| self.merged.get(Origin::Group { group, generation }) >= *end)
     }
 
-    /// Returns true if a peer has more of the previous generation than this node. A new node sees
+    /// Returns true if a peer has more of an earlier generation than this node. A new node sees
     /// that before it learns from the directory where generations ended.
     pub(super) fn lacks_previous_generation(&self, origin: Origin, theirs: &Clock) -> bool {
-        let Origin::Group { group, generation: generation @ 1.. } = origin else { return false };
-        let previous = Origin::Group { group, generation: generation - 1 };
-        self.merged.get(previous) < theirs.get(previous).min(self.end_of(previous))
+        let Origin::Group { group, generation } = origin else { return false };
+        (0..generation)
+            .map(|generation| Origin::Group { group, generation })
+            .any(|earlier| self.merged.get(earlier) < theirs.get(earlier).min(self.end_of(earlier)))
     }
 
     /// Returns true if a frame of `origin` that ends at `upto` may be merged.

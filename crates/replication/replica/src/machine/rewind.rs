@@ -7,8 +7,8 @@ use crate::{Clock, Origin};
 impl Replica {
     /// Reports that the store has `origin` only up to `position`, although more is published.
     ///
-    /// This happens when the driver dropped records to rebuild them from a Raft log, and then left
-    /// the group. Batches that fetch them again have [`publish`](crate::MergeBatch::publish) unset
+    /// This happens when the driver dropped records in order to resync a Raft
+    /// group. Batches that fetch them again have [`publish`](crate::MergeBatch::publish) unset
     /// until they reach the published position, so the view never goes backward.
     pub fn rewind(&mut self, origin: Origin, position: u64) {
         let without = |clock: &Clock| -> Clock {

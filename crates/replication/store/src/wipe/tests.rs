@@ -8,7 +8,7 @@ use super::*;
 use crate::{Committer, Engine, MemoryEngine};
 
 #[tokio::test]
-async fn wipe_on_open_keeps_votes() {
+async fn wipe_on_open_keeps_only_the_format() {
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
     let open = || NodeStore::open(Arc::clone(&engine), Committer::inline(Arc::clone(&engine)));
     let store = open().unwrap();
@@ -23,8 +23,8 @@ async fn wipe_on_open_keeps_votes() {
     let clock = Clock::from_iter([(origin, records.len() as u64)]);
     let (mut batch, _) = store.merge(&records, &clock, None).unwrap();
     let (vote, log) =
-        (NodeStore::group_key(GroupId(1), VOTE), NodeStore::group_key(GroupId(1), b"7"));
-    batch.put(Tree::Meta, vote.clone(), Bytes::from_static(b"vote"));
+        (NodeStore::group_key(GroupId(1), b"vote"), NodeStore::group_key(GroupId(1), b"7"));
+    batch.put(Tree::Meta, vote, Bytes::from_static(b"vote"));
     batch.put(Tree::Meta, NodeStore::group_key(GroupId(1), b"applied"), Bytes::from_static(b"a"));
     batch.put(Tree::Log, log, Bytes::from_static(b"entry"));
     batch.put(Tree::Store, b"incarnation".as_slice(), Bytes::from_static(b"1234"));
@@ -42,7 +42,7 @@ async fn wipe_on_open_keeps_votes() {
         remaining.extend(rows.into_iter().map(|(key, _)| (tree, key)));
     }
     let (wiped, format) = (Bytes::from_static(b"wiped"), Bytes::from_static(FORMAT));
-    assert_eq!(remaining, [(Tree::Meta, vote), (Tree::Store, format), (Tree::Store, wiped)]);
+    assert_eq!(remaining, [(Tree::Store, format), (Tree::Store, wiped)]);
     assert!(after.clock().unwrap().is_empty());
     assert!(open().is_ok(), "a wiped store opens normally");
 }

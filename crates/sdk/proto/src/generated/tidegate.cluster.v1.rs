@@ -81,12 +81,21 @@ pub struct Group {
     /// During a membership change, the voters being removed.
     #[prost(uint64, repeated, tag = "4")]
     pub leaving: ::prost::alloc::vec::Vec<u64>,
-    /// True while a membership change is in progress.
+    /// True while a membership change is in progress, or a voter with a new disk is rejoining.
     #[prost(bool, tag = "5")]
     pub changing: bool,
     /// The state machine version that this node uses to apply the group's log.
     #[prost(uint32, tag = "180")]
     pub apply_version: u32,
+    /// The voters as of the last completed change. Changing back to them cancels a change.
+    #[prost(uint64, repeated, tag = "6")]
+    pub settled_voters: ::prost::alloc::vec::Vec<u64>,
+    /// Target voters that have not created their log yet, usually because they are not running.
+    #[prost(uint64, repeated, tag = "7")]
+    pub not_joined: ::prost::alloc::vec::Vec<u64>,
+    /// Target voters whose log is new, and must catch up before the change completes.
+    #[prost(uint64, repeated, tag = "8")]
+    pub catching_up: ::prost::alloc::vec::Vec<u64>,
 }
 /// Request message for `ChangeVoters`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -422,6 +431,16 @@ pub struct DescribeNodeResponse {
     /// True if the fields that are only for operators are empty because the caller is not one.
     #[prost(bool, tag = "321")]
     pub redacted: bool,
+    /// Raft groups in which the directory's voters advance and this node does not.
+    #[prost(uint32, repeated, tag = "420")]
+    pub stuck: ::prost::alloc::vec::Vec<u32>,
+    /// Raft groups whose recovery has begun on this node and is not finished.
+    #[prost(uint32, repeated, tag = "421")]
+    pub recovering: ::prost::alloc::vec::Vec<u32>,
+    /// Raft groups whose log this node has lost or rolled back. It gets a new one as soon as the group
+    /// and the directory have a quorum.
+    #[prost(uint32, repeated, tag = "422")]
+    pub lost_logs: ::prost::alloc::vec::Vec<u32>,
 }
 /// The size of a node's audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -324,6 +324,12 @@ pub struct PlannedGroup {
     /// Nodes other than the voters that may start the next generation.
     #[prost(uint64, repeated, tag = "3")]
     pub seeds: ::prost::alloc::vec::Vec<u64>,
+    /// True to finish an earlier attempt, even if the old voters have a quorum again.
+    #[prost(bool, tag = "4")]
+    pub resumes: bool,
+    /// Public keys of the nodes that may start the next generation.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub seed_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Response message for `RecoverCluster`: the planned or completed recovery.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -374,6 +380,12 @@ pub struct GroupRecovery {
     /// The node that starts the next generation if the log of `seed` turns out to be unusable.
     #[prost(uint64, tag = "7")]
     pub fallback_seed: u64,
+    /// True if an earlier attempt has begun to recover the group.
+    #[prost(bool, tag = "8")]
+    pub resumes: bool,
+    /// Public keys of the nodes that may start the next generation. Set only for the directory.
+    #[prost(bytes = "bytes", repeated, tag = "9")]
+    pub seed_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Generated client implementations.
 pub mod membership_service_client {

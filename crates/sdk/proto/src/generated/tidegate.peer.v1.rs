@@ -59,6 +59,9 @@ pub struct RaftRequest {
     /// The caller's generation of the Raft group. Messages from other generations are ignored.
     #[prost(uint32, tag = "5")]
     pub generation: u32,
+    /// The recipient's Raft ID. A log with any other ID rejects the message.
+    #[prost(uint64, tag = "6")]
+    pub recipient: u64,
 }
 /// Response message for `Raft`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -193,32 +196,51 @@ pub struct DayKey {
     pub secret_version: u64,
 }
 /// Request message for `Introduce`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IntroduceRequest {
-    /// The caller's node ID.
-    #[prost(uint64, tag = "1")]
-    pub node: u64,
-    /// Raft groups that list the caller as a voter but for which its store has no state.
-    #[prost(uint32, repeated, tag = "2")]
-    pub groups: ::prost::alloc::vec::Vec<u32>,
-    /// Bootstrap a cluster with the caller. Set once every configured peer has reported that it has no
-    /// cluster.
-    #[prost(bool, tag = "3")]
-    pub bootstrap: bool,
-}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IntroduceRequest {}
 /// Response message for `Introduce`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntroduceResponse {
     /// True if this node belongs to a cluster or has any cluster state.
     #[prost(bool, tag = "1")]
     pub has_cluster: bool,
-    /// Raft groups led by this node from which the caller has been removed as a voter. The caller can
-    /// safely join them with empty state.
-    #[prost(uint32, repeated, tag = "2")]
-    pub removed_from: ::prost::alloc::vec::Vec<u32>,
-    /// Raft groups in which this node votes and also has no state.
-    #[prost(uint32, repeated, tag = "3")]
-    pub empty: ::prost::alloc::vec::Vec<u32>,
+}
+/// Request message for `ExchangeRosters`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExchangeRostersRequest {
+    /// The position of the directory up to which the caller knows its voters.
+    #[prost(message, optional, tag = "1")]
+    pub known: ::core::option::Option<GroupPosition>,
+    /// Encoded signed rosters that this node lacks, oldest first.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub rosters: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The caller's positions, if it votes in the directory.
+    #[prost(message, optional, tag = "3")]
+    pub progress: ::core::option::Option<SignedProgress>,
+}
+/// Response message for `ExchangeRosters`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExchangeRostersResponse {
+    /// The position of the directory up to which this node knows its voters. Unset if it has no
+    /// directory, and so cannot verify rosters.
+    #[prost(message, optional, tag = "1")]
+    pub known: ::core::option::Option<GroupPosition>,
+    /// Encoded signed rosters that the caller lacks, oldest first.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub rosters: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// A directory voter's signed statement of how far it has advanced.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignedProgress {
+    /// One position for each Raft group.
+    #[prost(message, repeated, tag = "1")]
+    pub positions: ::prost::alloc::vec::Vec<GroupPosition>,
+    /// Prefix of the signing key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The voter's signature.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub signature: ::prost::bytes::Bytes,
 }
 /// A node's signed statement of its store counter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -402,12 +424,6 @@ pub struct RejoinResponse {
     /// Generation of the directory that reported the status. The highest generation wins.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
-    /// The `RecoveryPlan` of the last directory recovery in which this node took part.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub plan: ::prost::bytes::Bytes,
-    /// The recovery key's signature over the plan.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub plan_signature: ::prost::bytes::Bytes,
 }
 /// A position in the log of one origin.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -425,7 +441,7 @@ pub struct RecoverRequest {
     /// The step to perform.
     #[prost(enumeration = "RecoveryStep", tag = "1")]
     pub step: i32,
-    /// The Raft groups. When inspecting, an empty list means all.
+    /// The Raft groups. The node skips those that it does not know.
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<RecoverGroup>,
     /// An encoded `RecoveryPlan` of the membership API that authorizes the step.
@@ -441,7 +457,7 @@ pub struct RecoverGroup {
     /// Raft group ID.
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// Close and open: the final position of each generation, including the one being ended.
+    /// The final position of each generation before the one being ended.
     #[prost(uint64, repeated, tag = "2")]
     pub ended: ::prost::alloc::vec::Vec<u64>,
     /// Close: the node that starts the next generation.
@@ -453,6 +469,12 @@ pub struct RecoverGroup {
     /// Salvage: that node's state digest at the position.
     #[prost(bytes = "bytes", tag = "5")]
     pub digest: ::prost::bytes::Bytes,
+    /// True to finish an earlier attempt, even if the Raft group has a quorum again.
+    #[prost(bool, tag = "6")]
+    pub resumes: bool,
+    /// Close and open: the final position of the generation being ended.
+    #[prost(uint64, tag = "7")]
+    pub base: u64,
 }
 /// Response message for `Recover`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -462,7 +484,7 @@ pub struct RecoverResponse {
     pub groups: ::prost::alloc::vec::Vec<RecoveryState>,
 }
 /// The recovery state of one Raft group on one node.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryState {
     /// Raft group ID.
     #[prost(uint32, tag = "1")]
@@ -473,9 +495,10 @@ pub struct RecoveryState {
     /// The node that starts the next generation, or 0 if it is unknown.
     #[prost(uint64, tag = "3")]
     pub seed: u64,
-    /// True if this node has started the next generation.
+    /// True if this node has closed the generation, and either runs the next one or has certainly
+    /// never started it.
     #[prost(bool, tag = "4")]
-    pub open: bool,
+    pub can_resume: bool,
     /// This node's durable position in the generation being ended.
     #[prost(uint64, tag = "5")]
     pub merged: u64,
@@ -500,16 +523,37 @@ pub struct RecoveryState {
     /// Human-readable reason that the step was rejected. Empty on success.
     #[prost(string, tag = "12")]
     pub error: ::prost::alloc::string::String,
-    /// True if the node's store is empty or rolled back. It can vote again once a leader has removed
-    /// and re-added it.
-    #[prost(bool, tag = "13")]
-    pub lost_state: bool,
+    /// The Raft ID of this node's log, or 0 if it has none that can vote.
+    #[prost(uint64, tag = "13")]
+    pub raft_id: u64,
     /// Log index at which the Raft group forked, or 0 if it has not.
     #[prost(uint64, tag = "14")]
     pub fork: u64,
     /// IDs of the node's sealing keys. The directory cannot record a change without a quorum.
     #[prost(fixed32, repeated, tag = "15")]
     pub sealing_keys: ::prost::alloc::vec::Vec<u32>,
+    /// The voters according to this node's log: one set, or two during a change.
+    #[prost(message, repeated, tag = "16")]
+    pub voter_sets: ::prost::alloc::vec::Vec<VoterSet>,
+    /// True if a recovery has begun on this node and is not finished.
+    #[prost(bool, tag = "17")]
+    pub has_begun: bool,
+    /// The node's public signing key. Set only for the directory.
+    #[prost(bytes = "bytes", tag = "18")]
+    pub signing_key: ::prost::bytes::Bytes,
+    /// True if this node has all generations before the one being ended.
+    #[prost(bool, tag = "19")]
+    pub has_earlier_generations: bool,
+    /// True if a recovery has halted the generation after `ended`, and has not closed it yet.
+    #[prost(bool, tag = "20")]
+    pub is_halted: bool,
+}
+/// The voters of one Raft configuration.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoterSet {
+    /// Their Raft IDs.
+    #[prost(uint64, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// Request message for `AccountDigests`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1167,7 +1211,34 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Grant"));
             self.inner.unary(req, path, codec).await
         }
-        /// Announces a node with an empty store, which must check with its peers before it votes.
+        /// Exchanges the signed rosters of the directory that either node lacks.
+        pub async fn exchange_rosters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExchangeRostersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangeRostersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.peer.v1.PeerService/ExchangeRosters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.peer.v1.PeerService", "ExchangeRosters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks that this node accepts the caller's cluster key, and returns whether a cluster exists.
         pub async fn introduce(
             &mut self,
             request: impl tonic::IntoRequest<super::IntroduceRequest>,
@@ -1419,7 +1490,15 @@ pub mod peer_service_server {
             &self,
             request: tonic::Request<super::GrantRequest>,
         ) -> std::result::Result<tonic::Response<super::GrantResponse>, tonic::Status>;
-        /// Announces a node with an empty store, which must check with its peers before it votes.
+        /// Exchanges the signed rosters of the directory that either node lacks.
+        async fn exchange_rosters(
+            &self,
+            request: tonic::Request<super::ExchangeRostersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangeRostersResponse>,
+            tonic::Status,
+        >;
+        /// Checks that this node accepts the caller's cluster key, and returns whether a cluster exists.
         async fn introduce(
             &self,
             request: tonic::Request<super::IntroduceRequest>,
@@ -1984,6 +2063,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GrantSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.peer.v1.PeerService/ExchangeRosters" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExchangeRostersSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ExchangeRostersRequest>
+                    for ExchangeRostersSvc<T> {
+                        type Response = super::ExchangeRostersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExchangeRostersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::exchange_rosters(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExchangeRostersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

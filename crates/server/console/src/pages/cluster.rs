@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidegate_doctor::{Finding, Level, NodeInfo, Sample, diagnose};
+use tidegate_doctor::{
+    Finding, Level, NodeInfo, Sample, describe_pending_change, diagnose, serving_voters,
+};
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, DescribeNodeResponse};
 
 use super::propagation::STATUS;
@@ -108,7 +110,7 @@ async fn run_checks(
     let partial_groups: Vec<String> = cluster
         .groups
         .iter()
-        .filter(|g| !g.voters.iter().all(was_queried))
+        .filter(|g| !serving_voters(g).iter().all(was_queried))
         .map(|g| format!("g{}", g.id))
         .collect();
     let mut findings = diagnose(
@@ -244,10 +246,13 @@ fn groups(cluster: &DescribeClusterResponse, samples: &[Sample]) -> Html {
         let leader = statuses.find(|s| s.group == group.id && !s.leader.is_empty());
         let leader = leader
             .map_or_else(|| "No known leader".to_owned(), |s| format!("Leader: {}", s.leader));
-        let voters: Vec<String> = group.voters.iter().map(|voter| format!("n{voter}")).collect();
+        let voters: Vec<String> =
+            serving_voters(group).iter().map(|voter| format!("n{voter}")).collect();
         let name = format!("g{}{}", group.id, if group.id == 0 { " (directory)" } else { "" });
+        let change = describe_pending_change(group).map(|change| format!(" Status: {change}."));
+        let (voters, change) = (voters.join(", "), change.unwrap_or_default());
         section.rows.push(
-            Row::new(name, format!("{leader}. Voters in {}: {}.", group.region, voters.join(", ")))
+            Row::new(name, format!("{leader}. Voters in {}: {voters}.{change}", group.region))
                 .warning_if(group.changing, "Membership change in progress."),
         );
     }

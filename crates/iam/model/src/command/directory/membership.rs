@@ -50,6 +50,9 @@ impl ApplyToDirectory for RegisterNode {
                 "A node requires an ID, a peer address and a region. Its region cannot be changed.";
             return Err(Rejection::invalid(message));
         }
+        if u32::try_from(node.id).is_err() {
+            return Err(Rejection::invalid("A node's ID must be at most 4294967295."));
+        }
         if cx.directory.departed.contains_key(&node.id) {
             let message = format!("n{} was removed, and its ID cannot be reused.", node.id);
             return Err(Rejection::invalid(message));
@@ -317,12 +320,8 @@ impl DirectoryContext<'_> {
                     c.replacement, c.node, placement.group, placement.region
                 )));
             }
-            let mut changed = placement.clone();
-            changed.voters.retain(|n| *n != c.node);
-            changed.voters.push(c.replacement);
-            changed.voters.sort_unstable();
-            changed.leaving.push(c.node);
-            changed.changes += 1;
+            let others = placement.voters.iter().copied().filter(|n| *n != c.node);
+            let changed = placement.clone().changing_to(others.chain([c.replacement]).collect());
             self.changes.put(Key::Placement(placement.group), &changed);
         }
         let node = Node { state: node_state::LEAVING, ..node.clone() };
@@ -344,12 +343,7 @@ impl DirectoryContext<'_> {
             ));
         };
         let last = self.directory.placements.keys().max().copied().unwrap_or(0);
-        let placement = Placement {
-            group: last + 1,
-            region: region.to_owned(),
-            voters: voters.into_iter().collect(),
-            ..Placement::default()
-        };
+        let placement = Placement::new(last + 1, region.to_owned(), voters.into_iter().collect());
         self.changes.put(Key::Placement(placement.group), &placement);
         Ok(Reply::Placement(placement))
     }

@@ -52,16 +52,14 @@ impl ApplyToDirectory for RecoverGroups {
 }
 
 /// A Raft group that continues in a new generation.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Eq, Message)]
 pub struct RecoveredGroup {
     #[prost(uint32, tag = "1")]
     pub group: u32,
-    /// The generation that ended.
-    #[prost(uint32, tag = "2")]
-    pub generation: u32,
-    /// Index of that generation's last log entry. The new generation's indexes continue after it.
-    #[prost(uint64, tag = "3")]
-    pub base: u64,
+    /// The new value of [`Placement::generation_ends`]. It adds several generations if earlier
+    /// attempts lost their seed.
+    #[prost(uint64, repeated, tag = "2")]
+    pub ended: Vec<u64>,
     /// The node that bootstrapped the new generation as its only voter.
     #[prost(uint64, tag = "4")]
     pub seed: u64,
@@ -104,20 +102,18 @@ impl DirectoryContext<'_> {
         c: &RecoverGroups,
         region: &str,
     ) -> Result<Option<Placement>, Rejection> {
-        let RecoveredGroup { group, generation, base, seed } = *recovered_placement;
+        let RecoveredGroup { group, ended, seed } = recovered_placement.clone();
         let placement = self.directory.require_group(group)?;
-        if placement.generation() == generation.saturating_add(1)
-            && placement.generation_ends.last() == Some(&base)
-        {
+        if placement.generation_ends == ended {
             return Ok(None);
         }
-        if placement.generation() != generation {
+        if !ended.starts_with(&placement.generation_ends) {
             return Err(Rejection::invalid(format!(
-                "g{group} is in generation {}, but the request recovers generation {generation}.",
+                "g{group} is in generation {}, which the request does not continue.",
                 placement.generation()
             )));
         }
-        if placement.generation_ends.last().is_some_and(|before| base < *before) {
+        if !ended.iter().filter(|end| **end > 0).is_sorted() {
             return Err(Rejection::invalid(format!(
                 "The recovery point of g{group} is before the start of its current generation."
             )));
@@ -125,13 +121,8 @@ impl DirectoryContext<'_> {
         if self.directory.node(seed).is_none() || c.lost.contains(&seed) {
             return Err(Rejection::no_such("node", &format!("n{seed}")));
         }
-        let mut ended = placement.generation_ends.clone();
-        ended.push(base);
-        Ok(Some(Placement {
+        let recovered = Placement {
             region: region.to_owned(),
-            voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
-            leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
-            changes: placement.changes + 1,
             former_voters: updated_former_voters(
                 &placement.former_voters,
                 placement.members(),
@@ -139,6 +130,7 @@ impl DirectoryContext<'_> {
             ),
             generation_ends: ended,
             ..placement.clone()
-        }))
+        };
+        Ok(Some(recovered.seeded_by(seed).changing_to(c.voters.clone())))
     }
 }

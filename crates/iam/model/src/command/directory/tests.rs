@@ -505,7 +505,7 @@ fn virtual_clock_advances_freezes_and_resumes() {
 }
 
 fn recovery(base: u64, voters: &[u64], lost: &[u64]) -> Command {
-    let group = |group| RecoveredGroup { group, generation: 0, base, seed: 3 };
+    let group = |group| RecoveredGroup { group, ended: vec![base], seed: 3 };
     let (voters, lost) = (voters.to_vec(), lost.to_vec());
     Command::RecoverGroups(RecoverGroups { groups: vec![group(0), group(1)], voters, lost })
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_replica::GroupId;
+use prost::Message as _;
+use tidegate_replica::{GroupId, NodeId, RaftId};
 
 use super::{ApplyToDirectory, DirectoryContext, check_voters};
 use crate::{
     Key, Rejection, Reply,
     command::account::ApplyResult,
-    record::{FormerVoter, Placement, SigningKey},
+    record::{FormerVoter, MemberLog, Placement, SignedRoster, SigningKey},
 };
 
 /// Length of an Ed25519 public key.
@@ -32,6 +33,29 @@ messages! {
         group: u32 = (uint32, tag = "1");
         /// The value of `record::Placement::changes` that this report completes.
         change: u64 = (uint64, tag = "2");
+    }
+
+    /// Claims Raft IDs for a node's store. Only the node itself can propose this.
+    ClaimLogs {
+        node: u64 = (uint64, tag = "1");
+        claims: Vec<LogClaim> = (message, repeated, tag = "2");
+    }
+
+    /// The claim on a Raft ID in one group. If the node's ID was claimed before, that ID is retired
+    /// and a new one is allocated.
+    #[derive(Copy)]
+    LogClaim {
+        group: u32 = (uint32, tag = "1");
+        generation: u32 = (uint32, tag = "2");
+        /// The node's entry in the placement. The claim is ignored if that has changed.
+        expected: MemberLog = (message, required, tag = "3");
+        /// A random odd number that the node has stored.
+        claim: u64 = (fixed64, tag = "4");
+    }
+
+    /// Stores a signed roster. Its readers verify it.
+    RecordRoster {
+        roster: SignedRoster = (message, required, tag = "1");
     }
 
     /// Registers a node's signing key. Only the node itself can propose this.
@@ -75,13 +99,7 @@ impl ApplyToDirectory for ChangeVoters {
                 );
                 return Err(Rejection::invalid(message));
             }
-            let leaving = placement.members().filter(|n| !voters.contains(n)).collect();
-            let changed = Placement {
-                voters: voters.iter().copied().collect(),
-                leaving,
-                changes: placement.changes + 1,
-                ..placement.clone()
-            };
+            let changed = placement.clone().changing_to(self.voters.clone());
             cx.changes.put(Key::Placement(group), &changed);
         }
         Ok(Reply::Done(true))
@@ -99,6 +117,8 @@ impl ApplyToDirectory for VotersChanged {
             let settled = Placement {
                 leaving: Vec::new(),
                 settled: self.change,
+                settled_voters: placement.voters.clone(),
+                logs: placement.voters.iter().filter_map(|n| placement.log_of(*n)).collect(),
                 former_voters: updated_former_voters(
                     &placement.former_voters,
                     placement.leaving.iter().copied(),
@@ -108,6 +128,47 @@ impl ApplyToDirectory for VotersChanged {
             };
             cx.changes.put(Key::Placement(self.group), &settled);
         }
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl ApplyToDirectory for ClaimLogs {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        let groups: BTreeSet<u32> = self.claims.iter().map(|claim| claim.group).collect();
+        if groups.len() != self.claims.len() || self.claims.iter().any(|c| c.claim % 2 == 0) {
+            return Err(Rejection::invalid("Each Raft group takes one claim, which must be odd."));
+        }
+        for &LogClaim { group, generation, expected, claim } in &self.claims {
+            let mut placement = cx.directory.require_group(group)?.clone();
+            let current = (placement.generation(), placement.log_of(self.node));
+            if current != (generation, Some(expected)) || expected.claim == claim {
+                continue;
+            }
+            let mut id = expected.id;
+            if expected.claim != 0 {
+                placement.changes += 1;
+                id = RaftId::new(NodeId(self.node), placement.changes).0;
+            }
+            placement.logs.retain(|log| *log != expected);
+            placement.logs.push(MemberLog { id, claim });
+            cx.changes.put(Key::Placement(group), &placement);
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn clear_generated(&mut self) {}
+}
+
+impl ApplyToDirectory for RecordRoster {
+    fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
+        // A deposed leader could otherwise record its roster after a newer one.
+        let current = cx.directory.roster().map(|roster| roster.encode_to_vec());
+        if current.is_none_or(|current| current != self.roster.roster) {
+            return Err(Rejection::invalid("The roster is out of date."));
+        }
+        cx.changes.put(Key::Roster(self.roster.position), &self.roster);
         Ok(Reply::Done(true))
     }
 
@@ -204,9 +265,11 @@ impl DirectoryContext<'_> {
     /// Rejects revoking a voter that the directory needs for a quorum.
     fn check_quorum_without(&self, node: u64) -> Result<(), Rejection> {
         let keeps_quorum = |p: &Placement| {
-            let remaining =
-                p.voters.iter().filter(|n| **n != node && !self.directory.is_revoked(**n));
-            2 * remaining.count() > p.voters.len()
+            // Until a change completes, both sets of voters are needed.
+            [&p.voters, &p.settled_voters].into_iter().all(|voters| {
+                let lost = voters.iter().filter(|n| **n == node || self.directory.is_revoked(**n));
+                !voters.contains(&node) || 2 * lost.count() < voters.len()
+            })
         };
         if self.directory.placement(GroupId::DIRECTORY).is_none_or(keeps_quorum) {
             return Ok(());

@@ -1,12 +1,17 @@
 //! Determines which nodes are authoritative for an account, based on signing keys, current and
 //! former voters, and node revocations.
 
+use std::sync::Arc;
+
 use tidegate_base::AccountId;
 use tidegate_replica::GroupId;
 
 use crate::{
     DirectoryState,
-    record::{DepartedNode, FormerVoter, node_local::CLOCK_SKEW_MAX_MILLIS},
+    record::{
+        DepartedNode, FormerVoter, Node, Placement, Roster, SignedRoster,
+        node_local::CLOCK_SKEW_MAX_MILLIS,
+    },
     state::node_local::SESSION_MILLIS_MAX,
 };
 
@@ -23,6 +28,43 @@ impl FormerVoter {
 }
 
 impl DirectoryState {
+    /// Returns the current roster, or `None` before bootstrap.
+    pub fn roster(&self) -> Option<Roster> {
+        let placement = self.placement(GroupId::DIRECTORY)?;
+        let nodes = placement.members().filter_map(|id| self.node(id)).map(|node| Node {
+            id: node.id,
+            region: node.region.clone(),
+            peer_address: node.peer_address.clone(),
+            client_address: node.client_address.clone(),
+            ..Node::default()
+        });
+        let keys = placement.members().flat_map(|id| self.signing_keys_of(id)).cloned().collect();
+        Some(Roster { placement: placement.clone(), nodes: nodes.collect(), keys })
+    }
+
+    /// Returns the signed rosters, oldest first.
+    pub fn signed_rosters(&self) -> impl DoubleEndedIterator<Item = &SignedRoster> {
+        self.rosters.values().map(|roster| &**roster)
+    }
+
+    /// Overlays a verified roster that is newer than this state. No revocation is undone. The
+    /// result no longer equals the fold of any records, so commands must not be applied to it.
+    pub fn overlay(&mut self, roster: &Roster) {
+        let placement = Placement { group: GroupId::DIRECTORY.0, ..roster.placement.clone() };
+        self.placements.insert(placement.group, Arc::new(placement));
+        for node in &roster.nodes {
+            let known = self.node(node.id).unwrap_or(node).clone();
+            let peer_address = node.peer_address.clone();
+            self.nodes.insert(node.id, Arc::new(Node { peer_address, ..known }));
+            self.departed.remove(&node.id);
+        }
+        for key in &roster.keys {
+            if !self.is_revoked(key.node) {
+                self.signing_keys.insert((key.node, key.number), Arc::new(key.clone()));
+            }
+        }
+    }
+
     /// Returns `true` if an operator has revoked the node as compromised.
     pub fn is_revoked(&self, node: u64) -> bool {
         self.signing_keys_of(node).any(|key| key.revoked)

@@ -3,7 +3,7 @@
 use tidegate_model::record;
 
 use super::*;
-use crate::storage;
+use crate::{resync, storage};
 
 const DIRECTORY: Origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
 
@@ -46,7 +46,7 @@ async fn old_directory_is_kept_until_the_new_one_is_stored() {
         resync_and_restart(&mut driver, GroupId::DIRECTORY);
         assert_eq!(driver.store.position(DIRECTORY).unwrap(), 0);
         assert!(driver.views.load().directory.node(3).is_some());
-        assert_eq!(joining::read(&driver.store, GroupId::DIRECTORY).unwrap(), 3);
+        assert_eq!(resync::read(&driver.store, GroupId::DIRECTORY).unwrap(), 3);
     }
     deliver_directory(&mut driver, 4).await;
     assert!(driver.views.load().directory.node(4).is_some());
@@ -76,14 +76,14 @@ async fn interrupted_resync_is_marked_complete_at_the_old_position() {
     deliver(&mut driver, user(2)).await;
     resync_and_restart(&mut driver, GroupId(1));
     deliver(&mut driver, user(1)).await;
-    assert!(joining::any(&driver.store).unwrap());
+    assert!(resync::any(&driver.store).unwrap());
     deliver(&mut driver, user(2)).await;
-    assert!(!joining::any(&driver.store).unwrap());
+    assert!(!resync::any(&driver.store).unwrap());
 
     // The node stops after storing the state, but before clearing the mark.
     let mut batch = Batch::default();
-    joining::write(&mut batch, GroupId(1), 2);
+    resync::write(&mut batch, GroupId(1), 2);
     driver.store.engine().apply(&batch).unwrap();
     storage::load(&driver.store, true).unwrap();
-    assert!(!joining::any(&driver.store).unwrap());
+    assert!(!resync::any(&driver.store).unwrap());
 }

@@ -4,9 +4,10 @@ use std::pin::Pin;
 
 use tidegate_audit::{Event, OutboxEvent, OutboxRow};
 use tidegate_consensus::{
-    ENTRY_MAX, Group, GroupConfig, RaftMessage, Timings, Transport, TransportError,
-    delete_group_state, reinitialize_at,
+    ENTRY_MAX, Group, GroupConfig, LogIdentity, RaftMessage, Timings, Transport, TransportError,
+    delete_log, initialize_log, is_log_blank,
 };
+use tidegate_replica::RaftId;
 use tidegate_store::Tree;
 
 use super::*;
@@ -25,8 +26,16 @@ impl Transport for NoPeers {
     }
 }
 
+async fn initialize(store: &NodeStore, base: u64) {
+    let identity = LogIdentity::new(RaftId(1), 0);
+    initialize_log(GROUP, store, identity, &[identity.id()], (base, 0)).await.unwrap();
+}
+
 /// Starts a Raft group with one voter that purges its log every few entries.
 async fn start(store: &NodeStore) -> Group {
+    if is_log_blank(GROUP, store).unwrap() {
+        initialize(store, 0).await;
+    }
     let millis = Duration::from_millis;
     let timings = Timings {
         heartbeat: millis(10),
@@ -34,11 +43,11 @@ async fn start(store: &NodeStore) -> Group {
         election_max: millis(100),
         snapshot_every: 8,
     };
-    let config = GroupConfig { me: NodeId(1), group: GROUP, timings, now: Arc::new(|_| Some(1)) };
+    let config = GroupConfig { group: GROUP, timings, now: Arc::new(|_| Some(1)) };
     let applied = tidegate_consensus::applied_index(GROUP, store).unwrap();
     let machine = Arc::new(fixture(store.clone(), applied).machine);
     let group = Group::start(config, store.clone(), Arc::new(NoPeers), machine).await.unwrap();
-    group.initialize(&[NodeId(1)]).await.unwrap();
+    group.campaign();
     group
 }
 
@@ -145,9 +154,9 @@ async fn events_survive_a_power_cut_purges_recovery_and_leaving_the_group() {
     group.shutdown().await;
     assert_eq!(events(&store), expected, "after a restart and a purge");
 
-    reinitialize_at(GROUP, &store, NodeId(1), 999, 1).await.unwrap();
+    initialize(&store, 999).await;
     assert_eq!(events(&store), expected, "after recovery");
 
-    delete_group_state(GROUP, &store).await.unwrap();
+    delete_log(GROUP, &store).await.unwrap();
     assert_eq!(events(&store), expected, "after leaving the group");
 }

@@ -45,7 +45,7 @@ async fn a_sole_voter_sends_heartbeats_to_its_learners() {
     let cluster = Cluster::start().await;
     cluster.propose("first").await;
     let leader = cluster.leader();
-    cluster.group(leader).change_voters(&[leader].into(), Duration::from_secs(5)).await.unwrap();
+    cluster.change_voters([RaftId::new(leader, 0)].into()).await;
     probe(&cluster).await;
     assert!(probe(&cluster).await >= 40, "a heartbeat to each learner at least every 100 ms");
 }

@@ -40,7 +40,10 @@ pub(crate) async fn describe(
         region: placement.region.clone(),
         voters: placement.voters.clone(),
         leaving: placement.leaving.clone(),
-        changing: placement.changes != placement.settled,
+        changing: placement.is_changing(),
+        settled_voters: placement.settled_voters.clone(),
+        not_joined: placement.not_joined().collect(),
+        catching_up: placement.catching_up().collect(),
         apply_version: upgrade::version_of(&view, GroupId(placement.group)),
     };
     Ok(pb::DescribeClusterResponse {

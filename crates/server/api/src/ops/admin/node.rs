@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tidegate_base::UnixMillis;
 use tidegate_cluster::{
-    Cluster, ClusterHandle, clock_status, config::audit::Keep, forks,
+    Cluster, ClusterHandle, clock_status, config::audit::Keep, forks, health,
     propagation_delay::PropagationModel,
 };
-use tidegate_controllers::{consistency_check::FencedAccount, key_rotation};
+use tidegate_controllers::{consistency_check::FencedAccount, key_rotation, membership::admission};
 use tidegate_model::GroupState;
 use tidegate_net::tls::NodeTls;
 use tidegate_proto::cluster::v1 as pb;
@@ -62,6 +62,7 @@ pub(crate) async fn describe(
         },
         recovery_key: cluster.recovery_key().map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(cluster),
+        lost_logs: admission::lost_logs(cluster).map_err(ServiceError::internal)?,
         forks: forks::describe(cluster),
         clocks: clocks(cluster)?,
         fenced: fenced.iter().map(to_fenced_account).collect(),
@@ -103,6 +104,8 @@ fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
         propagation_frozen: frozen,
         held_changes: cluster.propagation_delay().delayed_changes().len() as u64,
         learning: learning_groups(cluster),
+        stuck: health::stuck_groups(cluster).iter().map(|group| group.0).collect(),
+        recovering: recovering_groups(cluster),
         ..pb::DescribeNodeResponse::default()
     }
 }
@@ -156,4 +159,13 @@ fn learning_groups(cluster: &Cluster) -> Vec<u32> {
     let assigned = view.directory.placements().filter(|p| p.voters.contains(&cluster.me.0));
     let is_voter = |group| cluster.group(GroupId(group)).is_some_and(|g| g.is_full_voter());
     assigned.map(|placement| placement.group).filter(|group| !is_voter(*group)).collect()
+}
+
+/// Returns the groups whose recovery has begun on this node and is not finished.
+fn recovering_groups(cluster: &Cluster) -> Vec<u32> {
+    let view = cluster.views.load();
+    let groups = view.directory.placements().map(|placement| placement.group);
+    groups
+        .filter(|group| cluster.recoveries().in_progress(&view, GroupId(*group)).is_some())
+        .collect()
 }

@@ -95,7 +95,6 @@ async fn recover(
     }
     let recovered = Box::pin(coordinator::recover(
         Arc::clone(&api.cluster),
-        Arc::clone(&api.controllers.admissions),
         Arc::clone(&api.controllers.recovery_lock),
         recovery,
         request.execute,

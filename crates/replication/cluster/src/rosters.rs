@@ -1,0 +1,219 @@
+//! Signs, exchanges and verifies rosters, from which a node that is behind learns the directory's
+//! current voters. See `docs/adr/0042-give-each-raft-log-its-own-id.md`.
+//!
+//! The same exchange carries the voters' signed positions, which show a node that it is stuck.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tidegate_authn::{PUBLIC_KEY_BYTES, RECOVERY_PURPOSE, verify_signature};
+use tidegate_model::record::{Placement, Roster, SignedRoster};
+use tidegate_proto::{
+    membership::v1::RecoveryPlan,
+    peer::v1::{ExchangeRostersRequest, ExchangeRostersResponse, GroupPosition, SignedProgress},
+};
+use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_service::View;
+
+use crate::{cluster::Cluster, views::DirectoryVersion};
+
+/// The most rosters in one message.
+pub(crate) const ROSTERS_MAX: usize = 32;
+/// The timeout of a peer request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A voter reports only the groups that had a leader this recently. In the others, even a healthy
+/// voter cannot catch up.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The domain separation label for rosters.
+const ROSTER_PURPOSE: &str = "tidegate roster v1";
+/// The domain separation label for positions.
+const PROGRESS_PURPOSE: &str = "tidegate progress v1";
+
+fn roster_bytes(signed: &SignedRoster) -> Vec<u8> {
+    [&signed.generation.to_be_bytes()[..], &signed.position.to_be_bytes(), &signed.roster].concat()
+}
+
+fn progress_bytes(positions: &[GroupPosition]) -> Vec<u8> {
+    positions.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect()
+}
+
+/// Returns true if the directory's last signed roster describes its current members.
+pub fn is_recorded(view: &View) -> bool {
+    let last = view.directory.signed_rosters().next_back();
+    last.and_then(|last| Roster::decode(last.roster.clone()).ok()) == view.directory.roster()
+}
+
+/// Signs the current roster. Returns `None` if this node's key is not registered yet.
+pub fn sign(cluster: &Cluster) -> Option<SignedRoster> {
+    let (view, (generation, position)) = cluster.views.load_with_version();
+    let mut signed = SignedRoster {
+        generation,
+        position,
+        roster: view.directory.roster()?.encode_to_vec().into(),
+        signer: cluster.me.0,
+        key: Bytes::copy_from_slice(&cluster.attestation.key().public()),
+        ..SignedRoster::default()
+    };
+    (_, signed.signature) =
+        cluster.attestation.sign_bytes(ROSTER_PURPOSE, &roster_bytes(&signed))?;
+    if view.directory.signed_rosters().next_back().is_none_or(|last| last.generation < generation)
+        && let Some(recovery) = cluster.recoveries.row(GroupId::DIRECTORY)
+    {
+        (signed.plan, signed.plan_signature) = (recovery.plan, recovery.plan_signature);
+    }
+    Some(signed)
+}
+
+/// The state against which a roster is verified.
+struct Verifier<'a> {
+    view: &'a View,
+    version: DirectoryVersion,
+    recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
+    /// True if the voters in `view` have just confirmed a quorum.
+    has_quorum: bool,
+}
+
+impl Verifier<'_> {
+    /// Returns the roster if it is newer than the view, and its signer may name the next voters.
+    fn verify(&self, from: NodeId, signed: &SignedRoster) -> Option<Roster> {
+        let directory = &self.view.directory;
+        let is_voter = directory.is_trusted_voter(signed.signer, GroupId::DIRECTORY)
+            && directory.signing_keys_of(signed.signer).any(|key| key.public == signed.key);
+        let message = [self.view.cluster_id().as_bytes(), &roster_bytes(signed)];
+        let is_valid = signed.version() > self.version
+            && (is_voter || self.is_planned(from, signed))
+            && verify_signature(&signed.key, ROSTER_PURPOSE, &message, &signed.signature);
+        let roster = is_valid.then(|| Roster::decode(signed.roster.clone()))?.ok()?;
+        (roster.placement.generation() == signed.generation).then_some(roster)
+    }
+
+    /// Returns true if an operator has allowed the signer to start the roster's generation.
+    fn is_planned(&self, from: NodeId, signed: &SignedRoster) -> bool {
+        let is_signed = |key: [u8; PUBLIC_KEY_BYTES]| {
+            verify_signature(&key, RECOVERY_PURPOSE, &[&signed.plan], &signed.plan_signature)
+        };
+        if signed.generation <= self.version.0 || !self.recovery_key.is_some_and(is_signed) {
+            return false;
+        }
+        let plan = RecoveryPlan::decode(signed.plan.clone()).unwrap_or_default();
+        let directory = &self.view.directory;
+        let mut revoked =
+            directory.revoked_nodes().flat_map(|node| directory.signing_keys_of(node));
+        plan.cluster_id == self.view.cluster_id()
+            && !revoked.any(|key| key.public == signed.key)
+            // A plan may never have been executed, so only its voters can end a working directory.
+            && (!self.has_quorum || plan.voters.contains(&from.0))
+            && plan.groups.iter().any(|group| {
+                (group.group, group.generation) == (GroupId::DIRECTORY.0, signed.generation - 1)
+                    && group.seed_keys.contains(&signed.key)
+            })
+    }
+}
+
+/// Verifies rosters in order, each against the voters that the previous ones have established.
+fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
+    let has_quorum = has_leader(cluster, GroupId::DIRECTORY);
+    for encoded in rosters.iter().take(ROSTERS_MAX) {
+        let Ok(signed) = SignedRoster::decode(encoded.clone()) else { return };
+        let (view, version) = cluster.views.load_with_version();
+        let verifier =
+            Verifier { view: &view, version, recovery_key: cluster.recovery_key, has_quorum };
+        if let Some(roster) = verifier.verify(from, &signed) {
+            let Placement { voters, .. } = &roster.placement;
+            tracing::info!(%from, ?voters, "learned the directory's voters from a signed roster");
+            cluster.views.overlay(signed.version(), roster);
+        }
+    }
+}
+
+/// Returns the version up to which this node knows the voters, or `None` without a directory.
+fn known(cluster: &Cluster) -> Option<GroupPosition> {
+    let (view, (generation, index)) = cluster.views.load_with_version();
+    view.directory.cluster().map(|_| GroupPosition { group: 0, generation, index })
+}
+
+/// Returns the oldest rosters that a peer lacks.
+fn rosters_after(cluster: &Cluster, known: Option<GroupPosition>) -> Vec<Bytes> {
+    let (Some(known), view) = (known, cluster.views.load()) else { return Vec::new() };
+    let rosters = view.directory.signed_rosters();
+    let newer = rosters.filter(|roster| roster.version() > (known.generation, known.index));
+    newer.take(ROSTERS_MAX).map(|roster| roster.encode_to_vec().into()).collect()
+}
+
+/// Returns true if a leader of the group has recently confirmed this node's state.
+pub fn has_leader(cluster: &Cluster, group: GroupId) -> bool {
+    let staleness = cluster.gossip.staleness(cluster.platform.monotonic(), &[group]);
+    staleness.is_some_and(|staleness| staleness < LEADER_TIMEOUT)
+}
+
+/// Signs this node's positions, if it has a log of the directory.
+pub fn sign_progress(cluster: &Cluster) -> Option<SignedProgress> {
+    cluster.group(GroupId::DIRECTORY)?;
+    let view = cluster.views.load();
+    let led = view.directory.placements().filter(|p| has_leader(cluster, GroupId(p.group)));
+    let position = |placement: &Placement| GroupPosition {
+        group: placement.group,
+        generation: placement.generation(),
+        index: view.positions.get(view.origin(GroupId(placement.group))),
+    };
+    let positions: Vec<_> = led.map(position).filter(|position| position.index > 0).collect();
+    let (key, signature) =
+        cluster.attestation.sign_bytes(PROGRESS_PURPOSE, &progress_bytes(&positions))?;
+    Some(SignedProgress { positions, key, signature })
+}
+
+fn record_progress(cluster: &Cluster, from: NodeId, progress: &SignedProgress) {
+    let (view, SignedProgress { positions, key, signature }) = (cluster.views.load(), progress);
+    let bytes = progress_bytes(positions);
+    if !view.directory.is_trusted_voter(from.0, GroupId::DIRECTORY)
+        || !cluster.attestation.verify_bytes(from.0, key, PROGRESS_PURPOSE, &bytes, signature)
+    {
+        return;
+    }
+    // The store, unlike the view, is not affected by a propagation delay.
+    let Ok(stored) = cluster.store.clock() else { return };
+    let (now, mut progress) = (cluster.platform.monotonic(), cluster.progress.lock());
+    for &GroupPosition { group, generation, index } in positions {
+        let group = GroupId(group);
+        if view.directory.placement(group).is_some() {
+            let signed = (Origin::Group { group, generation }, index);
+            progress.record(now, group, stored.latest_of_group(group), signed);
+        }
+    }
+}
+
+/// Handles a peer's rosters and positions, and returns the rosters that it lacks.
+pub fn handle(
+    cluster: &Cluster,
+    from: NodeId,
+    request: &ExchangeRostersRequest,
+) -> ExchangeRostersResponse {
+    accept(cluster, from, &request.rosters);
+    if let Some(progress) = &request.progress {
+        record_progress(cluster, from, progress);
+    }
+    ExchangeRostersResponse {
+        known: known(cluster),
+        rosters: rosters_after(cluster, request.known),
+    }
+}
+
+/// Fetches the rosters that this node lacks from a peer, and sends those that the peer lacks.
+pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedProgress>) {
+    let send = |rosters, progress| {
+        let request = ExchangeRostersRequest { known: known(cluster), rosters, progress };
+        cluster
+            .peers
+            .call(peer, RESPONSE_TIMEOUT, |mut c| async move { c.exchange_rosters(request).await })
+    };
+    let Ok(response) = send(Vec::new(), progress).await else { return };
+    accept(cluster, peer, &response.rosters);
+    let missing = rosters_after(cluster, response.known);
+    if !missing.is_empty() {
+        let _retried_by_next_exchange = send(missing, None).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

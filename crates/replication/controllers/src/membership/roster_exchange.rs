@@ -1,0 +1,41 @@
+//! Exchanges rosters with the peers, and logs when this node is stuck.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tidegate_cluster::{Cluster, health, rosters};
+use tidegate_replica::GroupId;
+
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
+
+/// The delay between passes.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Contacts all peers if this node votes in the directory, because they may not know its address.
+/// Any other node does so only while it cannot reach the directory's leader.
+#[derive(Default)]
+pub(crate) struct RosterExchange {
+    /// The last logged reason why this node is stuck.
+    stuck: Option<String>,
+}
+
+impl Controller for RosterExchange {
+    const NAME: &'static str = "roster_exchange";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let progress = rosters::sign_progress(cluster);
+        if progress.is_some() || !rosters::has_leader(cluster, GroupId::DIRECTORY) {
+            let peers = cluster.peers().known().into_iter();
+            join_all(peers.map(|peer| rosters::exchange(cluster, peer, progress.clone()))).await;
+        }
+        let stuck = health::describe_stuck(cluster);
+        if let Some(reason) = stuck.as_ref().filter(|_| stuck != self.stuck) {
+            tracing::error!(%reason, "this node is not ready; run `tidegate doctor`");
+        }
+        self.stuck = stuck;
+        Ok(Requeue::Every(POLL_INTERVAL))
+    }
+}

@@ -1,0 +1,160 @@
+//! Determines which voters a Raft group depends on, and reports unfinished membership changes.
+
+use tidegate_proto::cluster::v1::Group;
+use tidegate_service::STORE_CATCHING_UP;
+
+use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN};
+
+/// Returns the voters that serve a Raft group until its pending change, if any, is complete.
+pub fn serving_voters(group: &Group) -> &[u64] {
+    if group.settled_voters.is_empty() { &group.voters } else { &group.settled_voters }
+}
+
+/// Describes a Raft group's pending change and what it is waiting for.
+pub fn describe_pending_change(group: &Group) -> Option<String> {
+    if !group.changing {
+        return None;
+    }
+    let (old, new) = (names(serving_voters(group)), names(&group.voters));
+    let change = if old == new {
+        "membership change in progress".to_owned()
+    } else {
+        format!("changing the voters from {old} to {new}")
+    };
+    // A learner that has caught up is listed until the whole change is complete.
+    let condition = if !group.not_joined.is_empty() {
+        format!("{} to join", names(&group.not_joined))
+    } else if !group.catching_up.is_empty() {
+        format!("{} to catch up", names(&group.catching_up))
+    } else {
+        "a majority of the old and of the new voters".to_owned()
+    };
+    Some(format!("{change}: waiting for {condition}"))
+}
+
+pub(super) fn names(nodes: &[u64]) -> String {
+    nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ")
+}
+
+/// A node's ability to vote in one Raft group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum VoterState {
+    Up,
+    Down,
+    /// Running, but without the log that it voted with.
+    Lost,
+    /// Not in the profile, and possibly running.
+    Unchecked,
+}
+
+/// The responses and errors of the queried nodes.
+pub(super) struct Responses<'a> {
+    pub(super) samples: &'a [&'a Sample],
+    pub(super) unreachable: &'a [(String, String)],
+}
+
+impl Responses<'_> {
+    /// Returns whether a leader has confirmed a quorum recently. Nodes can still name one that has
+    /// lost its quorum.
+    fn has_leader(&self, group: &Group) -> bool {
+        self.samples.iter().flat_map(|sample| &sample.status.groups).any(|status| {
+            status.group == group.id
+                && !status.leader.is_empty()
+                && duration(status.staleness_bound.as_ref()).is_some_and(|d| d <= STALENESS_WARN)
+        })
+    }
+
+    pub(super) fn state(&self, group: &Group, id: u64) -> VoterState {
+        let name = format!("n{id}");
+        if let Some(sample) = self.samples.iter().find(|sample| sample.info.node.node == name) {
+            // Only a leader can give a voter's new log the vote of its old one.
+            let is_rejoining = group.settled_voters.contains(&id)
+                && (group.catching_up.contains(&id) || group.not_joined.contains(&id));
+            let is_lost = sample.info.node.lost_logs.contains(&group.id)
+                || (is_rejoining && !self.has_leader(group));
+            return if is_lost { VoterState::Lost } else { VoterState::Up };
+        }
+        match self.unreachable.iter().find(|(node, _)| *node == name) {
+            Some((_, error)) if error.contains(STORE_CATCHING_UP) => VoterState::Lost,
+            Some(_) => VoterState::Down,
+            None => VoterState::Unchecked,
+        }
+    }
+
+    pub(super) fn is_unavailable(&self, group: &Group, id: u64) -> bool {
+        matches!(self.state(group, id), VoterState::Down | VoterState::Lost)
+    }
+
+    pub(super) fn lacks_quorum(&self, group: &Group, voters: &[u64]) -> bool {
+        let unavailable = voters.iter().filter(|id| self.is_unavailable(group, **id)).count();
+        unavailable > 0 && unavailable * 2 >= voters.len()
+    }
+
+    /// Returns the serving voters, or the target voters if the group has stopped for lack of them.
+    pub(super) fn required_voters<'g>(&self, group: &'g Group) -> &'g [u64] {
+        let serving = serving_voters(group);
+        // Joint consensus begins only after every new voter has joined.
+        let needs_target = group.not_joined.iter().all(|id| serving.contains(id))
+            && !self.has_leader(group)
+            && !self.lacks_quorum(group, serving)
+            && self.lacks_quorum(group, &group.voters);
+        if needs_target { &group.voters } else { serving }
+    }
+}
+
+/// Reports a pending change.
+pub(super) fn check_change(group: &Group, responses: &Responses<'_>, findings: &mut Findings) {
+    let Some(message) = describe_pending_change(group) else { return };
+    // The group may still depend on the target voters of a change that was replaced.
+    let is_missing =
+        |id: &u64| !serving_voters(group).contains(id) && responses.is_unavailable(group, *id);
+    let advice = if !responses.has_leader(group) && group.leaving.iter().any(is_missing) {
+        "start the nodes that `tidegate cluster groups` lists as leaving; if they are lost and no \
+         leader is elected, run `tidegate cluster recover`"
+    } else {
+        "the change continues once those nodes are running; to cancel it, run `tidegate cluster \
+         change-voters` with the old voters"
+    };
+    findings.add(Level::Warn, "voters", &format!("g{}", group.id), message, advice);
+}
+
+/// Reports the Raft groups in which a node does not take part as it should.
+pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
+    let node = &sample.info.node;
+    let mut learning = node.learning.clone();
+    learning.retain(|group| !node.lost_logs.contains(group));
+    for (groups, check, problem, advice) in [
+        (
+            &learning,
+            "vote",
+            "still catching up and not yet voting in",
+            "keep the other voters running and check again in a few seconds; the node's log \
+             shows what it is waiting for",
+        ),
+        (
+            &node.lost_logs,
+            "vote",
+            "has lost its log, and does not vote in",
+            "keep the other voters running; it rejoins once the `quorum` checks pass",
+        ),
+        (
+            &node.stuck,
+            "stuck",
+            "does not advance, although the voters do, in",
+            "restart the node; if it stays stuck, replace its disk: see \
+             docs/guides/operations.md#replace-a-disk",
+        ),
+        (
+            &node.recovering,
+            "recovery",
+            "a recovery has begun and is not finished in",
+            "unless it is still running, run `tidegate cluster recover` again to resume it",
+        ),
+    ] {
+        let groups: Vec<String> = groups.iter().map(|group| format!("g{group}")).collect();
+        if !groups.is_empty() {
+            let message = format!("{problem} {}", groups.join(", "));
+            findings.add(Level::Fail, check, &sample.name, message, advice);
+        }
+    }
+}
