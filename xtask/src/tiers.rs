@@ -238,6 +238,7 @@ pub(crate) const SOAK: &[Step] = &[
                    coverage=$([ $SOAK_PERCENT -lt 100 ] || echo --require-coverage)
                    sim 100000 --world pure $coverage
                    sim 2000 --world nodes --seconds 300 $coverage
+                   sim 2000 --scenario tests/sim/scenarios/membership.toml $coverage
                    for name in operator-errors majority-store-loss hostile-peer \
                        password-guessing wrong-clocks inactivity power-loss organizations; do
                      sim 500 --scenario tests/sim/scenarios/$name.toml

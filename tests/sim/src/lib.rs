@@ -39,6 +39,7 @@ mod power_loss;
 pub mod pure;
 pub mod run;
 pub mod scenario;
+pub mod settings;
 pub mod shrink;
 pub mod timeline;
 pub mod workload;

@@ -14,16 +14,13 @@ use std::time::Duration;
 use turmoil::Sim;
 
 use self::executor::Executor;
-pub use self::{
-    report::ErrorLog,
-    steps::{Plan, Step},
-};
+pub use self::report::ErrorLog;
 use crate::{
     BoxError,
     counts::Counts,
     outcome::Outcome,
-    run::Settings,
-    scenario::{Scenario, Script},
+    scenario::{Plan, Scenario, Script},
+    settings::Settings,
     workload::Observations,
     world::KeyFiles,
 };

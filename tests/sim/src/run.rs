@@ -18,9 +18,10 @@ use crate::{
     password_guessing,
     plan::{self, FaultEvent},
     power_loss,
-    scenario::{Scenario, ScenarioError, Script},
+    scenario::{ScenarioError, Script},
+    settings::Settings,
     workload::{self, Observations, SharedObservations},
-    world::{CLIENTS_HOST, KeyFiles, NodeBug, SimCluster},
+    world::{CLIENTS_HOST, KeyFiles, SimCluster},
     wrong_clocks,
 };
 
@@ -41,21 +42,6 @@ const WRITES_MIN: u64 = 200;
 /// others, faults mostly hit a cluster that is doing only background work.
 fn default_pause_ms(seed: u64) -> u64 {
     if seed.is_multiple_of(5) { 100 } else { 1_000 }
-}
-
-/// Settings for one run of the `nodes` world.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// Determines the whole run.
-    pub seed: u64,
-    /// Duration of fault injection.
-    pub length: Duration,
-    /// Parameters that override the ones generated from the seed.
-    pub scenario: Scenario,
-    /// If set, injects only the planned faults with these indexes.
-    pub only: Option<Vec<usize>>,
-    /// The bug to inject.
-    pub bug: NodeBug,
 }
 
 /// Returns the faults of a run, each with its index in the plan.

@@ -2,11 +2,13 @@
 //!
 //! Omitted values are generated from the seed. `docs/guides/simulator.md` describes every field.
 
+mod steps;
+
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::Deserialize;
 
-use crate::membership::Plan;
+pub use self::steps::{Plan, Step};
 
 /// The simulated world that a run uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]

@@ -118,6 +118,19 @@ impl Recoveries {
         Ok(())
     }
 
+    /// Durably deletes a Raft group's recovery record, together with `batch`.
+    pub async fn delete(
+        &self,
+        store: &NodeStore,
+        group: GroupId,
+        mut batch: Batch,
+    ) -> Result<(), StoreError> {
+        batch.delete(Tree::Meta, key(group));
+        store.committer().commit(&batch).await?;
+        self.rows.write().remove(&group);
+        Ok(())
+    }
+
     /// Returns the last position of each ended generation, from the directory or from this node's
     /// own record if that is newer.
     pub fn ended(&self, view: &View, group: GroupId) -> Vec<u64> {

@@ -192,8 +192,9 @@ fn stored_position(
 impl GroupMachine {
     /// Opens the state machine from the loaded view and the group's local rows.
     ///
-    /// `applied` is the last applied log index. A new log has applied nothing. The state that gossip
-    /// delivered then stays in the store and the view until the leader's snapshot replaces it.
+    /// `applied` is the last applied log index. A new log has applied nothing. The state that
+    /// gossip delivered then stays in the store and the view until the leader's snapshot replaces
+    /// it.
     pub fn open(group: GroupId, applied: u64, context: MachineContext) -> io::Result<Self> {
         let MachineContext {
             store,

@@ -1,7 +1,6 @@
 //! Bootstraps the cluster and completes account creation and closure, on the directory's leader.
 
 mod closing;
-pub(crate) mod permit;
 
 use std::{fs, time::Duration};
 

@@ -1,6 +1,7 @@
 //! Controllers for nodes that join, vote, leave, return or are revoked.
 
 pub mod admission;
+mod bootstrap_permit;
 pub mod decommission;
 pub mod node_revocation;
 pub mod rejoin;

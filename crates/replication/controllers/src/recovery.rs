@@ -5,6 +5,7 @@
 //! progress.
 
 pub mod coordinator;
+pub(crate) mod halt_release;
 mod plan;
 mod sealing_keys;
 pub mod signed_plan;

@@ -1,7 +1,7 @@
 //! Keeps peer connections, gossip membership and running Raft groups in line with the directory.
 //!
-//! A node runs every log that it has. It creates one when the directory shows its claim, and deletes
-//! one when the directory has retired its ID.
+//! A node runs every log that it has. It creates one when the directory shows its claim, and
+//! deletes one when the directory has retired its ID.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -184,7 +184,8 @@ impl TopologyController {
         [me].into_iter().chain(peers).collect()
     }
 
-    /// Deletes this node's log of a group if its ID is retired, and creates one for a granted claim.
+    /// Deletes this node's log of a group if its ID is retired, and creates one for a granted
+    /// claim.
     async fn update_log(&self, placement: &Placement) -> Result<(), ControllerError> {
         let (cluster, store, group) =
             (&self.cluster, self.cluster.store(), GroupId(placement.group));

@@ -311,10 +311,16 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     eventually("the change is accepted", async || voter.send(&change).await.is_ok()).await;
     let logs = |cluster: &Cluster, node| {
         let log = std::fs::read_to_string(cluster.log(node)).unwrap();
-        log.lines()
-            .filter(|l| l.contains("created a Raft log") && l.contains(r#""g0""#))
-            .count()
+        log.lines().filter(|l| l.contains("created a Raft log") && l.contains(r#""g0""#)).count()
     };
+    eventually("n1 reports that it is stuck", async || cluster.logged(1, "n1 is stuck") > 0).await;
+    eventually("doctor names n1", async || {
+        let profile = cluster.path().join("profile.toml");
+        let output = tidegate().args(["doctor", "--profile"]).arg(profile).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        text.lines().any(|line| line.contains("n1") && line.contains("does not advance"))
+    })
+    .await;
     for node in [1, 6] {
         eventually("it creates its log", async || logs(&cluster, node) > 0).await;
         cluster.stop(node).await;

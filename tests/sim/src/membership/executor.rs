@@ -19,14 +19,15 @@ use turmoil::Sim;
 
 use super::{
     admin::{Admin, RECOVERY_TIMEOUT},
-    steps::{NODES_MAX, Step},
+    steps::NODES_MAX,
 };
 use crate::{
     BoxError,
     network::{address, elapsed, host},
     operator::{ACCOUNT, GROUPS, SharedRoster},
     plan::HOME,
-    run::Settings,
+    scenario::Step,
+    settings::Settings,
     world::{CLIENTS_HOST, DiskImage, KeyFiles, SimCluster, peer_config, raft_rows::StoredLog},
 };
 

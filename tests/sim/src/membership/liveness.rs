@@ -15,13 +15,13 @@ use super::{
     admin::{Admin, REQUEST_TIMEOUT},
     executor::{Executor, LAST_NODE, registration},
     report::{Survey, describe_finding},
-    steps::Step,
 };
 use crate::{
     BoxError,
     data_loss::list_users,
     network::{client, host},
     operator::GROUPS,
+    scenario::Step,
     world::raft_rows::node_of,
 };
 

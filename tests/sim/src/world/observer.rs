@@ -19,9 +19,6 @@ use super::{
 };
 use crate::network::elapsed;
 
-/// Whether a term number has at most one leader. By default, openraft orders leaders by term and
-/// ID, and allows several in one term.
-const ONE_LEADER_PER_TERM: bool = false;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) type SharedObserver = Arc<Mutex<Observer>>;
@@ -32,8 +29,6 @@ struct Generation {
     entries: BTreeMap<LogId, Bytes>,
     /// Committed entries, by index.
     committed: BTreeMap<u64, LogId>,
-    /// Leaders, by term.
-    leaders: BTreeMap<u64, u64>,
     /// The last durable vote of each Raft ID.
     votes: BTreeMap<u64, Vote>,
     /// The index of the entry that added each Raft ID.
@@ -108,19 +103,8 @@ impl Generation {
 
     fn vote(&mut self, id: u64, new: Vote) -> Result<(), String> {
         let old = self.votes.insert(id, new).unwrap_or_default();
-        let went_back = if ONE_LEADER_PER_TERM && new.term == old.term {
-            new.term > 0 && new.candidate != old.candidate && !new.committed
-        } else {
-            (new.term, new.candidate) < (old.term, old.candidate)
-        };
-        if went_back {
+        if (new.term, new.candidate) < (old.term, old.candidate) {
             return Err(format!("the vote of {} went back from {old} to {new}", name(id)));
-        }
-        if ONE_LEADER_PER_TERM
-            && new.committed
-            && *self.leaders.entry(new.term).or_insert(new.candidate) != new.candidate
-        {
-            return Err(format!("term {} has two leaders", new.term));
         }
         Ok(())
     }
@@ -155,8 +139,8 @@ impl Observer {
     ) {
         let (Identity { id, generation }, group) = (rows.identity(), rows.group);
         self.may_fork |= self.undetectable.contains(&(group, id));
-        // Without the row, the generation is unknown.
-        if self.recovery_started && rows.meta::<Identity>("raft-id").is_none() {
+        // The log has been deleted.
+        if rows.meta::<Identity>("raft-id").is_none() {
             return;
         }
         if let Err(error) = check(self.generations.entry((group, generation)).or_default(), id)

@@ -20,9 +20,9 @@ use tidegate_replica::{Clock, GroupId};
 use tidegate_service::View;
 use tidegate_store::{Batch, Tree};
 
-use super::{rejoin::has_discarded_entries, startup_checks::check_key};
+use super::{bootstrap_permit, rejoin::has_discarded_entries, startup_checks::check_key};
 use crate::{
-    bootstrap::{permit, system_envelope},
+    bootstrap::system_envelope,
     error::ControllerError,
     rollback_detection::{self, StoreCheck, StoreCounters},
     runner::{Controller, Requeue},
@@ -45,7 +45,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 const CLAIMS_MAX: usize = 20;
 
 /// The reason why a node is waiting, for the operator, or `None` if it is not.
-pub(crate) type Waiting = Option<String>;
+type Waiting = Option<String>;
 
 /// Admits this node's store, and claims its Raft IDs.
 pub(crate) struct Admission {
@@ -69,12 +69,12 @@ impl Controller for Admission {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let has_cluster = cluster.views.load().directory.cluster().is_some();
         if has_cluster && !core::mem::replace(&mut self.is_permit_deleted, true) {
-            permit::delete(cluster)?;
+            bootstrap_permit::delete(cluster)?;
         }
         let waiting = if has_cluster {
             admit(cluster, &self.counters).await?
         } else {
-            permit::bootstrap(cluster, &self.counters.status).await?
+            bootstrap_permit::bootstrap(cluster, &self.counters.status).await?
         };
         let now = cluster.platform.monotonic();
         self.waiting_since = waiting.as_ref().and(self.waiting_since.or(Some(now)));
@@ -168,7 +168,8 @@ async fn admit(cluster: &Cluster, counters: &StoreCounters) -> Result<Waiting, C
     } else {
         let groups = blocked.join(", ");
         format!(
-            "this node has lost its log of {groups}, and there is no quorum without it; run `tidegate doctor`"
+            "this node has lost its log of {groups}, and there is no quorum without it; \
+             run `tidegate doctor`"
         )
     }))
 }

@@ -68,7 +68,10 @@ impl Controller for Rejoin {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let result = step(cluster, cluster.store()).await;
-        if matches!(cluster.status(), NodeStatus::RestartRequired(_)) {
+        if matches!(
+            cluster.status(),
+            NodeStatus::RestartRequired(_) | NodeStatus::Excluded(StopReason::Removed)
+        ) {
             return Ok(Requeue::Done);
         }
         result.map_err(|error| ControllerError::Other(error.into()))?;

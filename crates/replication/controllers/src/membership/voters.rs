@@ -1,5 +1,5 @@
-//! Moves each Raft group's members toward its placement, on the group's leader. Nothing else changes
-//! them. See `docs/adr/0042-give-each-raft-log-its-own-id.md`.
+//! Moves each Raft group's members toward its placement, on the group's leader. Nothing else
+//! changes them. See `docs/adr/0042-give-each-raft-log-its-own-id.md`.
 
 mod plan;
 
@@ -89,7 +89,7 @@ async fn step(cluster: &Cluster, group: &Group) -> StepResult {
     }
     let mut next = goal.next_step(members, me, &[me].into());
     if next == Step::Wait {
-        let mut caught_up = group.caught_up(&(&goal.voters & &members.all)).await;
+        let mut caught_up = group.caught_up(&goal.logs).await;
         if cluster.platform.has_bug(InjectedBug::PromoteEarly) {
             caught_up.clone_from(&members.all);
         }

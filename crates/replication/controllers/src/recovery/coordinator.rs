@@ -469,8 +469,8 @@ fn assign(
     nodes.iter().map(targets).filter(|(_, targets)| !targets.is_empty()).collect()
 }
 
-/// Closes the generations on all nodes, and starts the next ones. Each seed closes first, so that no
-/// node promises a base that the seed rejects.
+/// Closes the generations on all nodes, and starts the next ones. Each seed closes first, so that
+/// no node promises a base that the seed rejects.
 async fn restart(
     local: &Coordinator<'_>,
     reachable: &BTreeSet<u64>,

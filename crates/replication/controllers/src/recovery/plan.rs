@@ -37,8 +37,8 @@ pub(super) struct GroupPlan {
     /// If the log extends past another node's state: that position and its digest, which the log
     /// must not contradict.
     pub(super) check: Option<(u64, Vec<u8>)>,
-    /// The seed and the base if the log contradicts it: an old or new voter, and the furthest position of
-    /// any node.
+    /// The seed and the base if the log contradicts it: an old or new voter, and the furthest
+    /// position of any node.
     pub(super) fallback: (u64, u64),
 }
 

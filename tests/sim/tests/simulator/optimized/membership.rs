@@ -62,5 +62,24 @@ fn old_disk_follows_new_disk() {
 #[test]
 #[ignore = "integration tier"]
 fn random_steps() {
-    check("membership", "0..4");
+    // In seed 4, a change is replaced while its leader has to hand over.
+    check("membership", "0..5");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn default_seeds_detect_injected_bugs() {
+    for (bug, symptom) in [("reuse-raft-id", "went back"), ("promote-early", "early: it was added")]
+    {
+        // The membership runs among the seeds of the integration tier.
+        let is_detected = ["6", "8", "9", "16", "18", "19"].iter().any(|seed| {
+            let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
+                .args(["--world", "nodes", "--in-process", "--seconds", "60"])
+                .args(["--bug", bug, "--seed", seed])
+                .output()
+                .unwrap();
+            !output.status.success() && String::from_utf8_lossy(&output.stdout).contains(symptom)
+        });
+        assert!(is_detected, "no seed detects {bug}");
+    }
 }

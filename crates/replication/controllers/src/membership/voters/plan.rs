@@ -12,7 +12,7 @@ type Ids = BTreeSet<RaftId>;
 pub(super) struct Goal {
     pub(super) voters: Ids,
     /// The claimed IDs. An outgoing voter stays a learner until its ID is retired.
-    logs: Ids,
+    pub(super) logs: Ids,
 }
 
 /// The leader's next action.

@@ -9,16 +9,16 @@ use tidegate_store::Batch;
 
 use crate::{
     error::ControllerError,
-    membership::{admission::Waiting, startup_checks::introduce},
+    membership::startup_checks::introduce,
     store_status::{StatusRow, StoreStatus},
 };
 
 /// The timeout of a peer request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-const EMPTY_STORE: &str = "this node's store is empty. To rejoin a cluster, list running members in \
-    `peers` and restart. To restore a backup, stop the node and run `tidegate restore`. To start a \
-    new, empty cluster, run `tidegate bootstrap --config FILE` on its first voter";
+const EMPTY_STORE: &str = "this node's store is empty. To rejoin a cluster, list running members \
+    in `peers` and restart. To restore a backup, stop the node and run `tidegate restore`. To \
+    start a new, empty cluster, run `tidegate bootstrap --config FILE` on its first voter";
 
 /// Durably deletes the permit, if there is one.
 pub(crate) fn delete(cluster: &Cluster) -> io::Result<()> {
@@ -31,10 +31,11 @@ pub(crate) fn delete(cluster: &Cluster) -> io::Result<()> {
 }
 
 /// Uses up the permit and creates the directory's log, unless a peer may belong to a cluster.
+/// Returns the reason if the node has to wait.
 pub(crate) async fn bootstrap(
     cluster: &Cluster,
     status: &StoreStatus,
-) -> Result<Waiting, ControllerError> {
+) -> Result<Option<String>, ControllerError> {
     let (group, config) = (GroupId::DIRECTORY, &cluster.config);
     if LogIdentity::read(group, cluster.store())?.is_some() {
         return Ok(None);
