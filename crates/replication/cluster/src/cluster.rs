@@ -265,6 +265,10 @@ impl Cluster {
     }
 
     /// Starts routing requests to a Raft group that this node has started.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the group is already running.
     pub fn add_group(&self, group: Group) {
         let running = self.groups.write().insert(group.id(), group);
         assert!(running.is_none(), "two instances of {running:?} share one log");

@@ -277,6 +277,17 @@ impl Peers {
             .inspect_err(|_| *peer.rpc_channel.lock() = None)
     }
 
+    /// Connects to a node that is not a peer. Returns `None` if that fails or a fault is injected.
+    pub(crate) async fn connect(
+        &self,
+        to: NodeId,
+        address: &PeerAddress,
+    ) -> Option<PeerServiceClient<transport::Channel>> {
+        let ends = LinkEnds { from: self.me.region.clone(), to: address.region.clone() };
+        delay_unary(&self.link, &ends).await.then_some(())?;
+        self.dialer.channel(to, &address.address).await.ok().map(PeerServiceClient::new)
+    }
+
     async fn client(
         &self,
         to: NodeId,

@@ -113,6 +113,8 @@ impl Recoveries {
         group: GroupId,
         row: RecoveryRecord,
     ) -> Result<(), StoreError> {
+        let ends = row.generation as usize + usize::from(row.phase >= phase::CLOSED);
+        debug_assert_eq!(row.ended.len(), ends, "{group} in phase {}", row.phase);
         store.committer().commit(&Batch::of(Tree::Meta, key(group), row.encode_to_vec())).await?;
         self.rows.write().insert(group, row);
         Ok(())

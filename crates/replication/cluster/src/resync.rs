@@ -32,9 +32,9 @@ pub(crate) fn write(batch: &mut Batch, group: GroupId, position: u64) {
 pub(crate) fn set_partial(batch: &mut Batch, group: GroupId, is_partial: bool) {
     let key = NodeStore::group_key(group, PARTIAL_KEY);
     if is_partial {
-        batch.put(Tree::Meta, key, Bytes::new())
+        batch.put(Tree::Meta, key, Bytes::new());
     } else {
-        batch.delete(Tree::Meta, key)
+        batch.delete(Tree::Meta, key);
     }
 }
 

@@ -8,15 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::{PUBLIC_KEY_BYTES, RECOVERY_PURPOSE, verify_signature};
-use tidegate_model::record::{Placement, Roster, SignedRoster};
+use tidegate_model::record::{Node, Placement, Roster, SignedRoster};
 use tidegate_proto::{
     membership::v1::RecoveryPlan,
     peer::v1::{ExchangeRostersRequest, ExchangeRostersResponse, GroupPosition, SignedProgress},
 };
-use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_replica::{GroupId, NodeId, Origin, RegionName};
 use tidegate_service::View;
 
-use crate::{cluster::Cluster, views::DirectoryVersion};
+use crate::{cluster::Cluster, peers::PeerAddress, views::DirectoryVersion};
 
 /// The most rosters in one message.
 pub(crate) const ROSTERS_MAX: usize = 32;
@@ -117,6 +117,9 @@ fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
     for encoded in rosters.iter().take(ROSTERS_MAX) {
         let Ok(signed) = SignedRoster::decode(encoded.clone()) else { return };
         let (view, version) = cluster.views.load_with_version();
+        if view.directory.cluster().is_none() {
+            return accept_first(cluster, from, &signed);
+        }
         let verifier =
             Verifier { view: &view, version, recovery_key: cluster.recovery_key, has_quorum };
         if let Some(roster) = verifier.verify(from, &signed) {
@@ -127,16 +130,33 @@ fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
     }
 }
 
+/// Takes a new node's first roster from a configured peer, which it trusts for the whole directory
+/// anyway. That peer may be unable to send the directory itself, because it is not a voter.
+fn accept_first(cluster: &Cluster, from: NodeId, signed: &SignedRoster) {
+    if cluster.attestation.is_bootstrap_peer(from)
+        && let Ok(roster) = Roster::decode(signed.roster.clone())
+    {
+        let members: Vec<u64> = roster.placement.members().collect();
+        cluster.views.overlay(signed.version(), roster);
+        let view = cluster.views.load();
+        let is_voter = |node: &u64| view.directory.is_trusted_voter(*node, GroupId::DIRECTORY);
+        cluster.attestation.trust_bootstrap_peers(members.into_iter().filter(is_voter));
+    }
+}
+
 /// Returns the version up to which this node knows the voters, or `None` without a directory.
 fn known(cluster: &Cluster) -> Option<GroupPosition> {
     let (view, (generation, index)) = cluster.views.load_with_version();
     view.directory.cluster().map(|_| GroupPosition { group: 0, generation, index })
 }
 
-/// Returns the oldest rosters that a peer lacks.
+/// Returns the oldest rosters that a peer lacks, or the newest if it has no directory.
 fn rosters_after(cluster: &Cluster, known: Option<GroupPosition>) -> Vec<Bytes> {
-    let (Some(known), view) = (known, cluster.views.load()) else { return Vec::new() };
-    let rosters = view.directory.signed_rosters();
+    let view = cluster.views.load();
+    let mut rosters = view.directory.signed_rosters();
+    let Some(known) = known else {
+        return rosters.next_back().map(|last| last.encode_to_vec().into()).into_iter().collect();
+    };
     let newer = rosters.filter(|roster| roster.version() > (known.generation, known.index));
     newer.take(ROSTERS_MAX).map(|roster| roster.encode_to_vec().into()).collect()
 }
@@ -213,6 +233,23 @@ pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedPr
     if !missing.is_empty() {
         let _retried_by_next_exchange = send(missing, None).await;
     }
+}
+
+/// Sends rosters to an evicted node. If a recovery evicted a majority of the old voters, they would
+/// otherwise continue on their own unless they contact a current member.
+pub async fn notify_evicted(cluster: &Cluster, node: &Node) {
+    let notify = async {
+        let address = PeerAddress {
+            region: RegionName::new(&node.region).ok()?,
+            address: node.peer_address.clone(),
+        };
+        let mut client = cluster.peers.connect(NodeId(node.id), &address).await?;
+        let mut request = ExchangeRostersRequest { known: known(cluster), ..Default::default() };
+        let response = client.exchange_rosters(request.clone()).await.ok()?;
+        request.rosters = rosters_after(cluster, response.into_inner().known);
+        client.exchange_rosters(request).await.ok()
+    };
+    let _retried_later = tokio::time::timeout(RESPONSE_TIMEOUT, notify).await;
 }
 
 #[cfg(test)]

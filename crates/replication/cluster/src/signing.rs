@@ -144,7 +144,7 @@ impl Attestation {
 
     /// Trusts these peers to send the directory until it is fresh.
     pub fn trust_bootstrap_peers(&self, bootstrap_peers: impl IntoIterator<Item = u64>) {
-        *self.bootstrap_peers.lock() = bootstrap_peers.into_iter().collect();
+        self.bootstrap_peers.lock().extend(bootstrap_peers);
     }
 
     /// Returns true while the directory is being fetched from the configured peers, which ends once

@@ -55,7 +55,7 @@ impl Cluster {
         let platform: Arc<dyn Platform> = Arc::<ClusterClock>::clone(&clock);
         let mut seed = [0; 8];
         platform.entropy(&mut seed);
-        let link = Arc::new(LinkModel::new(config.node));
+        let (link, metrics) = (Arc::new(LinkModel::new(config.node)), Arc::new(Metrics::new()));
         let views = Arc::new(Views::new(view, Arc::clone(&platform)));
         let certificates = tls.as_ref().map(|tls| Arc::clone(&tls.reloader)).unwrap_or_default();
         let dialer = new_dialer(&config, &platform, tls.clone(), &views, &cluster_key);
@@ -75,7 +75,6 @@ impl Cluster {
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
         local_log.set_signer(Arc::clone(&attestation));
         attestation.set_context(AttestationContext { recoveries: Arc::clone(&recoveries) });
-        let metrics = Arc::new(Metrics::new());
         let cluster = Self {
             health: LocalHealth {
                 started: platform.monotonic(),

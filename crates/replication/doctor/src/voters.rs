@@ -105,17 +105,20 @@ impl Responses<'_> {
 /// Reports a pending change.
 pub(super) fn check_change(group: &Group, responses: &Responses<'_>, findings: &mut Findings) {
     let Some(message) = describe_pending_change(group) else { return };
-    // The group may still depend on the target voters of a change that was replaced.
-    let is_missing =
-        |id: &u64| !serving_voters(group).contains(id) && responses.is_unavailable(group, *id);
-    let advice = if !responses.has_leader(group) && group.leaving.iter().any(is_missing) {
-        "start the nodes that `tidegate cluster groups` lists as leaving; if they are lost and no \
-         leader is elected, run `tidegate cluster recover`"
+    let subject = format!("g{}", group.id);
+    // Only the logs know which step a change has reached, and so which nodes it depends on.
+    let statuses = responses.samples.iter().flat_map(|sample| &sample.status.groups);
+    let bounds = statuses.filter(|status| status.group == group.id);
+    let mut bounds = bounds.filter_map(|status| duration(status.staleness_bound.as_ref()));
+    if bounds.any(|bound| bound <= STALENESS_WARN) {
+        let advice = "the change continues once those nodes are running; to cancel it, run \
+                      `tidegate cluster change-voters` with the old voters";
+        findings.add(Level::Warn, "voters", &subject, message, advice);
     } else {
-        "the change continues once those nodes are running; to cancel it, run `tidegate cluster \
-         change-voters` with the old voters"
-    };
-    findings.add(Level::Warn, "voters", &format!("g{}", group.id), message, advice);
+        let advice = "start all nodes that `tidegate cluster groups` lists, including the leaving \
+                      ones; if no leader is elected then, run `tidegate cluster recover`";
+        findings.add(Level::Fail, "voters", &subject, format!("no leader; {message}"), advice);
+    }
 }
 
 /// Reports the Raft groups in which a node does not take part as it should.

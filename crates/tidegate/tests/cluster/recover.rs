@@ -392,7 +392,7 @@ async fn recovery_requires_valid_signature() {
     let key = |path: &'static str| cluster.path().join(path).display().to_string();
     let [private, other, public] = [key("private.pem"), key("other.pem"), key("public.pem")];
     let rejected: [(u64, &[&str], &str); 5] = [
-        (4, &["--yes"], "n3 rejected the recovery step: recovery requires a plan signed"),
+        (4, &["--yes"], "n5 rejected the recovery step: recovery requires a plan signed"),
         (5, &["--yes"], "n5 rejected the recovery: recovery requires a plan signed"),
         (
             4,

@@ -271,6 +271,14 @@ impl Adversary {
         }
     }
 
+    async fn send_roster(&self, mut peer: PeerClient) -> Verdict {
+        let rosters = vec![self.draw(AdversaryState::forged_roster).encode_to_vec().into()];
+        let request = pb::ExchangeRostersRequest { rosters, ..Default::default() };
+        let response = peer.exchange_rosters(request).await;
+        let known = response.ok().and_then(|response| response.into_inner().known);
+        ("ExchangeRosters", known.is_some_and(|known| known.index == u64::MAX))
+    }
+
     async fn as_member(&self, mut peer: PeerClient) -> Verdict {
         let (me, group, other) = self.draw(|m| (m.baseline.compromised, m.group(), m.node()));
         let (node, groups) =
@@ -284,17 +292,11 @@ impl Adversary {
                 let _allowed = peer.account_digests(pb::AccountDigestsRequest { group }).await;
                 ("AccountDigests", false)
             }
-            2 => {
-                if groups.is_empty() {
-                    let _allowed = peer.introduce(pb::IntroduceRequest {}).await;
-                    return ("Introduce", false);
-                }
-                let rosters = vec![self.draw(AdversaryState::forged_roster).encode_to_vec().into()];
-                let request = pb::ExchangeRostersRequest { rosters, ..Default::default() };
-                let response = peer.exchange_rosters(request).await;
-                let known = response.ok().and_then(|response| response.into_inner().known);
-                ("ExchangeRosters", known.is_some_and(|known| known.index == u64::MAX))
+            2 if groups.is_empty() => {
+                let _allowed = peer.introduce(pb::IntroduceRequest {}).await;
+                ("Introduce", false)
             }
+            2 => self.send_roster(peer).await,
             3 => {
                 let request = pb::ReportStoreCounterRequest {
                     node,

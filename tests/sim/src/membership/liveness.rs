@@ -186,10 +186,9 @@ impl Executor<'_, '_> {
                 self.present.contains(&node)
                     && survey.members.contains(&node)
                     && !self.rolled_back.contains_key(&(group, **id))
-                    && self
-                        .cluster
-                        .stored_log(node, group)
-                        .is_some_and(|log| log.identity.id == **id && log.last.is_some())
+                    && self.cluster.stored_log(node, group).is_some_and(|log| {
+                        log.identity.id == **id && !log.identity.is_abandoned && log.last.is_some()
+                    })
             };
             let mut sets = newest.membership.configs.iter();
             sets.all(|set| 2 * set.ids.iter().filter(is_intact).count() > set.ids.len())

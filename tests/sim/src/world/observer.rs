@@ -137,12 +137,12 @@ impl Observer {
         rows: GroupRows<'_>,
         check: impl FnOnce(&mut Generation, u64) -> Result<(), String>,
     ) {
-        let (Identity { id, generation }, group) = (rows.identity(), rows.group);
-        self.may_fork |= self.undetectable.contains(&(group, id));
-        // The log has been deleted.
-        if rows.meta::<Identity>("raft-id").is_none() {
+        // A deleted or abandoned log takes no part in Raft.
+        let Some(Identity { id, generation, is_abandoned: false }) = rows.meta("raft-id") else {
             return;
-        }
+        };
+        let group = rows.group;
+        self.may_fork |= self.undetectable.contains(&(group, id));
         if let Err(error) = check(self.generations.entry((group, generation)).or_default(), id)
             && !self.may_fork
         {

@@ -23,6 +23,8 @@ pub(crate) struct Identity {
     pub(crate) id: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) generation: u32,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_abandoned: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -127,9 +129,12 @@ pub(crate) struct StoredLog {
 
 impl fmt::Display for StoredLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { identity: Identity { id, generation }, vote, last, committed, membership } =
+        let Self { identity: Identity { id, generation, .. }, vote, last, committed, membership } =
             self;
         write!(f, "{} generation {generation}, vote {vote}, ", name(*id))?;
+        if self.identity.is_abandoned {
+            write!(f, "abandoned, ")?;
+        }
         match last {
             Some(last) => write!(f, "last {last}, committed {committed}, {membership}"),
             None => write!(f, "no log"),
@@ -157,7 +162,7 @@ impl GroupRows<'_> {
 
     /// Returns the stored Raft ID, which defaults to the node's number.
     pub(super) fn identity(self) -> Identity {
-        self.meta("raft-id").unwrap_or(Identity { id: self.node, generation: 0 })
+        self.meta("raft-id").unwrap_or(Identity { id: self.node, ..Identity::default() })
     }
 
     pub(super) fn entry(self, index: u64) -> Option<Entry> {

@@ -203,7 +203,10 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Gos
     let Ok(mut message) = Message::decode(bytes.clone()) else {
         return Ok(Some(GossipInput::Received { from, message: bytes }));
     };
+    let has_only_roster = view.directory.cluster().is_none() && view.directory.has_signing_keys();
     let is_dropped = match &message {
+        // It cannot be verified yet, and rejecting it would restart the pull of the directory.
+        Message::Push { .. } if has_only_roster => true,
         Message::Push { frame, .. } | Message::PullReply { frame, .. } => {
             forks::is_frozen(cluster, frame.origin) || !may_resync_from(cluster, from, &message)
         }

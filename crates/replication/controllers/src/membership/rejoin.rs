@@ -67,6 +67,10 @@ impl Controller for Rejoin {
     }
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        // A decommissioned node already rejects all requests, and expects its removal.
+        if cluster.status() == NodeStatus::Leaving {
+            return Ok(Requeue::After(CHECK_INTERVAL));
+        }
         let result = step(cluster, cluster.store()).await;
         if matches!(
             cluster.status(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tidegate_cluster::{Cluster, health, rosters};
 use tidegate_replica::GroupId;
 
@@ -29,7 +29,15 @@ impl Controller for RosterExchange {
         let progress = rosters::sign_progress(cluster);
         if progress.is_some() || !rosters::has_leader(cluster, GroupId::DIRECTORY) {
             let peers = cluster.peers().known().into_iter();
-            join_all(peers.map(|peer| rosters::exchange(cluster, peer, progress.clone()))).await;
+            let exchanges = peers.map(|peer| rosters::exchange(cluster, peer, progress.clone()));
+            let view = cluster.views.load();
+            let evicted = view.directory.departed_nodes().filter_map(|(id, departed)| {
+                let is_due = cluster.leads(GroupId::DIRECTORY)
+                    && departed.can_rejoin
+                    && !view.directory.is_revoked(id);
+                Some(rosters::notify_evicted(cluster, departed.node.as_ref().filter(|_| is_due)?))
+            });
+            join(join_all(exchanges), join_all(evicted)).await;
         }
         let stuck = health::describe_stuck(cluster);
         if let Some(reason) = stuck.as_ref().filter(|_| stuck != self.stuck) {

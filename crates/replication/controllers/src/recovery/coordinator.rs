@@ -325,6 +325,9 @@ pub fn recover(
     execute: bool,
 ) -> BoxFuture<'static, Result<RecoverClusterResponse, ServiceError>> {
     Box::pin(async move {
+        if cluster.views.load().directory.cluster().is_none() {
+            return Err(not_ready(format!("{} has no directory; choose another node", cluster.me)));
+        }
         let local = Coordinator { cluster: &cluster, lock: &lock };
         let survey = survey_all(&local, &request.voters).await?;
         check_one_history(&survey)?;

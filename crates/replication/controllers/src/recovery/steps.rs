@@ -45,7 +45,8 @@ pub fn handle<'a>(
         let signed = SignedPlan { plan: request.plan, signature: request.plan_signature };
         let mut target = request.groups;
         // A node that does not know a group has nothing of it, and fetches it afterward.
-        target.retain(|g| cluster.views.load().directory.placement(GroupId(g.group)).is_some());
+        let known = cluster.views.load().directory.clone();
+        target.retain(|g| known.cluster().is_some() && known.placement(GroupId(g.group)).is_some());
         // A read-only step never waits for the lock, or this node would count as lost. Nor can a
         // peer without a signed command block the operator.
         let rejection =
