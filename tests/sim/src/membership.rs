@@ -29,7 +29,7 @@ use crate::{
 const LENGTH_MAX: Duration = Duration::from_secs(30);
 
 /// The states that a long search must reach.
-const COUNTERS: [&str; 19] = [
+const COUNTERS: [&str; 20] = [
     "voter changes accepted",
     "voter changes in Raft logs",
     "voter changes canceled",
@@ -38,6 +38,7 @@ const COUNTERS: [&str; 19] = [
     "former voters that returned",
     "members that missed the replacement of all voters",
     "crashes in the joint state",
+    "crashes before the first snapshot",
     "disks replaced",
     "disks lost during a change",
     "old disks restored",

@@ -316,7 +316,7 @@ impl SimCluster {
         self.machines.insert(node, machine);
         let boot_seeds = Mutex::new(ChaCha8Rng::seed_from_u64(self.random.next_u64()));
         let alerts = Arc::clone(&self.alerts);
-        let has_permit = Mutex::new(true);
+        let has_permit = Arc::new(Mutex::new(true));
         sim.host(host(node), move || {
             let mut boot_rng = ChaCha8Rng::seed_from_u64(boot_seeds.lock().next_u64());
             let started = Duration::from_secs(boot_rng.random_range(0..1_000_000));
@@ -328,11 +328,12 @@ impl SimCluster {
                 skew: Arc::clone(&skew),
             };
             let (mut config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
-            if let Some(bootstrap) = &mut config.bootstrap {
-                bootstrap.is_permitted = core::mem::take(&mut has_permit.lock());
-            }
+            let has_permit = Arc::clone(&has_permit);
             let misconfiguration = misconfiguration.lock().clone();
             async move {
+                if let Some(bootstrap) = &mut config.bootstrap {
+                    bootstrap.is_permitted = core::mem::take(&mut has_permit.lock());
+                }
                 match misconfiguration {
                     Some(misconfiguration) => {
                         misconfiguration.start_node(config, platform, alerts).await;

@@ -258,6 +258,11 @@ impl<'a, 'b> Executor<'a, 'b> {
         all.any(|m| m.is_joint() || m.ids.len() > m.voters().len())
     }
 
+    fn has_empty_log(&self, node: u64) -> bool {
+        let mut logs = (0..=GROUPS).filter_map(|group| self.cluster.stored_log(node, group));
+        self.is_running(node) && logs.any(|log| log.last.is_none())
+    }
+
     fn is_in_joint_state(&self, node: u64) -> bool {
         let mut logs = (0..=GROUPS).filter_map(|group| self.cluster.stored_log(node, group));
         self.is_running(node) && logs.any(|log| log.membership.is_joint())
@@ -279,6 +284,9 @@ impl<'a, 'b> Executor<'a, 'b> {
 
     /// Stops a node, which keeps its first `kept` unsynced batches.
     fn stop(&mut self, node: u64, kept: usize) {
+        if self.has_empty_log(node) {
+            self.admin.count("crashes before the first snapshot");
+        }
         if self.is_in_joint_state(node) {
             self.admin.count("crashes in the joint state");
         }
@@ -424,8 +432,13 @@ impl<'a, 'b> Executor<'a, 'b> {
                     self.stop(node, kept);
                 }
             }
-            Step::CrashInJointState => {
-                let find = |this: &Self| (1..=NODES_MAX).find(|n| this.is_in_joint_state(*n));
+            Step::CrashInJointState | Step::CrashNewLearner => {
+                let is_due = if *step == Step::CrashNewLearner {
+                    Self::has_empty_log
+                } else {
+                    Self::is_in_joint_state
+                };
+                let find = |this: &Self| (1..=NODES_MAX).find(|n| is_due(this, *n));
                 self.run_until(Duration::from_secs(2), |this| find(this).is_some())?;
                 if let Some(node) = find(self) {
                     self.execute(&Step::PowerLoss(vec![node]))?;

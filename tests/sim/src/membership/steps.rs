@@ -30,7 +30,7 @@ impl Plan {
         steps.extend((1..=nodes).map(Step::CopyDisk));
         let kinds = WEIGHTS.into_iter().enumerate();
         let kinds: Vec<_> =
-            kinds.filter(|(kind, _)| *kind == 0 || random.random_bool(0.55)).collect();
+            kinds.filter(|(kind, _)| matches!(kind, 0 | 3) || random.random_bool(0.55)).collect();
         let wait =
             |step: &Step| Duration::from_millis(if let Step::Wait(ms) = step { *ms } else { 0 });
         while steps.iter().map(wait).sum::<Duration>() < length {
@@ -58,6 +58,7 @@ fn random_action(random: &mut ChaCha8Rng, kind: usize, nodes: u64) -> Vec<Step> 
     // The number of voters must be odd.
     others.truncate(if others.len() < 3 { 1 } else { 3 });
     match kind {
+        0 if random.random_bool(0.2) => vec![Step::Voters(set), Step::CrashNewLearner],
         0 => vec![Step::Voters(set)],
         1 => vec![Step::GroupVoters(random.random_range(0..=GROUPS), set)],
         2 if random.random_bool(0.5) => vec![Step::Voters(set), Step::CrashInJointState],

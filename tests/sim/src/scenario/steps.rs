@@ -34,6 +34,8 @@ pub enum Step {
     PowerLoss(Vec<u64>),
     /// Waits briefly for a node to store a joint membership, and cuts its power.
     CrashInJointState,
+    /// Waits briefly for a node to create a log, and cuts its power before the snapshot arrives.
+    CrashNewLearner,
     /// Stops a node permanently.
     Destroy(u64),
     /// Restarts a node with an empty disk.

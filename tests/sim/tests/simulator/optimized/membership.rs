@@ -61,8 +61,15 @@ fn old_disk_follows_new_disk() {
 
 #[test]
 #[ignore = "integration tier"]
+fn failures_from_random_seeds() {
+    for name in ["change-replaced-in-joint-state", "recovery-on-a-removed-node"] {
+        check(&format!("membership/{name}"), "0..1");
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn random_steps() {
-    // In seed 4, a change is replaced while its leader has to hand over.
     check("membership", "0..5");
 }
 

@@ -63,10 +63,10 @@ fn regression_seeds_pass() {
 #[ignore = "integration tier"]
 fn operator_errors_are_harmless_or_reported() {
     let args_for = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
-    // In seed 6, a partitioned leader meets followers that have lost data.
-    let lost = args_for("scenarios/majority-store-loss.toml", "4..8");
+    // Seed 3 forks. In seed 6, a partitioned leader meets followers that have lost data.
+    let lost = args_for("scenarios/majority-store-loss.toml", "3..8");
     let errors = |seeds| args_for("scenarios/operator-errors.toml", seeds);
-    // In seed 13, a voter with a new disk loses power while it rebuilds the directory.
+    // In seed 13, a voter with a new disk loses power while it rejoins.
     let outputs = run_parallel([&lost, &errors("0..3"), &errors("13..14")]);
     for output in &outputs {
         assert!(output.status.success(), "{}", stdout_text(output));
