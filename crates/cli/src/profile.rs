@@ -166,10 +166,7 @@ pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileErr
 
 /// Returns the endpoints that match a list of node and region names, or all of them if it is
 /// empty. They include read replicas, so use [`endpoints`] to send credentials.
-pub(crate) fn matching<'a>(
-    profile: &'a Profile,
-    targets: &str,
-) -> Result<Vec<&'a Endpoint>, ProfileError> {
+fn matching<'a>(profile: &'a Profile, targets: &str) -> Result<Vec<&'a Endpoint>, ProfileError> {
     let mut all = Vec::new();
     for target in targets.split(',') {
         let is_match = |e: &&Endpoint| target.is_empty() || e.node == target || e.region == target;

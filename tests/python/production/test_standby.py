@@ -147,6 +147,15 @@ def test_recovery_works_after_the_staleness_limit(cluster):
     assert cluster.client("iam", STANDBY).get_user(UserName="ada")["User"]["UserName"] == "ada"
 
 
+def test_read_replica_plans_a_recovery_only_if_it_is_named(cluster):
+    cluster.kill(VOTER)
+    cluster.kill(STANDBY)
+    key = ("--recovery-key", cluster.safe / "recovery.pem")
+    recover = ("cluster", "recover", REPLICA, *key, "--without-sealing-key")
+    assert "would continue" not in cluster.tidegate(*recover, code=None).stdout
+    assert "would continue" in cluster.tidegate("--at", "n3", *recover).stdout
+
+
 def test_only_a_standby_issues_sessions_for_other_nodes(cluster):
     ada = create_key(cluster, "ada")
 

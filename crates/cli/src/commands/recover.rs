@@ -161,8 +161,8 @@ async fn recover_with_key(
         session_token: None,
     };
     let timeout = REQUEST_TIMEOUT_MIN.max(*globals.timeout);
-    // Any node may see these requests, because each is valid once and only on that node.
-    let endpoints = profile::matching(profile, &globals.at)?;
+    // The node that answers chooses the seeds that the key then authorizes, so it must be trusted.
+    let endpoints = profile::endpoints(profile, &globals.at)?;
     let retries = Retries {
         max_attempts: 1,
         attempt_timeout: timeout,
