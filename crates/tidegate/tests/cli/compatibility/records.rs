@@ -69,6 +69,7 @@ kinds! {
     MigrationSource => record::MigrationSource,
     Fence => record::Fence,
     SigningKey => record::SigningKey,
+    Roster => record::SignedRoster,
     Registration => registered_resource::Registration,
 }
 
