@@ -99,7 +99,8 @@ pub(crate) const INTEGRATION: &[Step] = &[
     },
     Step {
         name: "python",
-        script: "use_integration; cd tests/python; pytest -n 3 --dist loadfile --durations 10",
+        script: "use_integration; cd tests/python
+                 pytest -n 3 --dist loadfile --durations 10 --ignore clients",
         requires: &[TEST_TOOLS],
     },
 ];
@@ -158,6 +159,11 @@ pub(crate) const RELEASE: &[Step] = &[
         name: "python",
         script: "use_release; cd tests/python
                  pytest -n 3 --durations 20 -m 'not timing and not soak' release",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "client-libraries",
+        script: "use_release; cd tests/python; pytest -n 3 --dist loadfile clients",
         requires: &[TEST_TOOLS],
     },
     Step {

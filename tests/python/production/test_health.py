@@ -116,4 +116,5 @@ def test_node_with_a_wrong_clock_is_not_ready(cluster):
 
 def test_decommissioned_node_is_not_ready(cluster):
     cluster.tidegate("cluster", "decommission", REPLICA, "--timeout", "90s")
-    wait_for_unready(cluster, REPLICA, "is leaving the cluster")
+    # The node "is leaving" or "was permanently removed from" it, depending on what it learns first.
+    wait_for_unready(cluster, REPLICA, "the cluster; try another node")

@@ -151,7 +151,8 @@ async fn decommissioned_voter_is_replaced() {
         assert_eq!((group.voters, group.leaving.len()), (vec![1, 2, 6], 0));
     }
     eventually("n3 rejects requests", async || {
-        users(&third, None).await.is_err_and(|e| e.message().contains("is leaving the cluster"))
+        let reasons = ["is leaving the cluster", "was permanently removed"];
+        users(&third, None).await.is_err_and(|e| reasons.iter().any(|r| e.message().contains(r)))
     })
     .await;
     cluster.kill_nine(3);
