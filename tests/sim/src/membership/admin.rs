@@ -36,7 +36,7 @@ const RECOVER_PATH: &str = "/tidegate.membership.v1.MembershipService/RecoverClu
 const RECOVERY_KEY: &str = "-----BEGIN PRIVATE KEY-----\n\
      MC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE KEY-----\n";
 
-/// What the operator did, and what the cluster acknowledged.
+/// The operator's actions and the cluster's acknowledgments.
 #[derive(Default)]
 pub(super) struct Ledger {
     requests: usize,

@@ -40,7 +40,7 @@ impl io::Write for ErrorLog {
     }
 }
 
-/// What an operator can find out about the cluster.
+/// The cluster state that is visible to an operator.
 #[derive(Default)]
 pub(super) struct Survey {
     pub(super) responses: BTreeMap<u64, (Sample, DescribeClusterResponse)>,

@@ -21,7 +21,7 @@ use super::fleet::Fleet;
 /// Each disk uses one of the 64 signing keys that a node can register.
 const REPLACEMENTS_PER_NODE_MAX: u32 = 60;
 
-/// What the nemesis knows about the voters and logs of a local cluster.
+/// The last known voters and logs of a local cluster.
 #[derive(Debug, Default)]
 pub(super) struct Membership {
     /// The nodes that can vote.
