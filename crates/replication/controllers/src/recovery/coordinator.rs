@@ -439,7 +439,7 @@ async fn wait_for_convergence(
             let empty = StatesByNode::new();
             let states = current.states.get(&plan.group).unwrap_or(&empty);
             // The seed fetches any entries found since the plan was made.
-            plan.base = states.values().map(|state| state.merged).max().unwrap_or_default();
+            plan.update_base(states);
             let is_awaited = |node: &u64| {
                 *node == plan.seed || reachable.contains(node) && elapsed < REPLICA_TIMEOUT
             };

@@ -48,6 +48,12 @@ impl GroupPlan {
         u32::try_from(self.ended.len()).unwrap_or(u32::MAX)
     }
 
+    /// Moves the base to the furthest position of any node. It never goes below a position that the
+    /// plan relied on, or a node could claim one to have a log discarded, and then withdraw it.
+    pub(super) fn update_base(&mut self, states: &StatesByNode) {
+        self.base = states.values().map(|state| state.merged).fold(self.fallback.1, u64::max);
+    }
+
     /// Returns the parameters of the plan's steps.
     pub(super) fn target(&self) -> RecoverGroup {
         let Self { group, ended, seed, base, resumes, check, .. } = self.clone();
@@ -138,7 +144,8 @@ pub(super) fn plan(
     }
     let has_log = |node: &u64| states.get(node).is_some_and(|s| s.raft_id != 0 || s.has_begun);
     let lost_voters: BTreeSet<u64> = placement.members().filter(|node| !has_log(node)).collect();
-    let furthest = states.values().max_by_key(|state| state.merged)?;
+    // The last maximum wins, so a read replica's digest counts only if no voter is as far.
+    let (_, furthest) = states.iter().chain(trusted()).max_by_key(|(_, state)| state.merged)?;
     // The seed fetches what it lacks from the others, with the old voters' signatures.
     let seed =
         trusted().max_by_key(|(n, s)| (s.has_earlier_generations, s.merged, voters.contains(n)));
@@ -249,6 +256,21 @@ mod tests {
         for forged in [log(u64::MAX, 9, 9), opened] {
             assert_eq!(plan_of(&[(4, gossiped(9)), (5, forged)]), (4, 9, BaseSource::Gossip, None));
         }
+    }
+
+    #[test]
+    fn replica_cannot_withdraw_the_position_that_displaced_a_log() {
+        let claiming = |position| states(&[(3, log(2, 12, 9)), (5, gossiped(position))]);
+        let mut plan = plan(&placement(), &claiming(99), &[3]).unwrap();
+        plan.update_base(&claiming(9));
+        assert_eq!(plan.base, 99);
+    }
+
+    #[test]
+    fn log_is_checked_against_a_voter_if_one_is_as_far_as_a_replica() {
+        let at_ten = |digest: &'static str| RecoveryState { digest: digest.into(), ..gossiped(10) };
+        let states = states(&[(3, log(2, 12, 9)), (4, at_ten("true")), (5, at_ten("false"))]);
+        assert_eq!(plan(&placement(), &states, &[4]).unwrap().check, Some((10, b"true".into())));
     }
 
     #[test]
