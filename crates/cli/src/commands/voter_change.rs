@@ -76,7 +76,7 @@ impl VoterChange {
                 Ok(Ok(cluster)) => {
                     pending = self.pending(cluster.groups)?;
                     if pending.is_empty() {
-                        notice!("The change of voters is complete.");
+                        notice!("The requested voters are now serving.");
                         return Ok(true);
                     }
                 }
@@ -97,9 +97,6 @@ impl VoterChange {
         notice!("The old voters keep serving until the new ones have caught up.");
         for command in cancel_commands(&pending) {
             notice!("To cancel the change, run: {command}");
-        }
-        if let Self::Replace(request) = self {
-            notice!("n{} stays in the state LEAVING even if you cancel it.", request.id);
         }
         Ok(false)
     }

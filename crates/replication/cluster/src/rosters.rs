@@ -192,7 +192,10 @@ fn record_progress(cluster: &Cluster, from: NodeId, progress: &SignedProgress) {
         return;
     }
     // The store, unlike the view, is not affected by a propagation delay.
-    let Ok(stored) = cluster.store.clock() else { return };
+    let stored = match cluster.store.clock() {
+        Ok(stored) => stored,
+        Err(error) => return tracing::warn!(%error, "failed to check whether this node is stuck"),
+    };
     let (now, mut progress) = (cluster.platform.monotonic(), cluster.progress.lock());
     for &GroupPosition { group, generation, index } in positions {
         let group = GroupId(group);

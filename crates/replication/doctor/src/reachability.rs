@@ -13,6 +13,8 @@ use super::{
 const RESTART: &str = "check whether the process is running, read its log, and restart it";
 const CATCHING_UP: &str =
     "keep the other nodes running until it responds; its log shows what it is waiting for";
+const EMPTY_STORE: &str = "its store is empty; start the nodes that have data. If there are none, \
+    restore a backup or create a new cluster; see docs/guides/operations.md#bootstrap-a-cluster";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
     lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
@@ -100,6 +102,7 @@ pub(super) fn check_reachability(
     }
     for (name, error) in unreachable {
         let advice = match error {
+            _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
             _ if error.contains(STORE_CATCHING_UP) || error.contains("has not joined") => {
                 CATCHING_UP
             }
@@ -117,7 +120,7 @@ pub(super) fn check_reachability(
             "directory",
             "cluster",
             "no node returned the cluster's membership".to_owned(),
-            RESTART,
+            "see the `reachable` checks",
         );
         return;
     };

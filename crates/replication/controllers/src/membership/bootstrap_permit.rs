@@ -17,8 +17,9 @@ use crate::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EMPTY_STORE: &str = "this node's store is empty. To rejoin a cluster, list running members \
-    in `peers` and restart. To restore a backup, stop the node and run `tidegate restore`. To \
-    start a new, empty cluster, run `tidegate bootstrap --config FILE` on its first voter";
+    in `peers` and restart. To restore a backup, stop the node, empty its data and audit \
+    directories, and run `tidegate restore`. To start a new, empty cluster, run `tidegate \
+    bootstrap --config FILE` on its first voter";
 
 /// Durably deletes the permit, if there is one.
 pub(crate) fn delete(cluster: &Cluster) -> io::Result<()> {

@@ -29,10 +29,10 @@ pub struct Member {
     /// `ACTIVE`, `DRAINING` or `LEAVING`.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// The Raft groups in which the node votes.
+    /// The Raft groups in which the node votes, as of their last completed change.
     #[prost(uint32, repeated, tag = "4")]
     pub voter_of: ::prost::alloc::vec::Vec<u32>,
-    /// `voter`, `standby` or `replica`.
+    /// `voter`, `learner` (named in a change of voters that is not complete), `standby` or `replica`.
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
 }

@@ -161,6 +161,19 @@ fn retiring_voter_requires_replacement() {
 }
 
 #[test]
+fn naming_a_voter_cancels_its_decommissioning() {
+    let mut directory = bootstrapped();
+    let retire = MembershipChange::Retire(RetireNode { node: 3, replacement: 4 });
+    assert!(succeeds(&mut directory, retire));
+    // The first change is rejected, because n5 is in another region.
+    for (voters, state) in [([1, 3, 5], node_state::LEAVING), ([1, 2, 3], node_state::ACTIVE)] {
+        let change = ChangeVoters { groups: Vec::new(), voters: voters.into() };
+        succeeds(&mut directory, Command::ChangeVoters(change));
+        assert_eq!(directory.node(3).unwrap().state, state);
+    }
+}
+
+#[test]
 fn rejects_draining_last_active_voter() {
     let mut directory = bootstrapped();
     let drain = |node, end| MembershipChange::Drain(DrainNode { node, undrain: end });

@@ -9,7 +9,7 @@ use super::{ApplyToDirectory, DirectoryContext, check_voters};
 use crate::{
     Key, Rejection, Reply,
     command::account::ApplyResult,
-    record::{FormerVoter, MemberLog, Placement, SignedRoster, SigningKey},
+    record::{FormerVoter, MemberLog, Node, Placement, SignedRoster, SigningKey, node_state},
 };
 
 /// Length of an Ed25519 public key.
@@ -20,7 +20,7 @@ const SIGNING_KEYS_PER_NODE_MAX: u32 = 64;
 
 messages! {
     /// Assigns new voters to Raft groups. Each group's leader makes the change and reports
-    /// completion with [`VotersChanged`].
+    /// completion with [`VotersChanged`]. Naming a node cancels its decommissioning.
     ChangeVoters {
         /// Raft groups to change, or empty for all.
         groups: Vec<u32> = (uint32, repeated, tag = "1");
@@ -82,7 +82,12 @@ impl ApplyToDirectory for ChangeVoters {
         let voters = check_voters(&self.voters)?;
         let mut regions = BTreeSet::new();
         for voter in &voters {
-            regions.insert(cx.directory.require_node(*voter)?.region.as_str());
+            let node = cx.directory.require_node(*voter)?;
+            regions.insert(node.region.as_str());
+            if node.state == node_state::LEAVING {
+                let staying = Node { state: node_state::ACTIVE, ..node.clone() };
+                cx.changes.put(Key::Node(node.id), &staying);
+            }
         }
         let all_groups = || cx.directory.placements.keys().copied().collect();
         let groups: BTreeSet<u32> = if self.groups.is_empty() {

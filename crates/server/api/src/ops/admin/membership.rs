@@ -53,10 +53,12 @@ fn to_member(view: &View, node: &record::Node) -> pb::Member {
         node_state::LEAVING => "LEAVING",
         _ => "ACTIVE",
     };
-    let groups = view.directory.placements().filter(|p| p.members().any(|id| id == node.id));
-    let voter_of: Vec<u32> = groups.map(|placement| placement.group).collect();
+    let groups = || view.directory.placements().filter(|p| p.members().any(|id| id == node.id));
+    let voting = groups().filter(|placement| placement.settled_voters.contains(&node.id));
+    let voter_of: Vec<u32> = voting.map(|placement| placement.group).collect();
     let role = match (voter_of.is_empty(), node.standby) {
         (false, _) => "voter",
+        _ if groups().next().is_some() => "learner",
         (true, true) => "standby",
         (true, false) => "replica",
     };
