@@ -31,6 +31,7 @@ mod registry;
 mod review_schedule;
 pub mod rollback_detection;
 pub mod runner;
+pub mod sealing_keys;
 mod status_metrics;
 mod store_status;
 pub mod topology;

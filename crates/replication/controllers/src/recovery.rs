@@ -7,7 +7,6 @@
 pub mod coordinator;
 pub(crate) mod halt_release;
 mod plan;
-mod sealing_keys;
 pub mod signed_plan;
 pub mod steps;
 

@@ -22,6 +22,7 @@ use crate::{
     bootstrap::system_envelope,
     error::ControllerError,
     runner::{Controller, Requeue},
+    sealing_keys::can_decrypt_secrets,
 };
 
 /// The longest delay between passes.
@@ -90,6 +91,11 @@ async fn step(cluster: &Cluster, group: &Group) -> StepResult {
     let mut next = goal.next_step(members, me, &[me].into());
     if next == Step::Wait {
         let mut caught_up = group.caught_up(&goal.logs).await;
+        // Voters without the sealing key could not even authenticate a request to undo the change.
+        caught_up.retain(|id| {
+            members.voters.iter().flatten().any(|voter| voter.node() == id.node())
+                || can_decrypt_secrets(&view, id.node().0)
+        });
         if cluster.platform.has_bug(InjectedBug::PromoteEarly) {
             caught_up.clone_from(&members.all);
         }

@@ -25,10 +25,10 @@ use tidegate_service::{Reason, ServiceError};
 use super::{
     RecoveryLock,
     plan::{BaseSource, GroupPlan, StatesByNode, branches, plan, starting_point, trusted},
-    sealing_keys::RequiredKeys,
     signed_plan::{self, SignedPlan},
     steps,
 };
+use crate::sealing_keys::RequiredKeys;
 
 /// The timeout of a state query. A node that exceeds it counts as lost.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -15,9 +15,10 @@ pub(crate) mod organization_members;
 pub(crate) mod quotas;
 pub(crate) mod recovery;
 
+use tidegate_controllers::sealing_keys::can_decrypt_secrets;
 use tidegate_model::Command;
 use tidegate_proto::common::v1::ResponseMetadata;
-use tidegate_service::{Caller, ServiceError};
+use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::wire;
 use crate::context::Context;
@@ -41,6 +42,39 @@ async fn commit_as_operator(
     let caller = confirm_operator(cx, action, "*").await?;
     let result = cx.commit_to_directory(&caller, command).await?;
     wire::write_metadata(cx, &result)
+}
+
+/// When a node that a request names starts to vote.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Promotion {
+    Immediate,
+    /// The node can start later. The group's leader checks its sealing keys then.
+    AfterCatchUp,
+}
+
+/// Checks that the caller may make `nodes` voters, and that they can serve as voters.
+fn check_new_voters(cx: &Context, nodes: &[u64], promotion: Promotion) -> Result<(), ServiceError> {
+    cx.authorize_operator("tidegate:ChangeVoters", "*")?;
+    let view = cx.current_view()?;
+    let directory = &view.directory;
+    // A change can always be canceled by naming the old voters.
+    let is_new = |id| !directory.placements().any(|p| p.settled_voters.contains(&id));
+    for node in directory.nodes().filter(|node| nodes.contains(&node.id) && is_new(node.id)) {
+        let has_started = node.apply_version_max != 0;
+        let problem = if directory.is_revoked(node.id) {
+            "it is permanently revoked"
+        } else if (has_started || promotion == Promotion::Immediate)
+            && !can_decrypt_secrets(&view, node.id)
+        {
+            "it has not reported the sealing key. Set `sealing_key` there, start or restart the \
+             node, and try again"
+        } else {
+            continue;
+        };
+        let message = format!("n{} cannot become a voter, because {problem}", node.id);
+        return Err(ServiceError::new(Reason::ValidationError, message));
+    }
+    Ok(())
 }
 
 /// Declares that the request disconnects `node` from the cluster. If that is this node, its peers

@@ -12,7 +12,9 @@ use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::GroupId;
 use tidegate_service::check;
 
-use super::{commit_as_operator, confirm_operator, development, disconnects};
+use super::{
+    Promotion, check_new_voters, commit_as_operator, confirm_operator, development, disconnects,
+};
 use crate::{
     consistency::ReadView,
     context::{ClusterContext, Context},
@@ -89,6 +91,7 @@ pub(crate) async fn change_voters(
     cx: &Context,
     request: pb::ChangeVotersRequest,
 ) -> Result<pb::ChangeVotersResponse, ApiError> {
+    check_new_voters(cx, &request.voters, Promotion::AfterCatchUp)?;
     let command =
         Command::ChangeVoters(ChangeVoters { groups: request.groups, voters: request.voters });
     let metadata = commit_as_operator(cx, "tidegate:ChangeVoters", command).await?;

@@ -14,7 +14,7 @@ use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::{GroupId, NodeId, RegionName};
 use tidegate_service::{GetFederationToken, View, get_federation_token, is_operator};
 
-use super::{commit_as_operator, confirm_operator, disconnects};
+use super::{Promotion, check_new_voters, commit_as_operator, confirm_operator, disconnects};
 use crate::{
     consistency::ReadView,
     context::{ClusterContext, Context},
@@ -175,6 +175,9 @@ pub(crate) async fn retire_node(
     cx: &Context,
     request: pb::RetireNodeRequest,
 ) -> Result<pb::RetireNodeResponse, ApiError> {
+    if request.replacement != 0 {
+        check_new_voters(cx, &[request.replacement], Promotion::AfterCatchUp)?;
+    }
     disconnects(cx, request.id);
     let change =
         MembershipChange::Retire(RetireNode { node: request.id, replacement: request.replacement });
@@ -229,6 +232,7 @@ pub(crate) async fn add_group(
     request: pb::AddGroupRequest,
 ) -> Result<pb::AddGroupResponse, ApiError> {
     let caller = confirm_operator(cx, "tidegate:AddGroup", "*").await?;
+    check_new_voters(cx, &request.voters, Promotion::Immediate)?;
     let change = MembershipChange::AddGroup(AddGroup { voters: request.voters });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let metadata = wire::write_metadata(cx, &result)?;

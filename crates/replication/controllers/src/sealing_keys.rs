@@ -1,4 +1,4 @@
-//! Checks that the new voters of a recovery can decrypt the stored secrets.
+//! Checks that new voters can decrypt the stored secrets.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,14 @@ use tidegate_service::View;
 
 use crate::key_rotation::count_secrets_by_key;
 
+/// Returns true if `node` has announced the sealing keys that a voter needs.
+pub fn can_decrypt_secrets(view: &View, node: u64) -> bool {
+    RequiredKeys::of(view).are_met_by(announced_keys(view, node))
+}
+
 /// The sealing keys that a voter needs.
 #[derive(Debug)]
-pub(super) struct RequiredKeys {
+pub(crate) struct RequiredKeys {
     /// The keys that secrets name. `None` stands for secrets that name no key.
     used: Vec<Option<u32>>,
     /// The keys that the old voters and standbys had. Any other key was already lost.
@@ -17,7 +22,7 @@ pub(super) struct RequiredKeys {
 }
 
 impl RequiredKeys {
-    pub(super) fn of(view: &View) -> Self {
+    pub(crate) fn of(view: &View) -> Self {
         let held = key_holders(view).into_iter().flat_map(|node| announced_keys(view, node));
         Self {
             used: count_secrets_by_key(view).into_keys().collect(),
@@ -26,7 +31,7 @@ impl RequiredKeys {
     }
 
     /// Returns true if a node with these keys can decrypt all that the old voters could.
-    pub(super) fn are_met_by(&self, keys: &[u32]) -> bool {
+    pub(crate) fn are_met_by(&self, keys: &[u32]) -> bool {
         self.used.iter().all(|used| match used {
             Some(key) => keys.contains(key) || !self.held.contains(key),
             None => self.held.is_empty() || keys.iter().any(|key| self.held.contains(key)),
