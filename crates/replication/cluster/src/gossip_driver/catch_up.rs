@@ -122,6 +122,9 @@ impl GossipDriver {
                 || group == GroupId::DIRECTORY && self.attestation.is_bootstrap_peer(state.from);
             let is_usable = if is_ended {
                 is_genuine && is_refilling && is_voter
+            } else if is_refilling && !is_empty {
+                // This node has only what a recovery's seed had left of an ended generation.
+                is_genuine
             } else {
                 let is_recovered = matches!(state.origin, Origin::Group { generation: 1.., .. });
                 is_genuine

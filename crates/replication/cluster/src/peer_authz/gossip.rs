@@ -131,6 +131,15 @@ fn check(
         clock.retain(|origin| is_known_origin(cluster, view, origin));
         clock.trim();
     };
+    // A digest covers all generations of its group, so it is meaningless without the latest one.
+    let bound_with_digests = |published: &mut Clock, digests: &mut Vec<(GroupId, [u8; 32])>| {
+        digests.truncate(view.directory.placements().count());
+        digests.retain(|(group, _)| {
+            let latest = published.latest_of_group(*group);
+            latest.is_some_and(|(origin, _)| is_known_origin(cluster, view, origin))
+        });
+        bound(published);
+    };
     let is_known = |group: &GroupId| {
         view.directory.placement(*group).is_some() || cluster.group(*group).is_some()
     };
@@ -149,12 +158,10 @@ fn check(
         }
         Message::Digest { merged, published, digests } => {
             bound(merged);
-            bound(published);
-            digests.truncate(view.directory.placements().count());
+            bound_with_digests(published, digests);
         }
         Message::Ack { published, digests } => {
-            bound(published);
-            digests.truncate(view.directory.placements().count());
+            bound_with_digests(published, digests);
         }
         Message::Probe { groups, .. } => {
             groups.sort_unstable();

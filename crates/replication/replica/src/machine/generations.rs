@@ -49,6 +49,16 @@ impl Replica {
             .any(|earlier| self.merged.get(earlier) < theirs.get(earlier).min(self.end_of(earlier)))
     }
 
+    /// Returns true if this node has writes of the origin's group that a state at `origin` cannot
+    /// contain, because a recovery discarded them or they belong to a later generation.
+    pub(super) fn has_writes_outside(&self, origin: Origin) -> bool {
+        let Origin::Group { group, generation } = origin else { return false };
+        self.merged.iter().any(|(other, position)| {
+            matches!(other, Origin::Group { group: same, generation: merged }
+                if same == group && (merged > generation || position > self.end_of(other)))
+        })
+    }
+
     /// Returns true if a frame of `origin` that ends at `upto` may be merged.
     pub(super) fn accepts(&self, origin: Origin, upto: u64) -> bool {
         upto <= self.end_of(origin)

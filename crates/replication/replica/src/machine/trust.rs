@@ -137,6 +137,10 @@ impl Replica {
         is_genuine: bool,
         records: &dyn Records,
     ) {
+        if !is_genuine && !state.spilled && self.has_writes_outside(state.origin) {
+            // No sender's records could produce the signed state here.
+            return self.check_inconclusive(now, &state);
+        }
         let CaughtUp { from, origin, upto, writes, replaced, proof, spilled } = state;
         if !is_genuine {
             self.counters.forged += 1;
