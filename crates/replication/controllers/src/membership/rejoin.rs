@@ -236,6 +236,9 @@ async fn resync(
         tracing::warn!(status = ?response.status(), "rejoining with an empty store");
         return Ok(());
     }
+    // The first response waited for every other peer's. If the cluster has lost its quorum since,
+    // a recovery may need this store.
+    send_request(cluster, peer, base_request(cluster)).await?;
     cluster.set_status(NodeStatus::Excluded(StopReason::Evicted));
     tracing::error!(%peer, "this node was evicted while offline; uploading its node-local records");
     // This waits for any local write in progress.
