@@ -147,12 +147,11 @@ fn explain_skipped(findings: &mut [Finding], profile: &Profile) {
 /// Runs the checks. Exits with 5 if any check fails.
 pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let profile = promotion::read_profile(&globals.profile).await?;
-    let (mut samples, mut unreachable, mut cluster) = (Vec::new(), Vec::new(), None);
+    let (mut samples, mut unreachable, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
     let mut clients = Vec::new();
     // Query concurrently so that the timeouts of unreachable nodes do not add up.
     let profile = &profile;
     let mut endpoints = profile::status_endpoints(profile, &globals.at)?;
-    // The first node that responds describes the cluster.
     endpoints.sort_by_key(|endpoint| endpoint.untrusted);
     let query = endpoints.into_iter().map(|endpoint| async move {
         let query = async {
@@ -167,8 +166,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
         match result {
             Ok(Ok((client, sample, description))) => {
                 clients.push((endpoint, client));
+                descriptions.push(((endpoint.untrusted, sample.directory_age()), description));
                 samples.push(sample);
-                cluster = cluster.or(Some(description));
             }
             Ok(Err(error)) => unreachable.push((endpoint.node.clone(), error.to_string())),
             Err(_) => {
@@ -179,6 +178,8 @@ pub(crate) async fn run(args: DoctorArgs, globals: &GlobalOptions) -> Result<Exi
             }
         }
     }
+    // A node that was removed or cut off still describes the cluster as it last knew it.
+    let cluster = descriptions.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, found)| found);
     // Sample the positions again to distinguish a lagging node from a stalled one.
     tokio::time::sleep(SAMPLE_INTERVAL).await;
     let mut later_samples = Vec::new();

@@ -5,7 +5,7 @@
 //!
 //! Every finding that is not [`Level::Ok`] includes advice on how to fix it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use tidegate_base::{UnixMillis, units};
 use tidegate_proto::{
@@ -13,6 +13,7 @@ use tidegate_proto::{
     propagation::v1::GetReplicationStatusResponse,
 };
 
+use self::replication::STALENESS_WARN;
 pub use self::{
     outage::{Outage, explain_outage},
     reachability::check_profile,
@@ -91,6 +92,17 @@ pub struct Sample {
     pub info: NodeInfo,
     /// The node's view of replication.
     pub status: GetReplicationStatusResponse,
+}
+
+impl Sample {
+    /// Returns a sort key that puts the node with the most current directory first. Without a
+    /// leader's recent confirmation, that is the one with the highest position.
+    pub fn directory_age(&self) -> (Duration, Reverse<u64>) {
+        let directory = self.status.groups.iter().find(|group| group.group == 0);
+        let staleness = directory.and_then(|group| duration(group.staleness_bound.as_ref()));
+        let position = directory.map_or(0, |group| group.published);
+        (staleness.unwrap_or(STALENESS_WARN).min(STALENESS_WARN), Reverse(position))
+    }
 }
 
 #[derive(Default)]
@@ -363,7 +375,7 @@ pub fn diagnose(
     }
     keys::check_recovery_keys(samples, development, &mut findings);
     trust_policies::check_trust_policies(samples, &mut findings);
-    findings.0.sort_by_key(|f| core::cmp::Reverse(f.level));
+    findings.0.sort_by_key(|f| Reverse(f.level));
     findings.0
 }
 

@@ -15,8 +15,11 @@ const CATCHING_UP: &str =
     "keep the other nodes running until it responds; its log shows what it is waiting for";
 const EMPTY_STORE: &str = "its store is empty; start the nodes that have data. If there are none, \
     restore a backup or create a new cluster; see docs/guides/operations.md#bootstrap-a-cluster";
+const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If there are none, \
+    run `tidegate cluster recover --recovery-key` or restore a backup; see docs/guides/recovery.md";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
-    lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
+    lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md. If the node \
+    was started from a copy of its disk, restart the leader";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
 const WRONG_CLUSTER: &str =
     "another cluster is listening on this address; stop it or use different ports";
@@ -51,6 +54,14 @@ fn check_quorum(group: &Group, responses: &Responses<'_>, findings: &mut Finding
         let message = format!("{unchecked} of {total} voters are not in the profile");
         let advice = "copy the current `endpoints` from the admin profile";
         findings.add(Level::Warn, "quorum", &subject, message, advice);
+        return;
+    }
+    if !lost_store.is_empty() && !responses.has_leader(group) {
+        // A voter that has learned of a recovery responds, but has deleted its log.
+        let message = format!("no leader can replace the lost log of {}", names(&lost_store));
+        let advice = "if the other voters can reach each other and still elect no leader, run \
+                      `tidegate cluster recover`; see docs/guides/recovery.md";
+        findings.add(Level::Fail, "quorum", &subject, message, advice);
         return;
     }
     let level = level(up.len() * 2 <= total, up.len() < total);
@@ -103,6 +114,7 @@ pub(super) fn check_reachability(
     for (name, error) in unreachable {
         let advice = match error {
             _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
+            _ if samples.is_empty() && error.contains(STORE_CATCHING_UP) => NO_COMPLETE_STORE,
             _ if error.contains(STORE_CATCHING_UP) || error.contains("has not joined") => {
                 CATCHING_UP
             }

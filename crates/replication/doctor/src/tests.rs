@@ -526,3 +526,17 @@ fn reports_stuck_node_and_unfinished_recovery() {
     assert_eq!(problems_after(|s| s.info.node.stuck = vec![1]), [(Level::Fail, "stuck")]);
     assert_eq!(problems_after(|s| s.info.node.recovering = vec![1]), [(Level::Fail, "recovery")]);
 }
+
+#[test]
+fn confirmed_directory_comes_before_the_furthest() {
+    let age = |staleness: Option<i64>, position| {
+        let mut sample = sample(1);
+        let group = &mut sample.status.groups[0];
+        (group.group, group.published) = (0, position);
+        group.staleness_bound =
+            staleness.map(|seconds| prost_types::Duration { seconds, nanos: 0 });
+        sample.directory_age()
+    };
+    assert!(age(Some(0), 40) < age(None, 106));
+    assert!(age(None, 106) < age(Some(3_600), 40), "a removed node has kept running");
+}

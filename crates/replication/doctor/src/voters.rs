@@ -56,7 +56,7 @@ pub(super) struct Responses<'a> {
 impl Responses<'_> {
     /// Returns whether a leader has confirmed a quorum recently. Nodes can still name one that has
     /// lost its quorum.
-    fn has_leader(&self, group: &Group) -> bool {
+    pub(super) fn has_leader(&self, group: &Group) -> bool {
         self.samples.iter().flat_map(|sample| &sample.status.groups).any(|status| {
             status.group == group.id
                 && !status.leader.is_empty()
