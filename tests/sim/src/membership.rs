@@ -88,8 +88,17 @@ pub(crate) fn run(
     let error = execute(&mut executor, plan, settings.only.as_deref()).err();
     let mut violations: Vec<String> = error.iter().map(ToString::to_string).collect();
     if !executor.admin.observer.lock().may_fork {
-        violations
-            .extend(ErrorLog::lines().into_iter().find(|line| line.contains("sent a forgery")));
+        // If the old voters return during an unfinished recovery, nothing proves its seed to them.
+        let is_seed = |line: &str| {
+            let ledger = executor.admin.ledger.borrow();
+            ledger.events.contains(&"recoveries interrupted")
+                && ledger.seeds.iter().any(|((group, ended), seed)| {
+                    line.contains(&format!("of g{group}.{}:", ended + 1))
+                        && line.contains(&format!("signed by n{seed}, which is not a voter"))
+                })
+        };
+        let mut errors = ErrorLog::lines().into_iter();
+        violations.extend(errors.find(|line| line.contains("sent a forgery") && !is_seed(line)));
     }
     if let Some(last) = violations.last_mut() {
         last.push_str(&executor.report());

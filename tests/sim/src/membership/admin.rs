@@ -54,7 +54,7 @@ pub(super) struct Ledger {
     /// The voters of a recovery that started and did not succeed.
     pub(super) unfinished_recovery: Option<Vec<u64>>,
     /// The node that was chosen to continue each group and generation.
-    seeds: BTreeMap<(u32, u32), u64>,
+    pub(super) seeds: BTreeMap<(u32, u32), u64>,
 }
 
 /// A handle for sending requests from the clients' host.

@@ -335,9 +335,12 @@ impl<'a, 'b> Executor<'a, 'b> {
             && self.removed.is_empty()
             && self.destroyed.is_empty()
             && self.present.iter().all(|n| self.is_ready(*n));
+        let replaced: Vec<_> = (0..=GROUPS).map(|g| self.cluster.stored_log(node, g)).collect();
         self.replace_disk(node, rows, "old disks restored");
-        for group in 0..=GROUPS {
-            let log = self.cluster.stored_log(node, group);
+        for (group, replaced) in (0..).zip(replaced) {
+            // A copy with a pending claim creates the replaced disk's log again.
+            let claimed = replaced.filter(|_| self.cluster.has_pending_claim(node, group));
+            let log = claimed.or_else(|| self.cluster.stored_log(node, group));
             self.rolled_back.extend(log.map(|log| ((group, log.identity.id), now)));
         }
         if !is_detectable {

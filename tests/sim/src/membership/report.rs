@@ -53,12 +53,6 @@ pub(super) struct Survey {
     pub(super) suggests_recovery: bool,
 }
 
-/// Returns a sort key for the age of a node's directory.
-fn staleness(sample: &Sample) -> (i64, i32) {
-    let directory = sample.status.groups.iter().find(|group| group.group == 0);
-    directory.and_then(|g| g.staleness_bound).map_or((i64::MAX, 0), |d| (d.seconds, d.nanos))
-}
-
 pub(super) fn describe_finding(finding: &Finding) -> String {
     let Finding { level, check, subject, message, .. } = finding;
     format!("doctor: {} {check} {subject}: {message}", level.as_str())
@@ -88,7 +82,7 @@ impl Executor<'_, '_> {
                 Err(error) => drop(errors.insert(node, error.to_string())),
             }
         }
-        let freshest = responses.values().min_by_key(|(sample, _)| staleness(sample));
+        let freshest = responses.values().min_by_key(|(sample, _)| sample.directory_age());
         let cluster = freshest.map(|(_, cluster)| cluster.clone());
         let mut members: BTreeSet<u64> = match &cluster {
             Some(cluster) => cluster.nodes.iter().map(|node| node.id).collect(),

@@ -238,6 +238,14 @@ impl SimCluster {
         observer
     }
 
+    /// Returns true if a node's disk has a claim on a Raft ID whose log it has not created yet.
+    pub(crate) fn has_pending_claim(&self, node: u64, group: u32) -> bool {
+        let key = Bytes::from([&group.to_be_bytes()[..], b"claim"].concat());
+        self.machines
+            .get(&node)
+            .is_some_and(|m| matches!(m.disk.get(Tree::Meta, &key), Ok(Some(_))))
+    }
+
     /// Returns a node's log of a Raft group, unless its disk has no trace of one.
     pub(crate) fn stored_log(&self, node: u64, group: u32) -> Option<StoredLog> {
         let log = GroupRows { disk: &*self.machines.get(&node)?.disk, node, group }.summary();

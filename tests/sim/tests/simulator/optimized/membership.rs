@@ -69,6 +69,22 @@ fn failures_from_random_seeds() {
 
 #[test]
 #[ignore = "integration tier"]
+fn recoveries_raise_no_false_alarms() {
+    for seed in [1068, 1109, 1450, 1527, 1776] {
+        check("membership", &format!("{seed}..{}", seed + 1));
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn doctor_names_a_step_after_overlapping_disk_losses() {
+    for seed in [1225, 1257, 1387, 1704] {
+        check("membership", &format!("{seed}..{}", seed + 1));
+    }
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn random_steps() {
     check("membership", "0..5");
 }
