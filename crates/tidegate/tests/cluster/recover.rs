@@ -313,7 +313,13 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
         let log = std::fs::read_to_string(cluster.log(node)).unwrap();
         log.lines().filter(|l| l.contains("created a Raft log") && l.contains(r#""g0""#)).count()
     };
-    eventually("n1 reports that it is stuck", async || cluster.logged(1, "n1 is stuck") > 0).await;
+    // Gossip may have delivered every entry before n1 created its logs, so keep adding entries.
+    let writes = std::cell::Cell::new(0);
+    eventually("n1 reports that it is stuck", async || {
+        let name = format!("user-{}", writes.replace(writes.get() + 1));
+        create(&voter, &name).await.is_ok() && cluster.logged(1, "n1 is stuck") > 0
+    })
+    .await;
     eventually("doctor names n1", async || {
         let profile = cluster.path().join("profile.toml");
         let output = tidegate().args(["doctor", "--profile"]).arg(profile).output().unwrap();
