@@ -254,6 +254,7 @@ impl Cluster {
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
         // A malformed entry is rejected when it is applied.
         let decoded = Envelope::from_bytes(&envelope).unwrap_or_default();
+        precheck::check_claim(self, &handle, &decoded).map_err(ProposeFailure::Rejected)?;
         precheck::check(self, &decoded).map_err(ProposeFailure::Rejected)?;
         let proposed = if matches!(decoded.command, Some(Command::ResetTime(c)) if c.moves_time) {
             Box::pin(handle.propose_time_reset(envelope, timeout)).await

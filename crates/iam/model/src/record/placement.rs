@@ -8,6 +8,8 @@ use super::{FormerVoter, Node, SigningKey};
 
 /// The claim on the log of a group's first and only voter. Nodes use only odd numbers.
 const SEED_CLAIM: u64 = 2;
+/// More membership changes of one group than a generation of the directory can lose.
+const LOST_CHANGES_MAX: u64 = 100_000;
 
 messages! {
     /// The Raft ID that is allocated to a member of a Raft group.
@@ -71,7 +73,8 @@ pub struct Placement {
     #[prost(uint64, repeated, tag = "4")]
     pub leaving: Vec<u64>,
     /// Number of membership changes requested so far, including replaced logs. It is also the
-    /// incarnation of the Raft IDs that the latest change allocated.
+    /// incarnation of the Raft IDs that the latest change allocated. A recovery of the directory
+    /// makes it skip ahead.
     #[prost(uint64, tag = "5")]
     pub changes: u64,
     /// Number of the latest completed membership change. All earlier ones are complete too.
@@ -122,6 +125,18 @@ impl Placement {
         self.voters = voters;
         self.changes += 1;
         self.allocate_ids();
+        self
+    }
+
+    /// Retires every ID that the directory may have granted in entries that its recovery discarded:
+    /// the unclaimed ones, and those that follow the counter. `generations` is the number of
+    /// generations that the recovery ended.
+    #[must_use]
+    pub fn without_lost_ids(mut self, generations: u32) -> Self {
+        self.changes += u64::from(generations) * LOST_CHANGES_MAX;
+        for log in self.logs.iter_mut().filter(|log| log.claim == 0) {
+            log.id = RaftId::new(RaftId(log.id).node(), self.changes).0;
+        }
         self
     }
 

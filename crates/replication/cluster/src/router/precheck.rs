@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidegate_base::AccountId;
+use tidegate_consensus::Group;
 use tidegate_model::{
     Command, Envelope,
     command::{ResetTime, caller_kind},
@@ -13,6 +14,23 @@ use tidegate_service::{
 };
 
 use crate::cluster::ClusterHandle;
+
+/// Rejects a claim on a Raft ID during a recovery of the directory. Until its last step, the new
+/// generation would grant the same IDs as the old one.
+pub(super) fn check_claim(
+    cluster: &ClusterHandle,
+    group: &Group,
+    envelope: &Envelope,
+) -> Result<(), ServiceError> {
+    let is_recovering = || {
+        let recorded = cluster.views.load().generation_ends(group.id()).len();
+        recorded < group.identity().generation as usize
+    };
+    if matches!(envelope.command, Some(Command::ClaimLogs(_))) && is_recovering() {
+        return Err(ServiceError::new(Reason::NotReady, "the recovery has not finished"));
+    }
+    Ok(())
+}
 
 /// Rejects a proposal from a quarantined caller, and unauthorized quarantine lifts, time resets
 /// and operator commands. An unknown caller is left to the state machine, except for those three:

@@ -17,7 +17,7 @@ use tidegate_model::{
     record::Placement,
 };
 use tidegate_replica::{Clock, GroupId};
-use tidegate_service::View;
+use tidegate_service::{Reason, View};
 use tidegate_store::{Batch, Tree};
 
 use super::{bootstrap_permit, rejoin::has_discarded_entries, startup_checks::check_key};
@@ -160,7 +160,14 @@ async fn admit(cluster: &Cluster, counters: &StoreCounters) -> Result<Waiting, C
     // A roster must have this store's key before its log can lead.
     if cluster.attestation().is_registered(&view) && !counters.status.get().is_new {
         for claims in claims.chunks(CLAIMS_MAX) {
-            propose(cluster, claims.to_vec()).await?;
+            match propose(cluster, claims.to_vec()).await {
+                Err(ControllerError::Service(error)) if error.reason == Reason::NotReady => {
+                    return Ok(Some(
+                        "a recovery has not finished; run `tidegate doctor`".to_owned(),
+                    ));
+                }
+                result => result?,
+            }
         }
     }
     Ok(Some(if blocked.is_empty() {

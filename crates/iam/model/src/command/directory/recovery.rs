@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
+use tidegate_replica::GroupId;
 
 use super::{ApplyToDirectory, DirectoryContext, check_voters, voters::updated_former_voters};
 use crate::{
@@ -20,12 +21,18 @@ impl ApplyToDirectory for RecoverGroups {
     /// Atomically starts the new generations, assigns their voters and evicts the lost nodes.
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult {
         let region = cx.voter_region(&self.voters, &self.lost)?;
-        for recovered_placement in &self.groups {
-            if let Some(placement) = cx.recovered_placement(recovered_placement, self, &region)? {
-                cx.changes.put(Key::Placement(recovered_placement.group), &placement);
+        let recovering: BTreeSet<u32> = self.groups.iter().map(|g| g.group).collect();
+        for group in &self.groups {
+            let Some(placement) = cx.recovered_placement(group, self, &region)? else { continue };
+            cx.changes.put(Key::Placement(group.group), &placement);
+            if GroupId(group.group) == GroupId::DIRECTORY {
+                let before = cx.directory.require_group(group.group)?.generation();
+                for other in cx.directory.placements().filter(|p| !recovering.contains(&p.group)) {
+                    let other = other.clone().without_lost_ids(placement.generation() - before);
+                    cx.changes.put(Key::Placement(other.group), &other);
+                }
             }
         }
-        let recovering: BTreeSet<u32> = self.groups.iter().map(|g| g.group).collect();
         for lost in &self.lost {
             let other_group = cx.directory.placements.values().find(|p| {
                 !recovering.contains(&p.group) && p.members().any(|member| member == *lost)

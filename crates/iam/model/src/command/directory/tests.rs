@@ -5,16 +5,17 @@ mod trust;
 
 use prost::Message;
 use tidegate_base::AccountId;
+use tidegate_replica::RaftId;
 
 use super::*;
 use crate::{
     CallerRef, Command, Key, RejectionKind,
     command::{
         AccountMoved, AccountReleased, ActivateAccount, AddGroup, AddSigningKey, Batch,
-        ChangeVoters, CloseAccount, CreateCluster, DrainNode, EvictNode, ForgetAccount,
-        MembershipChange, MigrateAccount, OutcomeResult, RaiseVersion, ReadmitNode, RecoverGroups,
-        RecoveredGroup, RegisterNode, ReleaseAlias, RemoveNode, ReserveAccessKey, ReserveAccount,
-        ReserveAlias, RetireNode, SetClock, SetIssuing, VotersChanged, clock_run,
+        ChangeVoters, ClaimLogs, CloseAccount, CreateCluster, DrainNode, EvictNode, ForgetAccount,
+        LogClaim, MembershipChange, MigrateAccount, OutcomeResult, RaiseVersion, ReadmitNode,
+        RecoverGroups, RecoveredGroup, RegisterNode, ReleaseAlias, RemoveNode, ReserveAccessKey,
+        ReserveAccount, ReserveAlias, RetireNode, SetClock, SetIssuing, VotersChanged, clock_run,
     },
     ids,
     record::{AccountPlacement, Cluster, Node, Placement, caller::caller_kind, node_state},
@@ -551,6 +552,30 @@ fn recovery_starts_new_generation_at_base() {
     }
     let error = run(&mut directory, recovery(41, &[5], &[])).unwrap_err();
     assert!(error.contains("is in generation 1"), "{error}");
+}
+
+#[test]
+fn recovery_of_the_directory_retires_the_ids_that_it_may_have_lost() {
+    let mut directory = bootstrapped();
+    let placement = |directory: &DirectoryState| directory.placement(GroupId(1)).unwrap().clone();
+    let claim = |directory: &mut DirectoryState, node, claim| {
+        let expected = placement(directory).log_of(node).unwrap();
+        let claims = vec![LogClaim { group: 1, generation: 0, expected, claim }];
+        run(directory, Command::ClaimLogs(ClaimLogs { node, claims })).unwrap();
+        RaftId(placement(directory).log_of(node).unwrap().id)
+    };
+    let kept = claim(&mut directory, 1, 1);
+    let mut discarded = directory.clone();
+    let lost = [claim(&mut discarded, 1, 3), claim(&mut discarded, 2, 3)];
+
+    let groups = vec![RecoveredGroup { group: 0, ended: vec![40], seed: 3 }];
+    let recovery = RecoverGroups { groups, voters: vec![3], lost: vec![] };
+    run(&mut directory, Command::RecoverGroups(recovery)).unwrap();
+    assert!(!placement(&directory).has_retired(0, kept));
+    for id in lost {
+        assert!(placement(&directory).has_retired(0, id), "{id}");
+        assert_ne!(claim(&mut directory, id.node().0, 5), id);
+    }
 }
 
 #[test]
