@@ -507,6 +507,12 @@ impl Group {
         }
     }
 
+    /// Returns `true` if the log lacks an entry that it has acknowledged to the leader. The Raft
+    /// group then stops by itself, and the caller must abandon the log.
+    pub fn is_rolled_back(&self) -> bool {
+        self.0.server.is_rolled_back()
+    }
+
     /// Handles a message from another voter and returns the response.
     pub fn handle(&self, message: RaftMessage) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {

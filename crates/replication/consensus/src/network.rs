@@ -235,16 +235,16 @@ impl RaftNetworkV2<Types> for Connection {
             let is_needed = self.accepted.take() != epoch;
             (history.log_index(), epoch, is_needed.then(|| history.clone()))
         };
+        let acked = self.progress.lock().get(&self.target).and_then(|progress| progress.acked);
+        let acked = acked.filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
         let body = AppendProto {
             vote: Some(wire::vote(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(wire::log_id),
             entries: rpc.entries.iter().map(wire::entry).collect(),
             commit: rpc.leader_commit.as_ref().map(wire::log_id),
             history,
+            is_prev_acked: acked.is_some() && rpc.prev_log_id.map(|id| id.index) <= acked,
         };
-        let acked = self.progress.lock().get(&self.target).and_then(|progress| progress.acked);
-        let acked = acked.filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
-        let prev = rpc.prev_log_id.map(|id| id.index);
         let reply: AppendReplyProto = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
         self.accepted = epoch;
         Ok(match reply.kind {
@@ -259,9 +259,8 @@ impl RaftNetworkV2<Types> for Connection {
                 }
                 Ok(last_id)
             }
-            // openraft would treat this as fatal. The voter learns from its peers that its store
-            // was rolled back.
-            2 if acked.is_some() && prev <= acked => {
+            // openraft would treat this as fatal. The voter abandons its log.
+            2 if body.is_prev_acked => {
                 let reason = "voter lost entries that it had acknowledged".to_owned();
                 return Err(TransportError::Unreachable(reason).into());
             }

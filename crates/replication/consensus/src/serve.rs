@@ -1,5 +1,7 @@
 //! Handlers for Raft RPCs from other voters.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use openraft::{
     Raft, Snapshot,
@@ -73,6 +75,7 @@ pub(crate) struct Server {
     /// See [`StateMachine::initial_position`](crate::StateMachine::initial_position).
     initial_position: u64,
     snapshot_receiver: Mutex<SnapshotReceiver>,
+    is_rolled_back: AtomicBool,
 }
 
 impl Server {
@@ -82,7 +85,12 @@ impl Server {
         history: SharedHistory,
         initial_position: u64,
     ) -> Self {
-        Self { raft, store, history, initial_position, snapshot_receiver: Mutex::default() }
+        let (snapshot_receiver, is_rolled_back) = Default::default();
+        Self { raft, store, history, initial_position, snapshot_receiver, is_rolled_back }
+    }
+
+    pub(crate) fn is_rolled_back(&self) -> bool {
+        self.is_rolled_back.load(Ordering::Acquire)
     }
 
     pub(crate) async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, ServeError> {
@@ -147,7 +155,14 @@ impl Server {
         };
         let reply = match self.raft.append_entries(request).await.map_err(raft_error)? {
             Ok(_) => AppendReplyProto::default(),
-            Err(AppendError::Conflict { .. }) => AppendReplyProto { kind: 2, vote: None },
+            Err(AppendError::Conflict { .. }) => {
+                if w.is_prev_acked {
+                    self.is_rolled_back.store(true, Ordering::Release);
+                    let raft = self.raft.clone();
+                    tokio::spawn(async move { raft.shutdown().await });
+                }
+                AppendReplyProto { kind: 2, vote: None }
+            }
             Err(AppendError::HigherVote(vote)) => {
                 AppendReplyProto { kind: 3, vote: Some(wire::vote(&vote)) }
             }

@@ -108,6 +108,9 @@ pub(crate) struct AppendProto {
     /// The leader's history. Sent until the follower has accepted its latest epoch.
     #[prost(message, optional, tag = "5")]
     pub(crate) history: Option<History>,
+    /// True if the recipient has acknowledged `prev` to this leader.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_prev_acked: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

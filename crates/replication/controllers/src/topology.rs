@@ -212,6 +212,21 @@ impl TopologyController {
         Ok(())
     }
 
+    /// Abandons the logs that have lost an acknowledged entry. The other logs of the store are
+    /// kept, because a leader has no authority outside its own group.
+    async fn abandon_rolled_back_logs(&self) -> Result<(), ControllerError> {
+        for handle in self.cluster.groups().into_iter().filter(Group::is_rolled_back) {
+            let (group, mut batch) = (handle.id(), Batch::default());
+            handle.identity().abandoned().write(group, &mut batch);
+            self.cluster.store().committer().commit(&batch).await?;
+            tracing::error!(
+                %group,
+                "this node's log was restored from an old copy: it lacks acknowledged entries"
+            );
+        }
+        Ok(())
+    }
+
     /// Applies the configured fault injection rules, once development mode is confirmed.
     fn set_links(&mut self, view: &View) {
         let Some(cluster) = view.directory.cluster() else { return };
@@ -252,6 +267,7 @@ impl TopologyController {
             self.ended.clone_from(&ended);
             cluster.gossip().send(GossipInput::GenerationsEnded(ended)).await;
         }
+        self.abandon_rolled_back_logs().await?;
         for placement in view.directory.placements() {
             self.update_log(placement).await?;
         }
@@ -282,7 +298,7 @@ impl TopologyController {
         cluster.gossip().send(GossipInput::Members(self.members(&topology, own))).await;
         for (group, log) in runnable {
             let handle = self.start_group(&view, group, log).await?;
-            self.fail_node_if_stopped(&handle);
+            self.supervise(&handle);
             cluster.add_group(handle);
         }
         self.last_applied = Some(topology);
@@ -290,13 +306,17 @@ impl TopologyController {
     }
 
     /// Fails the node if the group stops with an error, because its view would become stale.
-    fn fail_node_if_stopped(&self, group: &Group) {
+    /// Requests a pass if it stops because of a rollback.
+    fn supervise(&self, group: &Group) {
         let (group, committer) = (group.clone(), self.cluster.store().committer().clone());
+        let cluster = Arc::downgrade(&self.cluster);
         tokio::spawn(async move {
             if let Some(reason) = group.stopped().await {
                 tracing::error!(group = %group.id(), reason, "Raft group stopped");
                 committer
                     .fail(&StoreError::Io(format!("Raft group {} stopped: {reason}", group.id())));
+            } else if let Some(cluster) = cluster.upgrade().filter(|_| group.is_rolled_back()) {
+                cluster.request_reconcile();
             }
         });
     }

@@ -18,8 +18,7 @@ const EMPTY_STORE: &str = "its store is empty; start the nodes that have data. I
 const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If there are none, \
     run `tidegate cluster recover --recovery-key` or restore a backup; see docs/guides/recovery.md";
 const REPLAYING: &str = "the node is running; start a majority of the voters. If they are \
-    lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md. If the node \
-    was started from a copy of its disk, restart the leader";
+    lost, run `tidegate cluster recover --recovery-key`; see docs/guides/recovery.md";
 const WRONG_CLOCK: &str = "synchronize the clocks of the node and of this machine";
 const WRONG_CLUSTER: &str =
     "another cluster is listening on this address; stop it or use different ports";

@@ -202,29 +202,7 @@ impl Executor<'_, '_> {
             return Ok(true);
         }
         let recovered = self.recover_if_needed(survey)?;
-        Ok(recovered == Some(true)
-            || self.restart_leaders(survey)
-            || self.replace_absent_nodes(survey)?
-            || recovered.is_some())
-    }
-
-    /// Restarts the leaders if `doctor` suggests it after an undetectable rollback. A leader does
-    /// not resend entries that a log has acknowledged to it.
-    fn restart_leaders(&mut self, survey: &Survey) -> bool {
-        let is_suggested = survey.findings.iter().any(|f| f.advice.contains("restart the leader"));
-        if !is_suggested || self.admin.observer.lock().undetectable.is_empty() {
-            return false;
-        }
-        let mut restarted = false;
-        for (node, (sample, _)) in &survey.responses {
-            if sample.status.groups.iter().any(|group| group.leader == host(*node)) {
-                self.note(&format!("restarting the leader n{node}"));
-                self.cluster.cut_power(self.sim, *node, usize::MAX);
-                self.cluster.restart(self.sim, *node);
-                restarted = true;
-            }
-        }
-        restarted
+        Ok(recovered == Some(true) || self.replace_absent_nodes(survey)? || recovered.is_some())
     }
 
     /// Restarts the unhealthy members that have no voter among their peers, or ask for a resync.

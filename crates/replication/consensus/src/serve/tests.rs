@@ -95,6 +95,19 @@ fn append(prev: Option<u64>, indexes: &[u64]) -> Bytes {
 }
 
 #[tokio::test]
+async fn stops_only_if_it_lacks_an_acknowledged_entry() {
+    let group = follower().await;
+    send(&group, wire::APPEND, append(None, &[0, 1])).await.unwrap();
+    for (prev, is_prev_acked, stops) in [(1, true, false), (2, false, false), (2, true, true)] {
+        let heartbeat = AppendProto::decode(append(Some(prev), &[])).unwrap();
+        let heartbeat = AppendProto { is_prev_acked, ..heartbeat };
+        send(&group, wire::APPEND, heartbeat.encode_to_vec().into()).await.unwrap();
+        assert_eq!(group.is_rolled_back(), stops, "{heartbeat:?}");
+    }
+    assert_eq!(group.stopped().await, None);
+}
+
+#[tokio::test]
 async fn rejects_entries_with_gap() {
     let group = follower().await;
     for (prev, indexes) in [

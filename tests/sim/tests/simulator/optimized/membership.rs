@@ -61,6 +61,19 @@ fn old_disk_follows_new_disk() {
 
 #[test]
 #[ignore = "integration tier"]
+fn recovery_discards_a_claim() {
+    check("membership/recovery-discards-a-claim", "0..1");
+    check("membership", "4025..4026");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn voter_starts_from_a_recent_copy() {
+    check("membership/voter-starts-from-a-recent-copy", "0..3");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn failures_from_random_seeds() {
     for name in ["change-replaced-in-joint-state", "recovery-on-a-removed-node"] {
         check(&format!("membership/{name}"), "0..1");
