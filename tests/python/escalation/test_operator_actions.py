@@ -41,6 +41,14 @@ def test_power_user_is_not_an_operator(env):
 
 
 @grpc_only
+def test_naming_a_voter_requires_change_voters(env):
+    """A voter controls its group's accounts, whichever operation names it."""
+    eve = env.user(EVERYTHING, {"Effect": "Deny", "Action": "tidegate:ChangeVoters"})
+    env.assert_denied(eve, "MembershipService/RetireNode", id=77, replacement=78)
+    env.assert_denied(eve, "MembershipService/AddGroup", voters=[78])
+
+
+@grpc_only
 def test_compromised_key_policy_denies_create_account(env):
     """`AWSCompromisedKeyQuarantineV3` stops an administrator from creating accounts."""
     eve, name = env.user(EVERYTHING), env.unique("spare", "-")

@@ -21,7 +21,7 @@ pub fn voters(view: &View) -> BTreeSet<u64> {
 }
 
 /// Returns the nodes that must be able to decrypt every secret: the voters and the standbys.
-pub fn key_holders(view: &View) -> BTreeSet<u64> {
+fn key_holders(view: &View) -> BTreeSet<u64> {
     voters(view).into_iter().chain(view.directory.standbys()).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_cluster::sealing::{announced_keys, key_holders};
+use tidegate_cluster::sealing::announced_keys;
 use tidegate_service::View;
 
 use crate::key_rotation::count_secrets_by_key;
@@ -23,7 +23,11 @@ pub(crate) struct RequiredKeys {
 
 impl RequiredKeys {
     pub(crate) fn of(view: &View) -> Self {
-        let held = key_holders(view).into_iter().flat_map(|node| announced_keys(view, node));
+        // A node that has only been named as a voter cannot vouch for its own keys.
+        let directory = &view.directory;
+        let voters = directory.placements().flat_map(|p| p.settled_voters.iter().copied());
+        let holders = voters.filter(|n| !directory.is_revoked(*n)).chain(directory.standbys());
+        let held = holders.flat_map(|node| announced_keys(view, node));
         Self {
             used: count_secrets_by_key(view).into_keys().collect(),
             held: held.copied().collect(),

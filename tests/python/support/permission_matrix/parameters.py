@@ -407,8 +407,8 @@ def only_grpc(e: Entities) -> dict:
     no_node, new_node = {"id": NO_NODE}, {"id": NEW_NODE}
     location = {
         "region": "eu-central-1",
-        "peer_address": "https://127.0.0.1:1",
-        "client_address": "https://127.0.0.1:1",
+        "peer_address": "127.0.0.1:1",
+        "client_address": "127.0.0.1:1",
     }
     link = {"from_region": "here-1", "to_region": "there-1", "delay": "0.001s"}
     return {

@@ -52,9 +52,14 @@ enum Promotion {
     AfterCatchUp,
 }
 
-/// Checks that the caller may make `nodes` voters, and that they can serve as voters.
-fn check_new_voters(cx: &Context, nodes: &[u64], promotion: Promotion) -> Result<(), ServiceError> {
-    cx.authorize_operator("tidegate:ChangeVoters", "*")?;
+/// Checks that the caller may make `nodes` voters, and that they can serve as voters. Returns the
+/// caller as of a strong read.
+async fn check_new_voters(
+    cx: &Context,
+    nodes: &[u64],
+    promotion: Promotion,
+) -> Result<Caller, ServiceError> {
+    let caller = confirm_operator(cx, "tidegate:ChangeVoters", "*").await?;
     let view = cx.current_view()?;
     let directory = &view.directory;
     // A change can always be canceled by naming the old voters.
@@ -74,7 +79,7 @@ fn check_new_voters(cx: &Context, nodes: &[u64], promotion: Promotion) -> Result
         let message = format!("n{} cannot become a voter, because {problem}", node.id);
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
-    Ok(())
+    Ok(caller)
 }
 
 /// Declares that the request disconnects `node` from the cluster. If that is this node, its peers

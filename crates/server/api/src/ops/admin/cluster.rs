@@ -1,5 +1,6 @@
 //! Describes the cluster, and changes its nodes and voters in the directory.
 
+use http::uri::Authority;
 use tidegate_cluster::join_token;
 use tidegate_controllers::upgrade;
 use tidegate_model::{
@@ -9,7 +10,7 @@ use tidegate_model::{
     record,
 };
 use tidegate_proto::cluster::v1 as pb;
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, RegionName};
 use tidegate_service::check;
 
 use super::{
@@ -73,6 +74,13 @@ pub(crate) async fn register_node(
     }
     let caller =
         confirm_operator(cx, action, &join_token::new_node_arn(node.id, &node.region)).await?;
+    RegionName::new(&node.region).map_err(|error| ApiError::invalid(error.to_string()))?;
+    for address in [&node.peer_address, &node.client_address] {
+        let parsed = address.parse::<Authority>().ok().filter(|_| !address.contains('@'));
+        if !address.is_empty() && parsed.is_none_or(|a| a.host().is_empty() || a.port().is_none()) {
+            return Err(ApiError::invalid(format!("the address {address:?} is not `host:port`")));
+        }
+    }
     // Updating an existing node requires the permission on `*`, which a join token lacks.
     let must_be_new = check(&caller, action, "*").is_err();
     let entry = record::Node {
@@ -91,11 +99,11 @@ pub(crate) async fn change_voters(
     cx: &Context,
     request: pb::ChangeVotersRequest,
 ) -> Result<pb::ChangeVotersResponse, ApiError> {
-    check_new_voters(cx, &request.voters, Promotion::AfterCatchUp)?;
+    let caller = check_new_voters(cx, &request.voters, Promotion::AfterCatchUp).await?;
     let command =
         Command::ChangeVoters(ChangeVoters { groups: request.groups, voters: request.voters });
-    let metadata = commit_as_operator(cx, "tidegate:ChangeVoters", command).await?;
-    Ok(pb::ChangeVotersResponse { metadata })
+    let result = cx.commit_to_directory(&caller, command).await?;
+    Ok(pb::ChangeVotersResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
 pub(crate) async fn remove_node(

@@ -119,9 +119,10 @@ pub(crate) async fn create_join_token(
     let region = RegionName::new(&region).map_err(|error| ApiError::invalid(error.to_string()))?;
     let cluster = cx.cluster()?;
     let view = cluster.views.load();
-    if id == 0 || view.directory.node(id).is_some() || view.directory.departed(id).is_some() {
+    let is_used = view.directory.node(id).is_some() || view.directory.departed(id).is_some();
+    if is_used || !(1..=u32::MAX.into()).contains(&id) {
         let message =
-            format!("n{id} cannot join: choose a nonzero node ID that has never been used");
+            format!("n{id} cannot join: choose a nonzero 32-bit node ID that has never been used");
         return Err(ApiError::invalid(message));
     }
     let lifetime = lifetime.as_ref().map(wire::parse_duration).transpose()?;
@@ -176,7 +177,7 @@ pub(crate) async fn retire_node(
     request: pb::RetireNodeRequest,
 ) -> Result<pb::RetireNodeResponse, ApiError> {
     if request.replacement != 0 {
-        check_new_voters(cx, &[request.replacement], Promotion::AfterCatchUp)?;
+        check_new_voters(cx, &[request.replacement], Promotion::AfterCatchUp).await?;
     }
     disconnects(cx, request.id);
     let change =
@@ -232,7 +233,7 @@ pub(crate) async fn add_group(
     request: pb::AddGroupRequest,
 ) -> Result<pb::AddGroupResponse, ApiError> {
     let caller = confirm_operator(cx, "tidegate:AddGroup", "*").await?;
-    check_new_voters(cx, &request.voters, Promotion::Immediate)?;
+    check_new_voters(cx, &request.voters, Promotion::Immediate).await?;
     let change = MembershipChange::AddGroup(AddGroup { voters: request.voters });
     let result = cx.commit_to_directory(&caller, change.into()).await?;
     let metadata = wire::write_metadata(cx, &result)?;
