@@ -82,7 +82,7 @@ impl Limits {
             searches: Arc::default(),
             backups: FairQueue::default(),
             password_hashes: FairQueue::default(),
-            parsers: ParserPool::default(),
+            parsers: ParserPool::new(Arc::clone(&cluster.platform)),
             attempts: AttemptLimiter::default(),
             sign_in_tokens: AttemptLimiter::default(),
             sign_in_queue: SignInQueue::default(),

@@ -50,6 +50,12 @@ async fn check_data(
     }
 }
 
+/// Returns the node on which a failed recovery tells the operator to retry, if any.
+fn node_to_retry_on(error: &str) -> Option<u64> {
+    let (subject, rest) = error.split_once(' ')?;
+    subject.strip_prefix('n')?.parse().ok().filter(|_| rest.contains("retry on it"))
+}
+
 impl Executor<'_, '_> {
     /// Ends the faults. The members must converge, a node must join, and a majority must write.
     pub(super) fn check_liveness(&mut self) -> Result<(), BoxError> {
@@ -264,7 +270,12 @@ impl Executor<'_, '_> {
                 return Err(format!("recovered {groups:?}, but only {lost:?} had no quorum").into());
             }
             Ok(groups) => self.note(&format!("  recovered {groups:?}")),
-            Err(error) => self.note(&format!("  failed: {error}")),
+            Err(error) => {
+                self.note(&format!("  failed: {error}"));
+                if let Some(node) = node_to_retry_on(&error.to_string()) {
+                    self.admin.ledger.borrow_mut().unfinished_recovery = Some(vec![node]);
+                }
+            }
         }
         Ok(Some(result.is_ok()))
     }

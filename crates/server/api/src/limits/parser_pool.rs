@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use tokio::sync::Semaphore;
 
-use tidegate_net::connection_limiter::ConnectionLimiter;
+use tidegate_net::{blocking, connection_limiter::ConnectionLimiter, platform::Platform};
 
 /// Maximum documents parsed concurrently.
 const WORKERS_MAX: usize = 2;
@@ -13,22 +13,27 @@ const QUEUED_MAX: usize = 64;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A pool that parses documents from unauthenticated clients.
-#[derive(Debug)]
 pub struct ParserPool {
+    platform: Arc<dyn Platform>,
     queue: Arc<ConnectionLimiter>,
     workers: Arc<Semaphore>,
 }
 
-impl Default for ParserPool {
-    fn default() -> Self {
-        Self {
-            queue: ConnectionLimiter::new(QUEUED_MAX),
-            workers: Arc::new(Semaphore::new(WORKERS_MAX)),
-        }
+impl core::fmt::Debug for ParserPool {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ParserPool").finish_non_exhaustive()
     }
 }
 
 impl ParserPool {
+    pub(crate) fn new(platform: Arc<dyn Platform>) -> Self {
+        Self {
+            platform,
+            queue: ConnectionLimiter::new(QUEUED_MAX),
+            workers: Arc::new(Semaphore::new(WORKERS_MAX)),
+        }
+    }
+
     /// Runs `parse` once a worker is free. Returns `None` if the wait times out, or if the request
     /// is evicted because too many came from its address.
     ///
@@ -46,7 +51,7 @@ impl ParserPool {
             () = tokio::time::sleep(QUEUE_TIMEOUT) => return None,
         };
         drop(slot);
-        let job = tokio::task::spawn_blocking(move || {
+        let job = blocking::run(&*self.platform, move || {
             let _permit = permit;
             parse()
         });
@@ -56,11 +61,13 @@ impl ParserPool {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_net::platform::TokioPlatform;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn flood_does_not_starve_other_addresses() {
-        let pool = Arc::new(ParserPool::default());
+        let pool = Arc::new(ParserPool::new(Arc::new(TokioPlatform::default())));
         let (bad, good) = (IpAddr::from([127, 0, 0, 2]), IpAddr::from([127, 0, 0, 1]));
         let permits: Vec<_> =
             (0..WORKERS_MAX).map(|_| Arc::clone(&pool.workers).try_acquire_owned()).collect();
@@ -87,7 +94,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queue_wait_times_out() {
-        let pool = ParserPool::default();
+        let pool = ParserPool::new(Arc::new(TokioPlatform::default()));
         let _permits: Vec<_> =
             (0..WORKERS_MAX).map(|_| Arc::clone(&pool.workers).try_acquire_owned()).collect();
         assert!(pool.run(IpAddr::from([127, 0, 0, 1]), || ()).await.is_none());

@@ -91,9 +91,24 @@ fn recoveries_raise_no_false_alarms() {
 #[test]
 #[ignore = "integration tier"]
 fn doctor_names_a_step_after_overlapping_disk_losses() {
-    for seed in [1225, 1257, 1387, 1704] {
+    for seed in [1225, 1257, 1387, 1704, 5141] {
         check("membership", &format!("{seed}..{}", seed + 1));
     }
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn recoveries_are_deterministic() {
+    let trace = || {
+        let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
+            .args(["--scenario", "scenarios/membership/node-joins-after-two-recoveries.toml"])
+            .args(["--in-process", "--seed", "0", "--trace", "debug,openraft=off"])
+            .output();
+        output.unwrap().stdout
+    };
+    let first = trace();
+    assert!(first.len() > 1_000_000, "only {} bytes were traced", first.len());
+    assert!(first == trace(), "two runs of one seed differ");
 }
 
 #[test]
