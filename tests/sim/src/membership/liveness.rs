@@ -208,7 +208,25 @@ impl Executor<'_, '_> {
             return Ok(true);
         }
         let recovered = self.recover_if_needed(survey)?;
-        Ok(recovered == Some(true) || self.replace_absent_nodes(survey)? || recovered.is_some())
+        Ok(recovered == Some(true)
+            || self.replace_stuck_disk(survey)?
+            || self.replace_absent_nodes(survey)?
+            || recovered.is_some())
+    }
+
+    /// Replaces the disk of a node that `doctor` reports as stuck, as it advises. Only an
+    /// unavoidable fork may cause that: the node has entries that the voters have forgotten.
+    fn replace_stuck_disk(&mut self, survey: &Survey) -> Result<bool, BoxError> {
+        let is_stuck = |node: &&u64| {
+            survey.findings.iter().any(|f| f.check == "stuck" && f.subject == host(**node))
+        };
+        let may_fork = self.admin.observer.lock().may_fork;
+        let Some(node) = survey.members.iter().find(is_stuck).filter(|_| may_fork) else {
+            return Ok(false);
+        };
+        self.admin.count("stuck nodes replaced after a fork");
+        self.execute(&Step::NewDisk(*node))?;
+        Ok(true)
     }
 
     /// Restarts the unhealthy members that have no voter among their peers, or ask for a resync.
