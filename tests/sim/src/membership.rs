@@ -97,8 +97,14 @@ pub(crate) fn run(
                         && line.contains(&format!("signed by n{seed}, which is not a voter"))
                 })
         };
-        let mut errors = ErrorLog::lines().into_iter();
-        violations.extend(errors.find(|line| line.contains("sent a forgery") && !is_seed(line)));
+        // Their next entries can also contradict those that the recovery has kept.
+        let contradicted = executor.admin.observer.lock().contradicted_recoveries();
+        let is_true = |line: &str| {
+            line.contains("do not produce the signed state")
+                && contradicted.iter().any(|(g, ended)| line.contains(&format!("of g{g}.{ended}:")))
+        };
+        let mut alarms = ErrorLog::lines().into_iter().filter(|l| l.contains("sent a forgery"));
+        violations.extend(alarms.find(|line| !is_seed(line) && !is_true(line)));
     }
     if let Some(last) = violations.last_mut() {
         last.push_str(&executor.report());

@@ -129,6 +129,12 @@ impl Executor<'_, '_> {
         }
     }
 
+    /// Returns true if the operator's steps can leave two nodes with different entries.
+    fn may_have_diverged(&self) -> bool {
+        let observer = self.admin.observer.lock();
+        observer.may_fork || !observer.contradicted_recoveries().is_empty()
+    }
+
     /// Writes, and returns everything that distinguishes the cluster from a healthy one.
     fn find_problems(&mut self) -> Result<(Survey, Vec<String>), BoxError> {
         let may_fork = self.admin.observer.lock().may_fork;
@@ -162,7 +168,8 @@ impl Executor<'_, '_> {
         let groups = survey.cluster.iter().flat_map(|cluster| &cluster.groups);
         problems.extend(groups.filter_map(|group| self.check_voters(group)));
         // Alarms persist until a restart, so those of a fork outlast it.
-        let mut findings = survey.findings.iter().filter(|f| !may_fork || f.check != "alarms");
+        let has_diverged = self.may_have_diverged();
+        let mut findings = survey.findings.iter().filter(|f| !has_diverged || f.check != "alarms");
         problems.extend(
             findings
                 .find(|f| f.level == Level::Fail || f.check == "staleness")
@@ -220,7 +227,7 @@ impl Executor<'_, '_> {
         let is_stuck = |node: &&u64| {
             survey.findings.iter().any(|f| f.check == "stuck" && f.subject == host(**node))
         };
-        let may_fork = self.admin.observer.lock().may_fork;
+        let may_fork = self.may_have_diverged();
         let Some(node) = survey.members.iter().find(is_stuck).filter(|_| may_fork) else {
             return Ok(false);
         };

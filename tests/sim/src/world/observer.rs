@@ -29,6 +29,8 @@ struct Generation {
     entries: BTreeMap<LogId, Bytes>,
     /// Committed entries, by index.
     committed: BTreeMap<u64, LogId>,
+    /// The entries up to which a node has applied its log.
+    applied: BTreeSet<LogId>,
     /// The last durable vote of each Raft ID.
     votes: BTreeMap<u64, Vote>,
     /// The index of the entry that added each Raft ID.
@@ -151,6 +153,15 @@ impl Observer {
         }
     }
 
+    /// Returns the groups and generations in which a recovery applied an uncommitted entry, and the
+    /// old voters committed another one at its index.
+    pub(crate) fn contradicted_recoveries(&self) -> Vec<(u32, u32)> {
+        let is_contradicted = |log: &Generation| {
+            log.applied.iter().any(|id| log.committed.get(&id.index).is_some_and(|c| c != id))
+        };
+        self.generations.iter().filter(|(_, log)| is_contradicted(log)).map(|(k, _)| *k).collect()
+    }
+
     /// Checks a batch that was just applied to `disk`.
     pub(super) fn on_write(&mut self, node: u64, disk: &dyn Engine, batch: &Batch) {
         for op in batch.ops() {
@@ -168,6 +179,7 @@ impl Observer {
                     self.check(rows, |log, id| {
                         let Some(last) = decode_row::<Applied>(value)?.last else { return Ok(()) };
                         log.reach(id, last.index);
+                        log.applied.insert(last);
                         if is_committed { log.commit(rows, last) } else { Ok(()) }
                     });
                 }
