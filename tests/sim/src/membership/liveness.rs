@@ -288,21 +288,41 @@ impl Executor<'_, '_> {
         }
         let chosen = candidates.choose(&mut self.random).filter(|_| is_needed).map(|n| vec![*n]);
         let Some(voters) = unfinished.or(chosen) else { return Ok(None) };
-        self.note(&format!("Recover({voters:?}); groups without a quorum: {lost:?}"));
-        let result = self.call(self.admin.clone().recover(voters, self.is_changing()))?;
-        match &result {
-            Ok(groups) if is_first && groups.iter().any(|group| !lost.contains(group)) => {
-                return Err(format!("recovered {groups:?}, but only {lost:?} had no quorum").into());
-            }
-            Ok(groups) => self.note(&format!("  recovered {groups:?}")),
-            Err(error) => {
-                self.note(&format!("  failed: {error}"));
-                if let Some(node) = node_to_retry_on(&error.to_string()) {
-                    self.admin.ledger.borrow_mut().unfinished_recovery = Some(vec![node]);
-                }
+        self.note(&format!("groups without a quorum: {lost:?}"));
+        let (mut result, mut stopped) = (self.recover(&voters)?, Vec::new());
+        while let Some(node) = result.as_ref().err().and_then(|error| node_to_retry_on(error)) {
+            result = self.recover(&[node])?;
+            if result.is_err() {
+                self.execute(&Step::Crash(node))?;
+                stopped.push(node);
+                result = self.recover(&voters)?;
             }
         }
-        Ok(Some(result.is_ok()))
+        for node in stopped {
+            self.execute(&Step::Start(node))?;
+        }
+        match result {
+            Ok(groups) if is_first && groups.iter().any(|group| !lost.contains(group)) => {
+                Err(format!("recovered {groups:?}, but only {lost:?} had no quorum").into())
+            }
+            result => Ok(Some(result.is_ok())),
+        }
+    }
+
+    /// Runs a recovery, and returns the recovered groups or the command's error. If an attempt has
+    /// outdated the signed plan, the error asks for a retry.
+    fn recover(&mut self, voters: &[u64]) -> Result<Result<Vec<u32>, String>, BoxError> {
+        let mut attempt = || -> Result<_, BoxError> {
+            self.note(&format!("Recover({voters:?})"));
+            let recovery = self.admin.clone().recover(voters.to_vec(), self.is_changing());
+            let result = self.call(recovery)?.map_err(|error| error.to_string());
+            self.note(&format!("  {result:?}"));
+            Ok(result)
+        };
+        match attempt()? {
+            Err(error) if error.contains("the recovery plan does not") => attempt(),
+            result => Ok(result),
+        }
     }
 
     /// Replaces and then removes the members that `doctor` cannot reach and that will never run.

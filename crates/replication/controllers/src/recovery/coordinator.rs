@@ -26,7 +26,7 @@ use super::{
     RecoveryLock,
     plan::{BaseSource, GroupPlan, StatesByNode, branches, plan, starting_point, trusted},
     signed_plan::{self, SignedPlan},
-    steps,
+    steps::{self, RETRY_OR_STOP},
 };
 use crate::sealing_keys::RequiredKeys;
 
@@ -169,7 +169,9 @@ async fn survey_all(local: &Coordinator<'_>, voters: &[u64]) -> Result<Survey, S
             let is_newer =
                 |s: &RecoveryState| !s.has_begun && s.ended.len() > placement.generation_ends.len();
             if let Some((node, _)) = trusted(placement, states, voters).find(|(_, s)| is_newer(s)) {
-                return Err(not_ready(format!("n{node} knows of a later recovery; retry on it")));
+                return Err(not_ready(format!(
+                    "n{node} knows of a later recovery; {RETRY_OR_STOP}"
+                )));
             }
         }
         if core::mem::replace(&mut asked, targets(&found.states)) == asked

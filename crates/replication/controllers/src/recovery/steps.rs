@@ -29,6 +29,10 @@ use super::{
 const MIN_OUTAGE: Duration = Duration::from_mins(2);
 /// How long to wait for a quorum of the group, whose response aborts the recovery.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+/// The advice about a node that knows of a later recovery. If that recovery's voters are lost, the
+/// node may have received too little of the state to run the next one.
+pub(super) const RETRY_OR_STOP: &str =
+    "retry on it. If that is not possible, stop it until the recovery has finished";
 
 fn internal(error: impl core::fmt::Display) -> Status {
     Status::internal(error.to_string())
@@ -203,7 +207,7 @@ async fn run_step(
     if !target.ended.starts_with(view.generation_ends(group))
         || row.as_ref().is_some_and(|row| row.generation > generation)
     {
-        return Ok(format!("this node knows of a later recovery of {group}; retry on it"));
+        return Ok(format!("this node knows of a later recovery of {group}; {RETRY_OR_STOP}"));
     }
     // The seed of an earlier attempt has signed the generation that this one ends.
     let seed = row.as_ref().map_or(0, |row| row.seed);
