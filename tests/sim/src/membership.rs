@@ -88,23 +88,14 @@ pub(crate) fn run(
     let error = execute(&mut executor, plan, settings.only.as_deref()).err();
     let mut violations: Vec<String> = error.iter().map(ToString::to_string).collect();
     if !executor.admin.observer.lock().may_fork {
-        // If the old voters return during an unfinished recovery, nothing proves its seed to them.
-        let is_seed = |line: &str| {
-            let ledger = executor.admin.ledger.borrow();
-            ledger.events.contains(&"recoveries interrupted")
-                && ledger.seeds.iter().any(|((group, ended), seed)| {
-                    line.contains(&format!("of g{group}.{}:", ended + 1))
-                        && line.contains(&format!("signed by n{seed}, which is not a voter"))
-                })
-        };
-        // Their next entries can also contradict those that the recovery has kept.
+        // Old voters that return during a recovery can contradict the entries that it has kept.
         let contradicted = executor.admin.observer.lock().contradicted_recoveries();
         let is_true = |line: &str| {
             line.contains("do not produce the signed state")
                 && contradicted.iter().any(|(g, ended)| line.contains(&format!("of g{g}.{ended}:")))
         };
         let mut alarms = ErrorLog::lines().into_iter().filter(|l| l.contains("sent a forgery"));
-        violations.extend(alarms.find(|line| !is_seed(line) && !is_true(line)));
+        violations.extend(alarms.find(|line| !is_true(line)));
     }
     if let Some(last) = violations.last_mut() {
         last.push_str(&executor.report());

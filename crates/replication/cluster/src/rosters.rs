@@ -117,8 +117,12 @@ fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
     for encoded in rosters.iter().take(ROSTERS_MAX) {
         let Ok(signed) = SignedRoster::decode(encoded.clone()) else { return };
         let (view, version) = cluster.views.load_with_version();
-        if view.directory.cluster().is_none() {
-            return accept_first(cluster, from, &signed);
+        let is_recovered = signed.generation > version.0;
+        if view.directory.cluster().is_none()
+            || is_recovered && cluster.attestation.is_bootstrap_peer(from)
+        {
+            accept_unverified(cluster, from, &signed);
+            continue;
         }
         let verifier =
             Verifier { view: &view, version, recovery_key: cluster.recovery_key, has_quorum };
@@ -126,13 +130,15 @@ fn accept(cluster: &Cluster, from: NodeId, rosters: &[Bytes]) {
             let Placement { voters, .. } = &roster.placement;
             tracing::info!(%from, ?voters, "learned the directory's voters from a signed roster");
             cluster.views.overlay(signed.version(), roster);
+        } else if is_recovered {
+            cluster.attestation.report_unknown_signer(from, signed.signer);
         }
     }
 }
 
-/// Takes a new node's first roster from a configured peer, which it trusts for the whole directory
-/// anyway. That peer may be unable to send the directory itself, because it is not a voter.
-fn accept_first(cluster: &Cluster, from: NodeId, signed: &SignedRoster) {
+/// Takes a roster from a configured peer, while this node trusts it for the whole directory anyway.
+/// That peer may be unable to send the directory itself, because it is not a voter.
+fn accept_unverified(cluster: &Cluster, from: NodeId, signed: &SignedRoster) {
     if cluster.attestation.is_bootstrap_peer(from)
         && let Ok(roster) = Roster::decode(signed.roster.clone())
     {

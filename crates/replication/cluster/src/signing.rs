@@ -164,7 +164,7 @@ impl Attestation {
     }
 
     /// Records that the directory was signed by an unknown node, and logs a fix if that persists.
-    fn report_unknown_signer(&self, from: NodeId, signer: u64) {
+    pub(crate) fn report_unknown_signer(&self, from: NodeId, signer: u64) {
         let now = self.platform.monotonic();
         let mut unknown_signer = self.unknown_signer.lock();
         if self.is_directory_fresh() {

@@ -38,13 +38,10 @@ pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status>
 pub fn is_known_origin(cluster: &Cluster, view: &View, origin: Origin) -> bool {
     let directory = &view.directory;
     match origin {
-        // Allow newer directory generations: they are how a node learns of a recovery.
-        Origin::Group { group: GroupId::DIRECTORY, generation: theirs } => {
-            theirs.saturating_sub(cluster.generation(view, GroupId::DIRECTORY)) as usize
-                <= MAX_UNKNOWN
-        }
+        // A node must know where a generation ended before it merges the next one, or it could mix
+        // the two. For the directory, it learns that from a roster.
         Origin::Group { group, generation: theirs } => {
-            directory.placement(group).is_some()
+            (group == GroupId::DIRECTORY || directory.placement(group).is_some())
                 && (theirs == 0 || theirs <= cluster.generation(view, group))
         }
         Origin::Node { node, .. } => {
