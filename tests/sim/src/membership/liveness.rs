@@ -242,6 +242,8 @@ impl Executor<'_, '_> {
             return false;
         };
         let members = &survey.members & &self.present;
+        // A named voter whose own store is empty cannot introduce another node.
+        let joined = &members & &self.admin.observer.lock().with_directory;
         let mut updated = false;
         for &node in &members {
             let mut complaints =
@@ -255,8 +257,7 @@ impl Executor<'_, '_> {
             let mut is_outdated = false;
             self.cluster.configure(node, |config| {
                 let is_peer = |n: &u64| config.peers.iter().any(|peer| peer.node == *n);
-                let knows_voter =
-                    directory.voters.iter().any(|n| members.contains(n) && is_peer(n));
+                let knows_voter = directory.voters.iter().any(|n| joined.contains(n) && is_peer(n));
                 let knows_all = members.iter().all(|n| *n == node || is_peer(n));
                 is_outdated = (resync && !config.resync) || !(knows_voter || knows_all);
             });
