@@ -23,7 +23,7 @@ pub(crate) struct RequiredKeys {
 
 impl RequiredKeys {
     pub(crate) fn of(view: &View) -> Self {
-        // A node that has only been named as a voter cannot vouch for its own keys.
+        // The keys of a node that has only been named as a voter do not count.
         let directory = &view.directory;
         let voters = directory.placements().flat_map(|p| p.settled_voters.iter().copied());
         let holders = voters.filter(|n| !directory.is_revoked(*n)).chain(directory.standbys());
