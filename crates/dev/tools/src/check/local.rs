@@ -18,6 +18,8 @@ use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
 
 /// Maximum time for a node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The number of log lines that are shown for a node that has failed.
+const LOG_LINES: usize = 12;
 
 /// A cluster of child processes, which are killed on drop.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(crate) struct LocalCluster {
     dir: TempDir,
     layout: DevLayout,
     processes: BTreeMap<u64, Child>,
+    /// A description of each process that exited without being killed.
+    exits: Vec<String>,
     /// The nodes of the home region, which are the initial voters.
     pub(crate) home: Vec<u64>,
 }
@@ -62,7 +66,7 @@ impl LocalCluster {
         let regions = regions(count, changes_voters);
         let home = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
         layout.create_regions(&regions, &NetworkOptions::any_port())?;
-        let mut local = Self { dir, layout, processes: BTreeMap::new(), home };
+        let mut local = Self { dir, layout, processes: BTreeMap::new(), exits: Vec::new(), home };
         local.start_missing()?;
         let profile = local.profile()?;
         for endpoint in &profile.endpoints {
@@ -76,14 +80,8 @@ impl LocalCluster {
                 match probe.await {
                     Ok(_) => break,
                     Err(error) if start.elapsed() > READY_TIMEOUT => {
-                        let log = fs::read_to_string(local.log(&endpoint.node)).unwrap_or_default();
-                        let last: Vec<&str> = log.lines().rev().take(5).collect();
-                        return Err(format!(
-                            "{} did not become ready: {error}\n{}",
-                            endpoint.node,
-                            last.join("\n")
-                        )
-                        .into());
+                        let (node, log) = (&endpoint.node, local.log_tail(&endpoint.node));
+                        return Err(format!("{node} did not become ready: {error}\n{log}").into());
                     }
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
@@ -118,6 +116,33 @@ impl LocalCluster {
         self.dir.path().join(format!("{node}.log"))
     }
 
+    fn log_tail(&self, node: &str) -> String {
+        let log = fs::read_to_string(self.log(node)).unwrap_or_default();
+        let skipped = log.lines().count().saturating_sub(LOG_LINES);
+        log.lines().skip(skipped).collect::<Vec<_>>().join("\n")
+    }
+
+    /// Records and forgets a node's process if it has exited by itself.
+    fn reap(&mut self, node: u64) {
+        if let Some(Ok(Some(status))) = self.processes.get_mut(&node).map(Child::try_wait) {
+            self.processes.remove(&node);
+            // Ctrl-C also reaches the nodes, which then stop cleanly.
+            if !status.success() {
+                let log = self.log_tail(&format!("n{node}"));
+                self.exits.push(format!("n{node} stopped unexpectedly ({status}):\n{log}"));
+            }
+        }
+    }
+
+    /// Stops the cluster, and describes each process that failed without being killed.
+    pub(crate) fn stop(mut self) -> Vec<String> {
+        let nodes: Vec<u64> = self.processes.keys().copied().collect();
+        for node in nodes {
+            self.reap(node);
+        }
+        core::mem::take(&mut self.exits)
+    }
+
     /// Starts a node.
     pub(crate) fn start(&mut self, node: u64) -> Result<(), BoxError> {
         let log =
@@ -140,6 +165,7 @@ impl LocalCluster {
 
     /// Kills a node.
     pub(crate) fn kill(&mut self, node: u64) -> Result<(), BoxError> {
+        self.reap(node);
         if let Some(mut child) = self.processes.remove(&node) {
             child.kill()?;
             child.wait()?;
@@ -160,9 +186,8 @@ impl LocalCluster {
     /// Starts every node that is not running.
     pub(crate) fn start_missing(&mut self) -> Result<(), BoxError> {
         for node in self.nodes() {
-            let is_running =
-                self.processes.get_mut(&node).is_some_and(|c| matches!(c.try_wait(), Ok(None)));
-            if !is_running {
+            self.reap(node);
+            if !self.processes.contains_key(&node) {
                 self.start(node)?;
             }
         }
@@ -173,6 +198,25 @@ impl LocalCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reports_only_the_nodes_that_failed_by_themselves() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("n1.log"), "the reason").unwrap();
+        let mut processes = BTreeMap::new();
+        for (node, program) in [(1, "false"), (2, "false"), (3, "true"), (4, "sleep")] {
+            processes.insert(node, Command::new(program).arg("60").spawn().unwrap());
+        }
+        for child in processes.values_mut().take(3) {
+            child.wait().unwrap();
+        }
+        let layout = DevLayout::new(dir.path());
+        let mut local = LocalCluster { dir, layout, processes, exits: vec![], home: vec![] };
+        local.kill(1).unwrap();
+        local.kill(4).unwrap();
+        let failed = |node, log| format!("n{node} stopped unexpectedly (exit status: 1):\n{log}");
+        assert_eq!(local.stop(), [failed(1, "the reason"), failed(2, "")]);
+    }
 
     #[test]
     fn spreads_nodes_over_three_regions() {

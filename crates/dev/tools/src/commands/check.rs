@@ -151,6 +151,7 @@ async fn run_workload(
 }
 
 /// Runs the check. Exits with 5 if a guarantee was violated, and with 6 if a final read failed.
+/// Otherwise, returns an error if a local node failed without being killed.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         let local = match args.local {
@@ -191,7 +192,10 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         let cleaner = profile::connect(&profile, &globals.at).await?;
         let leftovers = convergence::clean_up(&cleaner, &shared).await;
         prepared?;
-        drop(local);
+        let exits = local.map(LocalCluster::stop).unwrap_or_default();
+        for exit in &exits {
+            eprintln!("{exit}");
+        }
         let (log, calls) = shared.recorder.finish();
         let analysis = check(&log);
         let clients = args.clients;
@@ -200,6 +204,9 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         write_reports(&args, &outcome)?;
         if !print_structured(globals.output, &outcome.to_json())? {
             print(&outcome.to_text()?)?;
+        }
+        if outcome.exit_code() == 0 && !exits.is_empty() {
+            return Err("a node stopped unexpectedly; the end of its log is shown above".into());
         }
         Ok(ExitCode::from(outcome.exit_code()))
     })
