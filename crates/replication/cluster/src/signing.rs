@@ -346,11 +346,11 @@ impl Attestation {
         })
     }
 
-    /// Signs node-local records with a single signature. Does nothing until this node's key is
-    /// registered.
+    /// Signs node-local records with a single signature. The key need not be registered yet,
+    /// because peers can verify the records later. Does nothing while the cluster ID is unknown.
     pub(crate) fn sign_local_records(&self, records: &mut [Record]) {
         let view = self.views.load();
-        if records.is_empty() || !self.is_registered(&view) {
+        if records.is_empty() || view.directory.cluster().is_none() {
             return;
         }
         let leaf = |r: &Record| record_leaf(r, r.value.as_deref().unwrap_or_default());

@@ -20,6 +20,7 @@ use prost::Message;
 use tidegate_audit_log::{AuditLog, backup::Export};
 use tidegate_cluster::{Cluster, ClusterHandle};
 use tidegate_consensus::Group;
+use tidegate_net::blocking;
 use tidegate_service::{Reason, ServiceError};
 
 pub use read::{Backup, BackupAccessKey, BackupContents, BackupError};
@@ -204,7 +205,7 @@ pub fn write(
             if index < view_index {
                 Err(to_error(format!("{} is still catching up", cluster.me)))?;
             }
-            let chunks = tokio::task::spawn_blocking(move || image.chunks()).await;
+            let chunks = blocking::run(cluster.platform.as_ref(), move || image.chunks()).await;
             let mut chunks = chunks.map_err(|e| to_error(e.to_string()))?;
             if chunks.is_empty() {
                 chunks.push(Bytes::new());

@@ -13,6 +13,8 @@ use super::{
 const RESTART: &str = "check whether the process is running, read its log, and restart it";
 const CATCHING_UP: &str =
     "keep the other nodes running until it responds; its log shows what it is waiting for";
+const JOINING: &str = "keep the other nodes running until it responds, and check that `peers` in \
+    its configuration lists a current voter; its log shows what it is waiting for";
 const EMPTY_STORE: &str = "its store is empty; start the nodes that have data. If there are none, \
     restore a backup or create a new cluster; see docs/guides/operations.md#bootstrap-a-cluster";
 const NO_COMPLETE_STORE: &str = "start the nodes that have a complete store. If there are none, \
@@ -114,9 +116,8 @@ pub(super) fn check_reachability(
         let advice = match error {
             _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
             _ if samples.is_empty() && error.contains(STORE_CATCHING_UP) => NO_COMPLETE_STORE,
-            _ if error.contains(STORE_CATCHING_UP) || error.contains("has not joined") => {
-                CATCHING_UP
-            }
+            _ if error.contains("has not joined") => JOINING,
+            _ if error.contains(STORE_CATCHING_UP) => CATCHING_UP,
             _ if error.contains(LOG_REPLAY) => REPLAYING,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
             _ if error.contains("from this node's clock") => WRONG_CLOCK,

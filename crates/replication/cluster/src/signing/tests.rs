@@ -364,6 +364,15 @@ fn local_records_can_be_relayed_but_not_altered() {
 }
 
 #[test]
+fn record_from_before_key_registration_can_be_relayed() {
+    let mut records = vec![local_record(VOTER, 1, "q")];
+    attestation(VOTER, &[VICTIM]).sign_local_records(&mut records);
+    let relay = |keys| rejection(&attestation(VICTIM, keys), page(local_frame(records.clone())));
+    assert_eq!(relay(&[VICTIM]).unwrap().reason, None, "an unknown key is not a forgery");
+    assert_eq!(relay(&ALL), None);
+}
+
+#[test]
 fn signature_is_not_a_forgery_while_cluster_id_is_unknown() {
     let mut records = vec![local_record(VOTER, 1, "q")];
     attestation(VOTER, &ALL).sign_local_records(&mut records);

@@ -31,8 +31,8 @@ const MIN_OUTAGE: Duration = Duration::from_mins(2);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The advice about a node that knows of a later recovery. If that recovery's voters are lost, the
 /// node may have received too little of the state to run the next one.
-pub(super) const RETRY_OR_STOP: &str =
-    "retry on it. If that is not possible, stop it until the recovery has finished";
+pub(super) const RETRY_OR_STOP: &str = "retry on it. If that is not possible, stop it until the \
+    recovery has finished, which loses the changes that only it has";
 
 fn internal(error: impl core::fmt::Display) -> Status {
     Status::internal(error.to_string())

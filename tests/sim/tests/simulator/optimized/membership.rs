@@ -70,6 +70,7 @@ fn recovery_discards_a_claim() {
 #[ignore = "integration tier"]
 fn voter_starts_from_a_recent_copy() {
     check("membership/voter-starts-from-a-recent-copy", "0..3");
+    check("membership", "4052..4053");
 }
 
 #[test]
@@ -83,7 +84,7 @@ fn failures_from_random_seeds() {
 #[test]
 #[ignore = "integration tier"]
 fn recoveries_raise_no_false_alarms() {
-    for seed in [1068, 1109, 1450, 1527, 1776, 8029] {
+    for seed in [1068, 1109, 1450, 1527, 1776, 8029, 10527] {
         check("membership", &format!("{seed}..{}", seed + 1));
     }
 }
