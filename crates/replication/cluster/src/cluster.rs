@@ -278,7 +278,7 @@ impl Cluster {
     pub async fn stop_group(&self, group: GroupId) -> bool {
         let handle = self.groups.write().remove(&group);
         if let Some(handle) = &handle {
-            handle.shutdown().await;
+            handle.shutdown_and_join().await;
         }
         self.attestation.clear_state_hashes(group);
         handle.is_some()

@@ -13,7 +13,7 @@ use openraft::{
 };
 use tidegate_replica::{GroupId, NodeId, RaftId};
 use tidegate_store::NodeStore;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 mod batching;
 mod membership;
@@ -200,6 +200,8 @@ struct Inner {
     quorum_timeout: Duration,
     server: Server,
     ticks: Ticks,
+    /// Closed once the state machine has stopped.
+    applying: watch::Sender<()>,
 }
 
 /// A cloneable handle to a Raft group on this node.
@@ -282,10 +284,12 @@ impl Group {
             let progress = SharedProgress::default();
             let cell: Arc<OnceLock<Raft<Types, StateMachineDriver>>> = Arc::default();
             let log = GroupLog::open(group, store.clone())?;
+            let applying = watch::Sender::new(());
             let running = Some(Running {
                 raft: Arc::<OnceLock<_>>::clone(&cell),
                 durability: Arc::clone(&log.durability),
                 compact_every: timings.snapshot_every.div_ceil(2),
+                _alive: applying.subscribe(),
             });
             let driver =
                 StateMachineDriver::open(group, store.clone(), Arc::clone(&machine), running)?;
@@ -326,6 +330,7 @@ impl Group {
                 quorum_timeout: 2 * timings.election_max,
                 server,
                 ticks,
+                applying,
             })))
         })
     }
@@ -556,7 +561,15 @@ impl Group {
         }
     }
 
-    /// Stops the Raft group on this node, and makes its state durable.
+    /// Like [`Group::shutdown`], but also waits until the state machine has stopped. Only then may
+    /// the log or the state be changed by others. This waits for as long as the disk is full.
+    pub async fn shutdown_and_join(&self) {
+        self.shutdown().await;
+        self.0.applying.closed().await;
+    }
+
+    /// Stops the Raft group on this node, and makes its published state durable. The state machine
+    /// still applies the entries that it has been given.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(error) = self.0.raft.shutdown().await {

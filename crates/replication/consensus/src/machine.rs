@@ -10,6 +10,7 @@ use openraft::{
 };
 use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Tree};
+use tokio::sync::watch;
 
 use crate::{
     durability::Durability,
@@ -150,6 +151,8 @@ pub(crate) struct Running {
     /// Number of positions between compactions. openraft's own policy counts entries, whose size
     /// depends on the load.
     pub(crate) compact_every: u64,
+    /// Dropped together with the driver, after its last write.
+    pub(crate) _alive: watch::Receiver<()>,
 }
 
 /// Applies log entries to a state machine and tracks the applied position.

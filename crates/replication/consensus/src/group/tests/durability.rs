@@ -57,3 +57,21 @@ async fn state_is_not_publishable_before_its_entry_is_durable() {
     durability.on_append(2, 2);
     assert!(is_publishable(1) && !is_publishable(2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_state_machine_does_not_write_to_a_deleted_log() {
+    let cluster = Cluster::start().await;
+    cluster.propose("first").await;
+    let (group, store) = (cluster.group(cluster.leader()), cluster.store(cluster.leader()));
+    let delay = Duration::from_secs(5);
+    let raft = &group.0.raft;
+    raft.external_state_machine_request(move |_| tokio::time::sleep(delay).boxed()).await.unwrap();
+    assert_eq!(group.propose("late".into(), delay / 2).await, Err(ProposeError::Unknown));
+    let applied = group.status().applied;
+
+    group.shutdown_and_join().await;
+    crate::delete_log(GroupId(1), &store).await.unwrap();
+    tokio::time::sleep(delay).await;
+    assert_eq!(group.status().applied, applied + 1, "the entry was applied after Raft stopped");
+    assert_eq!(crate::applied_index(GroupId(1), &store).unwrap(), 0);
+}
