@@ -244,6 +244,17 @@ pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedPr
     }
 }
 
+/// Returns true if a peer claims to know a later directory. It responds even if that directory does
+/// not list this node.
+pub async fn is_peer_ahead(cluster: &Cluster, peer: NodeId) -> bool {
+    let version = |known: Option<GroupPosition>| known.map(|at| (at.generation, at.index));
+    let request = ExchangeRostersRequest { known: known(cluster), ..Default::default() };
+    let call = cluster
+        .peers
+        .call(peer, RESPONSE_TIMEOUT, |mut c| async move { c.exchange_rosters(request).await });
+    call.await.is_ok_and(|response| version(response.known) > version(known(cluster)))
+}
+
 /// Sends rosters to an evicted node. If a recovery evicted a majority of the old voters, they would
 /// otherwise continue on their own unless they contact a current member.
 pub async fn notify_evicted(cluster: &Cluster, node: &Node) {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use tidegate_cluster::{Cluster, ClusterHandle};
+use tidegate_cluster::{Cluster, ClusterHandle, peers::PeerCallError, rosters};
 use tidegate_model::{
     CallerRef, Command, Envelope,
     record::Placement,
@@ -21,6 +21,7 @@ use tidegate_proto::{
 };
 use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
+use tonic::{Code, Status};
 
 use super::{
     RecoveryLock,
@@ -65,15 +66,22 @@ struct Coordinator<'a> {
 }
 
 /// The states of all groups, as the nodes report them.
+#[derive(Default)]
 struct Survey {
     /// By group.
     states: BTreeMap<u32, StatesByNode>,
     reachable: BTreeSet<u64>,
     lost: Vec<u64>,
+    /// The nodes in `lost` that are running, but deny this node's requests.
+    denied: Vec<u64>,
 }
 
 fn not_ready(message: String) -> ServiceError {
     ServiceError::new(Reason::NotReady, message)
+}
+
+fn step_failed(node: u64, status: &Status) -> ServiceError {
+    not_ready(format!("recovery step failed on n{node}: {}", status.message()))
 }
 
 /// Runs one step on one node.
@@ -83,19 +91,22 @@ async fn step(
     step: RecoveryStep,
     groups: Vec<RecoverGroup>,
     signed: &SignedPlan,
-) -> Result<Vec<RecoveryState>, String> {
+) -> Result<Vec<RecoveryState>, Status> {
     let SignedPlan { plan: order, signature: order_signature } = signed.clone();
     let request =
         RecoverRequest { step: step.into(), groups, plan: order, plan_signature: order_signature };
     let response = if node == local.cluster.me.0 {
-        steps::handle(local.cluster, local.lock, request).await.map_err(|e| e.message().to_owned())
+        steps::handle(local.cluster, local.lock, request).await
     } else {
         let timeout = if step == RecoveryStep::Inspect { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
         let call = local
             .cluster
             .peers()
             .call(NodeId(node), timeout, |mut c| async move { c.recover(request).await });
-        call.await.map_err(|e| e.to_string())
+        call.await.map_err(|error| match error {
+            PeerCallError::Status(status) => status,
+            other => Status::unavailable(other.to_string()),
+        })
     };
     response.map(|response| response.groups)
 }
@@ -109,8 +120,7 @@ async fn run_on_nodes(
 ) -> Result<(), ServiceError> {
     let steps = groups_by_node.into_iter().map(|(node, groups)| async move {
         let states = step(local, node, kind, groups, signed).await;
-        let states = states
-            .map_err(|reason| not_ready(format!("recovery step failed on n{node}: {reason}")))?;
+        let states = states.map_err(|status| step_failed(node, &status))?;
         match states.into_iter().find(|s| !s.error.is_empty()) {
             Some(state) => {
                 Err(not_ready(format!("n{node} rejected the recovery step: {}", state.error)))
@@ -131,8 +141,7 @@ async fn survey(local: &Coordinator<'_>, groups: &[RecoverGroup]) -> Survey {
                 .await,
         )
     });
-    let mut survey =
-        Survey { states: BTreeMap::new(), reachable: BTreeSet::new(), lost: Vec::new() };
+    let mut survey = Survey::default();
     for (node, response) in futures::future::join_all(inspections).await {
         match response {
             Ok(states) => {
@@ -141,8 +150,9 @@ async fn survey(local: &Coordinator<'_>, groups: &[RecoverGroup]) -> Survey {
                     survey.states.entry(state.group).or_default().insert(node, state);
                 }
             }
-            Err(reason) => {
-                tracing::info!(node, reason, "node is unreachable for recovery");
+            Err(status) => {
+                tracing::info!(node, reason = status.message(), "node is unreachable for recovery");
+                survey.denied.extend((status.code() == Code::PermissionDenied).then_some(node));
                 survey.lost.push(node);
             }
         }
@@ -164,6 +174,14 @@ async fn survey_all(local: &Coordinator<'_>, voters: &[u64]) -> Result<Survey, S
     let mut asked = targets(&BTreeMap::new());
     for _attempt in 0..2 {
         let found = survey(local, &asked).await;
+        for node in &found.denied {
+            if rosters::is_peer_ahead(local.cluster, NodeId(*node)).await {
+                return Err(not_ready(format!(
+                    "n{node} reports a later directory that does not list this node; if you trust \
+                     n{node}, {RETRY_OR_STOP}"
+                )));
+            }
+        }
         for placement in view.directory.placements() {
             let Some(states) = found.states.get(&placement.group) else { continue };
             let is_newer =
@@ -391,8 +409,7 @@ async fn halt(
     let harvests = assign(reachable, plans, salvages);
     for (node, target) in harvests {
         let states = step(local, node, RecoveryStep::Salvage, target, signed).await;
-        let states = states
-            .map_err(|reason| not_ready(format!("recovery step failed on n{node}: {reason}")))?;
+        let states = states.map_err(|status| step_failed(node, &status))?;
         for state in states.iter().filter(|s| !s.error.is_empty()) {
             let Some(plan) = plans.iter_mut().find(|p| p.group == state.group) else { continue };
             if plan.check.is_none() {
