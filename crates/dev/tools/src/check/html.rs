@@ -130,8 +130,10 @@ fn guarantee_rows(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
 pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
     let title = if outcome.has_violations() {
         "A guarantee was violated"
-    } else {
+    } else if outcome.crashes.is_empty() {
         "No guarantee was violated"
+    } else {
+        "A node stopped unexpectedly"
     };
     let reads =
         outcome.log.events.iter().filter(|e| matches!(e.kind, EventKind::Read { .. })).count();
@@ -153,6 +155,9 @@ pub(crate) fn render(outcome: &CheckReport) -> Result<String, std::fmt::Error> {
         outcome.faults.len(),
         outcome.seed
     )?;
+    for crash in &outcome.crashes {
+        write!(render, "<pre>{}</pre>", escape(crash))?;
+    }
     write!(
         render,
         "<h2>Guarantees</h2><table><tr><th>Result</th><th>Name</th><th>Description</\

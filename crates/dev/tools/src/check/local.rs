@@ -19,7 +19,7 @@ use crate::cluster::layout::{DevLayout, NetworkOptions, REGIONS};
 /// Maximum time for a node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of log lines that are shown for a node that has failed.
-const LOG_LINES: usize = 12;
+const LOG_LINES: usize = 20;
 
 /// A cluster of child processes, which are killed on drop.
 #[derive(Debug)]

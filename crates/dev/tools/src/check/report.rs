@@ -37,6 +37,8 @@ pub(crate) struct CheckReport {
     pub(crate) faults: Vec<Fault>,
     /// Resources that cleanup failed to delete.
     pub(crate) leftovers: Vec<String>,
+    /// Each local node that failed without being killed, with the end of its log.
+    pub(crate) crashes: Vec<String>,
 }
 
 /// The result for one guarantee.
@@ -98,7 +100,7 @@ impl CheckReport {
 
     /// Returns the exit code of the run.
     pub(crate) fn exit_code(&self) -> u8 {
-        if self.has_violations() {
+        if self.has_violations() || !self.crashes.is_empty() {
             exit_code::CHECK_FAILED
         } else if self.calls.contains_key(FINAL_READ) {
             exit_code::CHECK_UNKNOWN
@@ -175,6 +177,7 @@ impl CheckReport {
             "replaced_disks": self.count_faults(FaultKind::Disk),
             "converged_ms": self.log.converged.map(millis),
             "leftovers": self.leftovers,
+            "crashes": self.crashes,
         })
     }
 
@@ -216,6 +219,9 @@ impl CheckReport {
             writeln!(out, "membership: {changes} voter changes, {disks} replaced disks")?;
         }
         writeln!(out, "convergence: {}", self.convergence())?;
+        for crash in &self.crashes {
+            writeln!(out, "{crash}")?;
+        }
         for leftover in &self.leftovers {
             writeln!(out, "failed to delete: {leftover}")?;
         }

@@ -150,8 +150,8 @@ async fn run_workload(
     Ok(result)
 }
 
-/// Runs the check. Exits with 5 if a guarantee was violated, and with 6 if a final read failed.
-/// Otherwise, returns an error if a local node failed without being killed.
+/// Runs the check. Exits with 5 if a guarantee was violated or a local node crashed, and with 6 if
+/// a final read failed.
 pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         let local = match args.local {
@@ -192,21 +192,25 @@ pub fn run(args: CheckArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         let cleaner = profile::connect(&profile, &globals.at).await?;
         let leftovers = convergence::clean_up(&cleaner, &shared).await;
         prepared?;
-        let exits = local.map(LocalCluster::stop).unwrap_or_default();
-        for exit in &exits {
-            eprintln!("{exit}");
-        }
+        let crashes = local.map(LocalCluster::stop).unwrap_or_default();
         let (log, calls) = shared.recorder.finish();
         let analysis = check(&log);
         let clients = args.clients;
-        let outcome =
-            CheckReport { seed, clients, duration, nodes, log, analysis, calls, faults, leftovers };
+        let outcome = CheckReport {
+            seed,
+            clients,
+            duration,
+            nodes,
+            log,
+            analysis,
+            calls,
+            faults,
+            leftovers,
+            crashes,
+        };
         write_reports(&args, &outcome)?;
         if !print_structured(globals.output, &outcome.to_json())? {
             print(&outcome.to_text()?)?;
-        }
-        if outcome.exit_code() == 0 && !exits.is_empty() {
-            return Err("a node stopped unexpectedly; the end of its log is shown above".into());
         }
         Ok(ExitCode::from(outcome.exit_code()))
     })

@@ -50,6 +50,7 @@ fn outcome(observed: State) -> CheckReport {
         calls: BTreeMap::from([("read user", RequestCounts { succeeded: 1, failed: 0 })]),
         faults: vec![fault],
         leftovers: Vec::new(),
+        crashes: Vec::new(),
     }
 }
 
@@ -92,4 +93,16 @@ fn reports_violation_with_evidence() {
     let page = render(&outcome).unwrap();
     assert!(page.contains("user &lt;script&gt; saw nothing") && !page.contains("<script>"));
     assert!(page.contains("<circle"), "the read is marked on its node's timeline");
+}
+
+#[test]
+fn crash_fails_the_run_in_every_format() {
+    let mut outcome = outcome(State::WrittenBy(1));
+    outcome.crashes.push("n2 <panicked>".to_owned());
+    assert_eq!(outcome.exit_code(), exit_code::CHECK_FAILED);
+    let json = outcome.to_json();
+    assert_eq!((&json["passed"], &json["crashes"]), (&json!(false), &json!(["n2 <panicked>"])));
+    assert!(outcome.to_text().unwrap().contains("n2 <panicked>"));
+    let page = render(&outcome).unwrap();
+    assert!(page.contains("<title>A node stopped") && page.contains("n2 &lt;panicked&gt;"));
 }
