@@ -92,11 +92,7 @@ impl DirectoryState {
             *self = before;
             (Vec::new(), Outcome::new(Err(rejection)))
         });
-        let local = if records.is_empty() {
-            Vec::new()
-        } else {
-            store_outcome(&mut self.requests, envelope, time, &outcome)
-        };
+        let local = store_outcome(&mut self.requests, envelope, time, &outcome);
         ApplyOutput { records, local, outcome }
     }
 }

@@ -135,12 +135,7 @@ impl GroupState {
             });
         let (records, outcome) =
             result.unwrap_or_else(|rejection| (Vec::new(), Outcome::new(Err(rejection))));
-        // Rejections are not recorded for idempotency, because a retry may succeed.
-        let local = if records.is_empty() {
-            Vec::new()
-        } else {
-            store_outcome(&mut self.requests, envelope, time, &outcome)
-        };
+        let local = store_outcome(&mut self.requests, envelope, time, &outcome);
         ApplyOutput { records, local, outcome }
     }
 

@@ -3,6 +3,7 @@
 use prost::Message;
 use tidegate_replica::sha256;
 
+use super::OutcomeResult;
 use crate::{
     CallerRef, Envelope, LocalRow, Outcome, Rejection, RejectionKind, SECRET_RETRY_MILLIS,
     record::caller::caller_kind,
@@ -71,13 +72,17 @@ pub(crate) fn stored_outcome(
 }
 
 /// Stores an outcome for retries, if the request has an ID. Returns the rows to write.
+///
+/// A success is stored even if it changed nothing, because a delayed attempt of the same request
+/// could otherwise undo a later change. A rejection is not stored, because a retry may succeed.
 pub(crate) fn store_outcome(
     requests: &mut IdempotencyStore,
     envelope: &Envelope,
     time: u64,
     outcome: &Outcome,
 ) -> Vec<LocalRow> {
-    if envelope.request_id.is_empty() {
+    if envelope.request_id.is_empty() || matches!(outcome.result, Some(OutcomeResult::Rejection(_)))
+    {
         return Vec::new();
     }
     let entry = Entry {

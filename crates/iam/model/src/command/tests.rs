@@ -383,3 +383,15 @@ fn rejects_oversized_request_id() {
     assert_eq!(rejection.kind, i32::from(RejectionKind::ValidationError));
     world.apply_as(root(), &long[1..], Command::CreateUser(user)).unwrap();
 }
+
+#[test]
+fn delayed_attempt_of_a_no_op_does_not_undo_a_later_change() {
+    let mut world = World::new();
+    world.root(create_user("ada")).unwrap();
+    world.root(attach("ada", READ_ONLY, true)).unwrap();
+    let first = world.apply_as(root(), "again", attach("ada", READ_ONLY, true));
+    world.root(attach("ada", READ_ONLY, false)).unwrap();
+    let detached = world.state.clone();
+    assert_eq!(world.apply_as(root(), "again", attach("ada", READ_ONLY, true)), first);
+    assert_eq!(world.state, detached);
+}
