@@ -11,6 +11,7 @@ use tidegate_store::StoreError;
 use super::GossipDriver;
 use crate::{
     local_log::{SWEEP_INTERVAL, WriterState, are_records_obsolete},
+    recovery::generations,
     resync,
     state_machine::AnyGroupState,
 };
@@ -49,7 +50,12 @@ impl GossipDriver {
     /// Discards the stored state of a group in which this node does not vote, so that gossip
     /// fetches it again. The view keeps the old state until the new one is complete.
     fn resync_group(&mut self, group: GroupId) {
-        if self.replica.votes_in(group) {
+        // Discarded entries of the directory may have started generations of other groups. They are
+        // kept, because they make this node wipe its whole store.
+        let (past, _) = generations(group, self.views.load().generation_ends(group));
+        let has_discarded_entries =
+            past.iter().any(|(origin, end)| self.replica.merged_clock().get(*origin) > *end);
+        if self.replica.votes_in(group) || group == GroupId::DIRECTORY && has_discarded_entries {
             return;
         }
         let discard = || -> Result<(), StoreError> {

@@ -76,6 +76,18 @@ struct Survey {
     denied: Vec<u64>,
 }
 
+impl Survey {
+    /// Returns a node that has a later directory than `me`, and runs a log that `placement` does
+    /// not list. A plan would ignore that log, although it may be part of a quorum.
+    fn unlisted_member(&self, me: NodeId, placement: &Placement) -> Option<u64> {
+        let directory = self.states.get(&GroupId::DIRECTORY.0)?;
+        let position = |node: u64| directory.get(&node).map(|state| state.published);
+        let states = self.states.get(&placement.group)?.iter();
+        let mut running = states.filter(|(_, s)| s.raft_id != 0 && !s.has_begun).map(|(n, _)| *n);
+        running.find(|node| placement.log_of(*node).is_none() && position(*node) > position(me.0))
+    }
+}
+
 fn not_ready(message: String) -> ServiceError {
     ServiceError::new(Reason::NotReady, message)
 }
@@ -184,6 +196,13 @@ async fn survey_all(local: &Coordinator<'_>, voters: &[u64]) -> Result<Survey, S
         }
         for placement in view.directory.placements() {
             let Some(states) = found.states.get(&placement.group) else { continue };
+            if let Some(node) = found.unlisted_member(local.cluster.me, placement) {
+                return Err(not_ready(format!(
+                    "n{node} reports a later directory, in which it has joined g{}; if you trust \
+                     n{node}, {RETRY_OR_STOP}",
+                    placement.group
+                )));
+            }
             let is_newer =
                 |s: &RecoveryState| !s.has_begun && s.ended.len() > placement.generation_ends.len();
             if let Some((node, _)) = trusted(placement, states, voters).find(|(_, s)| is_newer(s)) {
