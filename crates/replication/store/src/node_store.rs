@@ -213,9 +213,16 @@ impl NodeStore {
         let mut batch = Batch::default();
         let mut changes: BTreeMap<Bytes, RecordChange> = BTreeMap::new();
         let mut removed = Vec::new();
-        if let Some(Replacement { origin, kept: retained }) = replaced {
-            let retained: BTreeSet<&Bytes> =
-                records.iter().map(|r| &r.key).chain(retained).collect();
+        if let Some(Replacement { origin, kept }) = replaced {
+            let mut retained: BTreeSet<&Bytes> = kept.iter().collect();
+            for record in records {
+                // A sender that could not verify a key's last deletion still has the one before.
+                let is_outdated_tombstone = record.value.is_none()
+                    && self.record(&record.key)?.is_some_and(|local| local.stamp > record.stamp);
+                if !is_outdated_tombstone {
+                    retained.insert(&record.key);
+                }
+            }
             let upto = clock.get(*origin);
             removed = self.drop_origin(*origin, &retained, &mut batch)?;
             for change in &mut removed {

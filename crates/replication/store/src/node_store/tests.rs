@@ -1,5 +1,7 @@
 //! Reads of fixed-size rows, per-group metadata and pages.
 
+use tidegate_replica::Stamp;
+
 use super::*;
 use crate::MemoryEngine;
 
@@ -42,4 +44,22 @@ fn pages_have_each_row_of_the_prefix_once() {
     };
     assert_eq!(lengths(2), [SCAN_STEP, SCAN_STEP, 1]);
     assert!(lengths(0).is_empty());
+}
+
+#[test]
+fn full_state_deletes_a_record_that_is_newer_than_its_tombstone() {
+    let (store, origin) = (store(&[]), Origin::Group { group: GroupId(1), generation: 0 });
+    let merge = |sequence, value: Option<&'static str>, upto, replaced| {
+        let (stamp, dot) = (Stamp { epoch: 0, revision: sequence }, Dot { origin, sequence });
+        let record = Record { key: "k".into(), value: value.map(Bytes::from), stamp, dot };
+        let clock = Clock::from_iter([(origin, upto)]);
+        let (batch, changes) = store.merge(&[record], &clock, replaced).unwrap();
+        store.engine().apply(&batch).unwrap();
+        changes.into_iter().map(|change| change.new.value).collect::<Vec<_>>()
+    };
+    let full_state = Replacement { origin, kept: [].into() };
+    merge(10, Some("created again"), 10, None);
+    assert!(merge(3, None, 11, None).is_empty(), "an old tombstone alone deletes nothing");
+    assert_eq!(merge(3, None, 12, Some(&full_state)), [None]);
+    assert_eq!(store.record(b"k").unwrap(), None);
 }
