@@ -24,7 +24,6 @@ use super::{
     RecoveryLock,
     signed_plan::{self, SignedPlan},
 };
-use crate::membership::rejoin::has_discarded_entries;
 
 /// How long a group must have lacked a quorum before an unsigned step is accepted.
 const MIN_OUTAGE: Duration = Duration::from_mins(2);
@@ -298,7 +297,9 @@ async fn close(
     }
     // Any other node that is not at the base resyncs from the new voters.
     if target.seed == cluster.me.0 && !has_state_at(cluster, group, &ended)? {
-        let advice = if has_discarded_entries(cluster, cluster.store()).map_err(internal)? {
+        let stored = cluster.store().clock().map_err(internal)?;
+        let (earlier, _) = generations(group, &target.ended);
+        let advice = if earlier.iter().any(|(origin, end)| stored.get(*origin) > *end) {
             "it has changes that an earlier recovery discarded, so choose other voters or restore \
              a backup"
         } else {
