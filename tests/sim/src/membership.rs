@@ -6,6 +6,7 @@
 mod admin;
 mod executor;
 mod liveness;
+mod lost_copies;
 mod report;
 mod steps;
 

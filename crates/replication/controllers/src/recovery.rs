@@ -10,6 +10,8 @@ mod plan;
 pub mod signed_plan;
 pub mod steps;
 
+use std::sync::Arc;
+
 /// Serializes the recovery steps that change this node's state, and the topology controller.
 #[derive(Debug, Default)]
-pub struct RecoveryLock(pub(crate) tokio::sync::Mutex<()>);
+pub struct RecoveryLock(pub(crate) Arc<tokio::sync::Mutex<()>>);

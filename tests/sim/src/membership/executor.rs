@@ -14,6 +14,7 @@ use tidegate_proto::{
     cluster::v1::{ChangeVotersRequest, Node, RegisterNodeRequest, RemoveNodeRequest},
     membership::v1::{MigrateAccountRequest, TransferLeaderRequest},
 };
+use tidegate_replica::{Clock, GroupId};
 use tokio::sync::{mpsc, oneshot};
 use turmoil::Sim;
 
@@ -55,6 +56,10 @@ pub(super) struct Executor<'a, 'b> {
     copies: BTreeMap<u64, (Duration, DiskImage)>,
     /// When each log was rolled back, by group and Raft ID.
     pub(super) rolled_back: BTreeMap<(u32, u64), Duration>,
+    /// Recovered groups whose only copy was destroyed, with the positions that the recovery kept.
+    pub(super) lost_copies: Vec<(GroupId, Clock)>,
+    /// The error of the last recovery after the faults ended, or an empty string.
+    pub(super) recovery_error: String,
     has_network_fault: bool,
     /// When a fault last started or ended.
     last_fault: Duration,
@@ -105,6 +110,8 @@ impl<'a, 'b> Executor<'a, 'b> {
             stopped: BTreeMap::new(),
             copies: BTreeMap::new(),
             rolled_back: BTreeMap::new(),
+            lost_copies: Vec::new(),
+            recovery_error: String::new(),
             has_network_fault: false,
             last_fault: Duration::ZERO,
             is_broken: false,
@@ -268,7 +275,7 @@ impl<'a, 'b> Executor<'a, 'b> {
         self.is_running(node) && logs.any(|log| log.membership.is_joint())
     }
 
-    /// Returns `true` if another member has the data, so that no backup will be needed.
+    /// Returns `true` if another member is ready, so that a backup will rarely be needed.
     fn is_expendable(&self, node: u64) -> bool {
         let mut members = self.present.difference(&self.removed);
         self.present.contains(&node) && members.any(|n| *n != node && self.is_ready(*n))
@@ -386,6 +393,11 @@ impl<'a, 'b> Executor<'a, 'b> {
     pub(super) fn execute(&mut self, step: &Step) -> Result<(), BoxError> {
         if !matches!(step, Step::Wait(_)) {
             self.note(&format!("{step:?}"));
+        }
+        if let Step::Destroy(node) | Step::NewDisk(node) | Step::OldDisk(node) = *step
+            && self.is_expendable(node)
+        {
+            self.record_lost_copies(node)?;
         }
         let admin = self.admin.clone();
         match step.clone() {

@@ -97,7 +97,8 @@ impl Executor<'_, '_> {
         Ok(())
     }
 
-    /// Waits until the cluster is healthy. Returns `None` if it reports an unavoidable fork.
+    /// Waits until the cluster is healthy. Returns `None` if it reports an unavoidable fork, or
+    /// that only a backup has its data.
     fn converge(&mut self, mut interventions: u32) -> Result<Option<Survey>, BoxError> {
         let mut since = self.sim.elapsed();
         loop {
@@ -117,6 +118,10 @@ impl Executor<'_, '_> {
                 interventions -= 1;
                 since = self.sim.elapsed();
             } else if waited > CONVERGENCE_TIMEOUT {
+                if self.needs_backup(&self.recovery_error, &survey.members)? {
+                    self.admin.count("unavoidable restores advised");
+                    return Ok(None);
+                }
                 return Err(format!(
                     "no convergence: {} (groups without a quorum of intact logs: {:?}; doctor \
                      suggests a recovery: {})",
@@ -302,6 +307,7 @@ impl Executor<'_, '_> {
         for node in stopped {
             self.execute(&Step::Start(node))?;
         }
+        self.recovery_error = result.clone().err().unwrap_or_default();
         match result {
             Ok(groups) if is_first && groups.iter().any(|group| !lost.contains(group)) => {
                 Err(format!("recovered {groups:?}, but only {lost:?} had no quorum").into())

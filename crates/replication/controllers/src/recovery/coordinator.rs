@@ -61,7 +61,7 @@ pub struct RecoveryRequest {
 
 /// The node that coordinates the recovery.
 struct Coordinator<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a Arc<Cluster>,
     lock: &'a RecoveryLock,
 }
 
@@ -272,6 +272,19 @@ fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
     Err(ServiceError::new(Reason::ValidationError, message))
 }
 
+/// Fails if no node has the state that the last recovery kept. A node with later entries
+/// cannot remove them, and keeping them would undo the operator's decision to discard them.
+fn check_earlier_generations(survey: &Survey, group: u32) -> Result<(), ServiceError> {
+    let mut states = survey.states.get(&group).into_iter().flat_map(StatesByNode::values);
+    if states.any(|state| state.has_earlier_generations) {
+        return Ok(());
+    }
+    Err(not_ready(format!(
+        "no reachable node has the state of g{group} that the last recovery kept; start a node \
+         that took part in that recovery and retry, or restore a backup"
+    )))
+}
+
 /// Fails if a new voter lacks a sealing key, unless the request accepts that. Then it returns a
 /// description of the loss.
 fn check_sealing_keys(
@@ -380,6 +393,7 @@ pub fn recover(
             let message = format!("n{voter} is not an active node: it is unreachable");
             return Err(ServiceError::new(Reason::ValidationError, message));
         }
+        plans.iter().try_for_each(|plan| check_earlier_generations(&survey, plan.group))?;
         // Dry-run the final command now, because the steps before it cannot be undone.
         let mut directory = cluster.views.load().directory.clone();
         let dry_run = envelope(&request, &plans, &evicted(&cluster, &survey, &plans));

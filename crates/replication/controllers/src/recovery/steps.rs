@@ -40,7 +40,7 @@ fn internal(error: impl core::fmt::Display) -> Status {
 
 /// Runs a step for all requested groups, and returns their state.
 pub fn handle<'a>(
-    cluster: &'a Cluster,
+    cluster: &'a Arc<Cluster>,
     lock: &'a RecoveryLock,
     request: RecoverRequest,
 ) -> BoxFuture<'a, Result<RecoverResponse, Status>> {
@@ -56,7 +56,8 @@ pub fn handle<'a>(
         let rejection =
             target.iter().find_map(|group| authorize(cluster, step, group, &signed).err());
         let is_mutating = step != RecoveryStep::Inspect && rejection.is_none();
-        let guard = if is_mutating { Some(lock.0.lock().await) } else { None };
+        let guard =
+            if is_mutating { Some(Arc::new(Arc::clone(&lock.0).lock_owned().await)) } else { None };
         let quorums = target.iter().map(|g| async {
             // Never end a working Raft group, unless an earlier attempt has begun to.
             let has_begun = g.resumes
@@ -76,8 +77,17 @@ pub fn handle<'a>(
                 rejection.clone().or_else(|| authorize(cluster, step, target, &signed).err())
             {
                 reason
+            } else if let Some(guard) = guard.clone() {
+                // If the coordinator disconnects, the step must keep the lock until it has ended.
+                let (cluster, target, signed) =
+                    (Arc::clone(cluster), target.clone(), signed.clone());
+                let task = tokio::spawn(async move {
+                    let _guard = guard;
+                    run_step(&cluster, step, &target, &signed).await
+                });
+                task.await.map_err(internal)??
             } else {
-                run_step(cluster, step, target, &signed).await?
+                String::new()
             };
             groups.push(RecoveryState { error: rejection, ..inspect(cluster, target)? });
         }
@@ -200,9 +210,6 @@ async fn run_step(
 ) -> Result<String, Status> {
     let group = GroupId(target.group);
     let view = cluster.views.load();
-    if step == RecoveryStep::Inspect {
-        return Ok(String::new());
-    }
     let (generation, row) = (ending(target), cluster.recoveries().in_progress(&view, group));
     if !target.ended.starts_with(view.generation_ends(group))
         || row.as_ref().is_some_and(|row| row.generation > generation)
@@ -300,8 +307,7 @@ async fn close(
         let stored = cluster.store().clock().map_err(internal)?;
         let (earlier, _) = generations(group, &target.ended);
         let advice = if earlier.iter().any(|(origin, end)| stored.get(*origin) > *end) {
-            "it has changes that an earlier recovery discarded, so choose other voters or restore \
-             a backup"
+            "it has changes that an earlier recovery discarded, so choose other voters"
         } else {
             "retry"
         };

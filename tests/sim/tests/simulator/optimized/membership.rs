@@ -92,7 +92,7 @@ fn recoveries_raise_no_false_alarms() {
 #[test]
 #[ignore = "integration tier"]
 fn doctor_names_a_step_after_overlapping_disk_losses() {
-    for seed in [1225, 1257, 1387, 1704, 5141, 6190, 7214, 11074, 12191, 12424] {
+    for seed in [1225, 1257, 1387, 1704, 5141, 6190, 7214, 11074, 12191, 12424, 13420, 13435] {
         check("membership", &format!("{seed}..{}", seed + 1));
     }
 }
