@@ -196,7 +196,11 @@ impl Cluster {
             NodeStatus::Leaving => "is leaving the cluster",
             NodeStatus::Excluded(reason) | NodeStatus::RestartRequired(reason) => reason.describe(),
         };
-        let message = format!("{} {reason}; try another node", self.me);
+        // Such a node rejects `DescribeNode` too, so this is all that `doctor` learns from it.
+        let is_stuck = reason == STORE_CATCHING_UP
+            && !self.progress.lock().stuck(self.platform.monotonic()).is_empty();
+        let stuck = if is_stuck { ", but is stuck" } else { "" };
+        let message = format!("{} {reason}{stuck}; try another node", self.me);
         Err(ServiceError::new(Reason::NotReady, message).with_detail("node", self.me))
     }
 

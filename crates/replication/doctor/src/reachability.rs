@@ -7,7 +7,7 @@ use tidegate_service::{LOG_REPLAY, STORE_CATCHING_UP};
 
 use super::{
     Finding, Findings, Level, Sample, level,
-    voters::{Responses, VoterState, check_change, names},
+    voters::{Responses, STUCK, VoterState, check_change, names},
 };
 
 const RESTART: &str = "check whether the process is running, read its log, and restart it";
@@ -117,6 +117,7 @@ pub(super) fn check_reachability(
             _ if samples.is_empty() && error.contains("has not joined") => EMPTY_STORE,
             _ if samples.is_empty() && error.contains(STORE_CATCHING_UP) => NO_COMPLETE_STORE,
             _ if error.contains("has not joined") => JOINING,
+            _ if error.contains("is stuck") => "see the `stuck` check",
             _ if error.contains(STORE_CATCHING_UP) => CATCHING_UP,
             _ if error.contains(LOG_REPLAY) => REPLAYING,
             _ if error.contains("invalid peer certificate") => WRONG_CLUSTER,
@@ -125,6 +126,10 @@ pub(super) fn check_reachability(
             _ => NOT_A_MEMBER,
         };
         findings.add(Level::Fail, "reachable", name, format!("not responding: {error}"), advice);
+        if error.contains("is stuck") {
+            let message = "does not advance, although the voters do".to_owned();
+            findings.add(Level::Fail, "stuck", name, message, STUCK);
+        }
     }
     let Some(cluster) = cluster else {
         findings.add(

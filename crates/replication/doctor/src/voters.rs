@@ -5,6 +5,10 @@ use tidegate_service::STORE_CATCHING_UP;
 
 use super::{Findings, Level, Sample, duration, replication::STALENESS_WARN};
 
+/// The advice about a node that does not advance.
+pub(super) const STUCK: &str = "restart the node; if it stays stuck, replace its disk: see \
+    docs/guides/operations.md#repair-a-stuck-node";
+
 /// Returns the voters that serve a Raft group until its pending change, if any, is complete.
 pub fn serving_voters(group: &Group) -> &[u64] {
     if group.settled_voters.is_empty() { &group.voters } else { &group.settled_voters }
@@ -140,13 +144,7 @@ pub(super) fn check_participation(sample: &Sample, findings: &mut Findings) {
             "has lost its log, and does not vote in",
             "keep the other voters running; it rejoins once the `quorum` checks pass",
         ),
-        (
-            &node.stuck,
-            "stuck",
-            "does not advance, although the voters do, in",
-            "restart the node; if it stays stuck, replace its disk: see \
-             docs/guides/operations.md#replace-a-disk",
-        ),
+        (&node.stuck, "stuck", "does not advance, although the voters do, in", STUCK),
         (
             &node.recovering,
             "recovery",

@@ -221,23 +221,29 @@ impl Executor<'_, '_> {
         }
         let recovered = self.recover_if_needed(survey)?;
         Ok(recovered == Some(true)
-            || self.replace_stuck_disk(survey)?
+            || self.replace_stuck_disks(survey)?
             || self.replace_absent_nodes(survey)?
             || recovered.is_some())
     }
 
-    /// Replaces the disk of a node that `doctor` reports as stuck, as it advises. Only an
-    /// unavoidable fork may cause that: the node has entries that the voters have forgotten.
-    fn replace_stuck_disk(&mut self, survey: &Survey) -> Result<bool, BoxError> {
-        let is_stuck = |node: &&u64| {
-            survey.findings.iter().any(|f| f.check == "stuck" && f.subject == host(**node))
+    /// Replaces the disks of the nodes that `doctor` reports as stuck, as documented. Only an
+    /// unavoidable fork may cause that: the nodes have entries that the voters have forgotten.
+    fn replace_stuck_disks(&mut self, survey: &Survey) -> Result<bool, BoxError> {
+        let stuck_nodes = |survey: &Survey| -> Vec<u64> {
+            let is_stuck = |node: &u64| {
+                survey.findings.iter().any(|f| f.check == "stuck" && f.subject == host(*node))
+            };
+            survey.members.iter().copied().filter(is_stuck).collect()
         };
-        let may_fork = self.may_have_diverged();
-        let Some(node) = survey.members.iter().find(is_stuck).filter(|_| may_fork) else {
+        if stuck_nodes(survey).is_empty() || !self.may_have_diverged() {
             return Ok(false);
-        };
-        self.admin.count("stuck nodes replaced after a fork");
-        self.execute(&Step::NewDisk(*node))?;
+        }
+        // A node that has just fetched those entries is not reported yet.
+        self.advance(30_000)?;
+        for node in stuck_nodes(&self.survey()?) {
+            self.admin.count("stuck nodes replaced after a fork");
+            self.execute(&Step::NewDisk(node))?;
+        }
         Ok(true)
     }
 

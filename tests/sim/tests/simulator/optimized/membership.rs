@@ -99,6 +99,12 @@ fn doctor_names_a_step_after_overlapping_disk_losses() {
 
 #[test]
 #[ignore = "integration tier"]
+fn doctor_names_a_new_node_that_is_stuck() {
+    check("membership", "14387..14388");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn recoveries_are_deterministic() {
     let trace = || {
         let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
