@@ -77,6 +77,19 @@ impl GossipDriver {
             && upto < resync::read(&self.store, group)?)
     }
 
+    /// Returns true if `state` would end a resync with a copy from before a recovery. That needs
+    /// another resync, so two outdated nodes could pass their copy back and forth forever. Only a
+    /// recovery, which may have no other source, accepts such a copy.
+    fn ends_resync_early(&self, state: &CaughtUp) -> bool {
+        let view = self.views.load();
+        state.origin.group().is_some_and(|group| {
+            self.pending.incomplete.contains(&group)
+                && state.origin < view.origin(group)
+                && !is_ended_generation(&state.proof)
+                && !self.attestation.is_recovering(&view, group)
+        })
+    }
+
     /// Returns the hash of one generation's records after `changes`.
     fn hash_of_generation(
         &self,
@@ -95,7 +108,10 @@ impl GossipDriver {
     /// Verifies the result of a catch-up against its signed hash. All merges so far must be stored.
     pub(super) fn verify_catch_up(&mut self, mut state: CaughtUp) -> Result<(), StoreError> {
         let now = self.platform.monotonic();
-        if self.rolls_back_directory(state.from, state.origin, state.upto)? {
+        if self.rolls_back_directory(state.from, state.origin, state.upto)?
+            || self.ends_resync_early(&state)
+        {
+            tracing::debug!(from = %state.from, origin = %state.origin, "ignored an outdated state");
             self.replica.check_inconclusive(now, &state);
             return Ok(());
         }

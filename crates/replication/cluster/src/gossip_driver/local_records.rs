@@ -74,6 +74,7 @@ impl GossipDriver {
             tracing::error!(%error, %group, "failed to resync Raft group");
             return;
         }
+        tracing::info!(%group, "fetching the whole Raft group again");
         self.digests.reset(group);
         self.gossip.suspicions.set_self_check(group, None);
         let merged = self.replica.merged_clock().clone();

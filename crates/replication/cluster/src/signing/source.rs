@@ -3,6 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use tidegate_replica::{GroupId, Header, NodeId, Origin, Proof, RangePage, Records};
+use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use super::{Attestation, BatchProof};
@@ -47,13 +48,21 @@ fn read_state_proof(
     (row.get_u64() == position).then_some(row)
 }
 
+impl Attestation {
+    /// Returns true if this node takes part in an unfinished recovery of the group.
+    pub(crate) fn is_recovering(&self, view: &View, group: GroupId) -> bool {
+        self.context
+            .get()
+            .is_some_and(|context| context.recoveries.in_progress(view, group).is_some())
+    }
+}
+
 impl AttestedStore<'_> {
     /// Returns the signer and signed hash of a group's stored state, or `None` if there is no proof
     /// or a recovery is in progress.
     pub(crate) fn signed_state(&self, group: GroupId) -> Option<(NodeId, Bytes)> {
         let view = self.attestation.views.load();
-        let context = self.attestation.context.get();
-        if context.is_some_and(|context| context.recoveries.in_progress(&view, group).is_some()) {
+        if self.attestation.is_recovering(&view, group) {
             return None;
         }
         let generation = view.directory.placement(group)?.generation();

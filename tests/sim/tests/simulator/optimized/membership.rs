@@ -105,6 +105,12 @@ fn doctor_names_a_new_node_that_is_stuck() {
 
 #[test]
 #[ignore = "integration tier"]
+fn outdated_nodes_do_not_refill_each_other() {
+    check("membership", "14571..14572");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn recoveries_are_deterministic() {
     let trace = || {
         let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
