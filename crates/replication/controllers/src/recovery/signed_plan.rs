@@ -6,7 +6,7 @@ use prost::Message;
 use tidegate_authn::{PUBLIC_KEY_BYTES, RECOVERY_PURPOSE, verify_signature};
 use tidegate_base::UnixMillis;
 use tidegate_proto::membership::v1::RecoveryPlan;
-use tidegate_replica::NodeId;
+use tidegate_replica::{GroupId, NodeId};
 
 /// The longest validity of a command, in milliseconds.
 const MAX_VALIDITY_MS: u64 = 24 * 3_600_000;
@@ -99,6 +99,16 @@ pub(crate) fn check_group(
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that a command names the signing key of a group's seed, which changes with its disk.
+/// Otherwise no node could verify the first roster of a recovered directory.
+pub(crate) fn check_seed_key(plan: &RecoveryPlan, group: u32, key: &[u8]) -> Result<(), String> {
+    let mut keys = plan.groups.iter().filter(|g| g.group == group).flat_map(|g| &g.seed_keys);
+    if group != GroupId::DIRECTORY.0 || keys.any(|named| named == key) {
+        return Ok(());
+    }
+    Err(format!("the recovery plan does not name the key of the node that seeds g{group}; retry"))
 }
 
 #[cfg(test)]

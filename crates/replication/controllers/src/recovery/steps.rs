@@ -137,7 +137,11 @@ fn authorize(
         return Err(format!("the recovery plan does not resume g{}; retry", target.group));
     }
     let seed = (step == RecoveryStep::Close).then_some(NodeId(target.seed));
-    signed_plan::check_group(&plan, target.group, ending(target), seed)
+    signed_plan::check_group(&plan, target.group, ending(target), seed)?;
+    if seed == Some(cluster.me) {
+        signed_plan::check_seed_key(&plan, target.group, &cluster.attestation().key().public())?;
+    }
+    Ok(())
 }
 
 /// Returns the generation that a step ends.

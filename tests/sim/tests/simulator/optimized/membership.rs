@@ -111,6 +111,12 @@ fn outdated_nodes_do_not_refill_each_other() {
 
 #[test]
 #[ignore = "integration tier"]
+fn seed_gets_a_new_disk_after_the_preview() {
+    check("membership", "14940..14941");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn recoveries_are_deterministic() {
     let trace = || {
         let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
