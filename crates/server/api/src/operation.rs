@@ -91,6 +91,9 @@ pub enum Flag {
     /// Not signed. The handler authenticates the caller from a proof in the request, such as an
     /// identity token or a password.
     Unsigned,
+    /// Also served from a new or restored store, which cannot become ready without a quorum. The
+    /// operation must not authenticate its caller with anything in the store.
+    Recovery,
     /// The signature may omit the payload under TLS. gRPC call credentials never see the payload,
     /// so this is allowed for operations that change nothing.
     UnsignedPayload,

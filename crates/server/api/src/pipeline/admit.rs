@@ -5,6 +5,8 @@ use std::{net::IpAddr, time::Duration};
 use bytes::Bytes;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts};
 use tidegate_authn::{Session, SessionError};
+use tidegate_cluster::{Cluster, NodeStatus};
+use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, unknown_key_error};
 
 use crate::{
@@ -12,7 +14,7 @@ use crate::{
     context::Context,
     error::ApiError,
     limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
-    operation::{Kind, Service},
+    operation::{Flag, Kind, Service},
     request::{
         AT_LEAST_HEADER, Protocol, RequestHead, TOKEN_HEADER, claimed_access_key, header,
         split_endpoint_path,
@@ -31,11 +33,22 @@ const TOKENS_MAX: usize = 32;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const DISCARD_BYTES: usize = 64 << 10;
 
+/// Returns true if this node is a member and has a state of every Raft group, however old.
+fn has_every_group(cluster: &Cluster) -> bool {
+    let view = cluster.views.load();
+    let mut groups = view.directory.placements().map(|placement| GroupId(placement.group));
+    cluster.status() == NodeStatus::Serving
+        && view.directory.cluster().is_some()
+        && groups.all(|group| view.positions.latest_of_group(group).is_some())
+}
+
 /// Checks that the node is ready, reads the consistency options, and waits for the request's
 /// consistency tokens: the caller's key may have been created just now at another node.
 pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
     let (cluster, head) = (&api.cluster, cx.head());
-    cluster.check_ready()?;
+    if !(head.operation.has(Flag::Recovery) && has_every_group(cluster)) {
+        cluster.check_ready()?;
+    }
     match head.protocol {
         Protocol::Aws => {
             let (consistency, read_your_writes) = consistency_mode(head)?;

@@ -278,7 +278,7 @@ operations! {
         Tidegate MigrateAccount => unary membership::migrate_account, Write;
         Tidegate RecoverCluster => unary recovery::recover_cluster, Write, Revocation;
         Tidegate RecoverClusterWithKey =>
-            unary recovery::recover_cluster_with_key, Write, Unsigned;
+            unary recovery::recover_cluster_with_key, Write, Unsigned, Recovery;
     }
     cluster.ClusterService {
         Tidegate DescribeCluster => unary cluster::describe, Read, Status;

@@ -117,6 +117,12 @@ fn seed_gets_a_new_disk_after_the_preview() {
 
 #[test]
 #[ignore = "integration tier"]
+fn recovers_if_every_store_is_new_or_restored() {
+    check("membership", "15255..15256");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn recoveries_are_deterministic() {
     let trace = || {
         let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))
