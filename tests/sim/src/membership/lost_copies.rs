@@ -29,9 +29,9 @@ impl Executor<'_, '_> {
             for generation in ended {
                 let next = Origin::Group { group, generation: generation + 1 };
                 let ends: Clock = clock.iter().filter(|(origin, _)| *origin < next).collect();
-                let is_copy = |clock: &Clock| has_state_at(clock, &ends) && clock.get(next) > 0;
+                let is_copy = |clock: &Clock| has_state_at(clock, &ends);
                 let is_seed = ledger.seeds.get(&(group.0, generation)) == Some(&node);
-                if (is_seed || is_copy(&clock)) && !others.iter().any(is_copy) {
+                if (is_seed || clock.get(next) > 0) && !others.iter().any(is_copy) {
                     self.lost_copies.push((group, ends));
                 }
             }

@@ -340,6 +340,7 @@ fn check_signed_plan(
     cluster: &Cluster,
     request: &RecoveryRequest,
     plans: &[GroupPlan],
+    survey: &Survey,
 ) -> Result<(), ServiceError> {
     let Some(key) = &cluster.recovery_key() else { return Ok(()) };
     let view = cluster.views.load();
@@ -358,7 +359,11 @@ fn check_signed_plan(
                 plan.group,
                 plan.generation(),
                 Some(NodeId(plan.seed)),
-            )
+            )?;
+            let seed = survey.states.get(&plan.group).and_then(|states| states.get(&plan.seed));
+            seed.map_or(Ok(()), |seed| {
+                signed_plan::check_seed_key(&signed_plan, plan.group, &seed.signing_key)
+            })
         })
     });
     allowed.map_err(|reason| {
@@ -379,6 +384,11 @@ pub fn recover(
     Box::pin(async move {
         if cluster.views.load().directory.cluster().is_none() {
             return Err(not_ready(format!("{} has no directory; choose another node", cluster.me)));
+        }
+        // A new or restored store coordinates only if the operator chose it. Otherwise the client
+        // tries another node.
+        if !request.voters.contains(&cluster.me.0) {
+            cluster.check_ready()?;
         }
         let local = Coordinator { cluster: &cluster, lock: &lock };
         let survey = survey_all(&local, &request.voters).await?;
@@ -407,7 +417,7 @@ pub fn recover(
         if !execute {
             return Ok(respond(&plans));
         }
-        check_signed_plan(&cluster, &request, &plans)?;
+        check_signed_plan(&cluster, &request, &plans, &survey)?;
         tracing::warn!(
             groups = plans.len(),
             lost = ?survey.lost,

@@ -311,7 +311,8 @@ async fn close(
         let stored = cluster.store().clock().map_err(internal)?;
         let (earlier, _) = generations(group, &target.ended);
         let advice = if earlier.iter().any(|(origin, end)| stored.get(*origin) > *end) {
-            "it has changes that an earlier recovery discarded, so choose other voters"
+            "it has changes that an earlier recovery discarded, so choose other voters or restore \
+             a backup"
         } else {
             "retry"
         };

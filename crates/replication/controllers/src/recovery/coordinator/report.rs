@@ -16,6 +16,13 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], survey: &Survey) -> Vec<String
             "all changes to g{group} after position {base}, where an earlier attempt ended it"
         ));
     }
+    if cluster.check_ready().is_err() {
+        losses.push(format!(
+            "all changes and nodes that {} has not fetched: its store is new or restored, so \
+             recover on a node that is ready if there is one",
+            cluster.me
+        ));
+    }
     for fork in forks::describe(cluster) {
         losses.push(format!(
             "all changes to g{} from position {} onward that exist only in the other history",
