@@ -111,7 +111,11 @@ impl GossipDriver {
         if self.rolls_back_directory(state.from, state.origin, state.upto)?
             || self.ends_resync_early(&state)
         {
-            tracing::debug!(from = %state.from, origin = %state.origin, "ignored an outdated state");
+            tracing::debug!(
+                from = %state.from,
+                origin = %state.origin,
+                "ignored an outdated state"
+            );
             self.replica.check_inconclusive(now, &state);
             return Ok(());
         }
