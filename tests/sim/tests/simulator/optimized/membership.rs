@@ -123,6 +123,12 @@ fn recovers_if_every_store_is_new_or_restored() {
 
 #[test]
 #[ignore = "integration tier"]
+fn outgoing_voter_wins_an_election() {
+    check("membership", "16369..16370");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn recoveries_are_deterministic() {
     let trace = || {
         let output = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"))

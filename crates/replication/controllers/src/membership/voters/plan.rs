@@ -45,16 +45,20 @@ impl Goal {
     /// Returns the next step of the leader `me`, given the committed `members`.
     pub(super) fn next_step(&self, members: &Members, me: RaftId, caught_up: &Ids) -> Step {
         let set = |voters| Step::Set(Members { voters, all: members.all.clone() });
+        let hand_over = |voters: &Ids| {
+            voters.intersection(caught_up).next().map_or(Step::Wait, |id| Step::HandOver(*id))
+        };
         let voters = match &members.voters[..] {
             [] => return Step::Wait,
+            // An outgoing voter can win an election until it knows that its removal is committed.
+            [voters] if !voters.contains(&me) => return hand_over(voters),
             [voters] => voters,
             [old, .., new] => {
                 let target = if *old == self.voters { old } else { new };
                 if target.contains(&me) {
                     return set(vec![target.clone()]);
                 }
-                let successor = target.intersection(caught_up).next();
-                return successor.map_or(Step::Wait, |successor| Step::HandOver(*successor));
+                return hand_over(target);
             }
         };
         let all = voters | &self.logs;
@@ -94,6 +98,31 @@ mod tests {
         Members { voters: voters.split('+').map(ids).collect(), all: ids(all) }
     }
 
+    /// The controller asserts these properties, so a violation would stop the node.
+    #[test]
+    fn every_step_keeps_the_leader_and_one_set_of_voters() {
+        let (me, all) = (RaftId(1), ids("123c"));
+        let subset = |bits: usize| -> Ids {
+            all.iter().enumerate().filter(|(n, _)| bits >> n & 1 == 1).map(|(_, id)| *id).collect()
+        };
+        for case in 0..1 << 16 {
+            let [old, new, wanted, caught_up] = [0, 4, 8, 12].map(|shift| subset(case >> shift));
+            let voters = [old, new].into_iter().filter(|set| !set.is_empty()).collect();
+            let members = Members { voters, all: all.clone() };
+            for logs in [all.clone(), wanted.clone()] {
+                let goal = Goal { voters: wanted.clone(), logs };
+                match goal.next_step(&members, me, &caught_up) {
+                    Step::Set(next) => {
+                        assert!(next.voters.iter().any(|set| set.contains(&me)), "{next:?}");
+                        assert!(next.voters.iter().any(|set| members.voters.contains(set)));
+                    }
+                    Step::Done => assert!(wanted.contains(&me), "the leader's ID would be retired"),
+                    Step::HandOver(_) | Step::Wait => {}
+                }
+            }
+        }
+    }
+
     #[test]
     fn plans_the_next_step_of_n1() {
         let set = |voters, all| Step::Set(members(voters, all));
@@ -112,6 +141,9 @@ mod tests {
             (("123", "123"), ("3", "123"), "12", Step::Wait),
             (("123", "123"), ("3", "123"), "13", set("123+3", "123")),
             (("123+3", "123"), ("3", "123"), "13", Step::HandOver(RaftId(3))),
+            // The leader was elected after it had stopped voting.
+            (("234", "1234"), ("234", "1234"), "13", Step::HandOver(RaftId(3))),
+            (("234", "1234"), ("4", "1234"), "1", Step::Wait),
             // A disk is replaced while the change waits for n5.
             (("123", "123c"), ("1c5", "12c"), "12c", set("123+12c", "123c")),
         ] {
