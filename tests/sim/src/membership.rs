@@ -96,7 +96,10 @@ pub(crate) fn run(
                 && contradicted.iter().any(|(g, ended)| line.contains(&format!("of g{g}.{ended}:")))
         };
         let mut alarms = ErrorLog::lines().into_iter().filter(|l| l.contains("sent a forgery"));
-        violations.extend(alarms.find(|line| !is_true(line)));
+        let ledger = executor.admin.ledger.borrow();
+        violations.extend(
+            alarms.find(|line| !is_true(line) && !ledger.reports_unfinished_recovery(line)),
+        );
     }
     if let Some(last) = violations.last_mut() {
         last.push_str(&executor.report());

@@ -55,6 +55,24 @@ pub(super) struct Ledger {
     pub(super) unfinished_recovery: Option<Vec<u64>>,
     /// The node that was chosen to continue each group and generation.
     pub(super) seeds: BTreeMap<(u32, u32), u64>,
+    /// When the recovery of each group and generation succeeded.
+    finished: BTreeMap<(u32, u32), Duration>,
+}
+
+impl Ledger {
+    /// Returns true if an alarm's log line reports the seed of an interrupted recovery that was not
+    /// finished yet. To the old voters, nothing proves that this node may sign.
+    pub(super) fn reports_unfinished_recovery(&self, line: &str) -> bool {
+        let Some(Ok(time)) = line.split_once("s ").map(|(time, _)| time.parse::<f64>()) else {
+            return false;
+        };
+        let is_reported = |(&(group, generation), seed): (&(u32, u32), &u64)| {
+            line.contains(&format!("of g{group}.{generation}:"))
+                && line.contains(&format!("signed by n{seed}, which is not a voter"))
+                && self.finished.get(&(group, generation)).is_none_or(|at| time < at.as_secs_f64())
+        };
+        self.events.contains(&"recoveries interrupted") && self.seeds.iter().any(is_reported)
+    }
 }
 
 /// A handle for sending requests from the clients' host.
@@ -185,6 +203,8 @@ impl Admin {
         let result = send_with_key(&client, &key, &request).await;
         let groups = result.inspect_err(|_| self.count("recoveries interrupted"))?.groups;
         self.ledger.borrow_mut().unfinished_recovery = None;
+        let finished = groups.iter().map(|g| ((g.group, g.generation), elapsed()));
+        self.ledger.borrow_mut().finished.extend(finished);
         self.count("recoveries");
         if groups.iter().any(|group| group.generation > 0) {
             self.count("recoveries of a recovered group");
