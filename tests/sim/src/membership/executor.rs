@@ -465,11 +465,17 @@ impl<'a, 'b> Executor<'a, 'b> {
                 self.present.remove(&node);
                 self.destroyed.insert(node);
             }
-            Step::NewDisk(node) => self.replace_disk(node, DiskImage::new(), "disks replaced"),
+            Step::NewDisk(node) => {
+                self.replace_disk(node, DiskImage::new(), "disks replaced");
+                self.forget_lost_generations()?;
+            }
             Step::CopyDisk(node) => {
                 self.copies.insert(node, (self.sim.elapsed(), self.cluster.copy(node)));
             }
-            Step::OldDisk(node) => self.restore_disk(node),
+            Step::OldDisk(node) => {
+                self.restore_disk(node);
+                self.forget_lost_generations()?;
+            }
             Step::Pause(node) => {
                 self.separate(&[node], Sim::hold);
                 self.sim.hold(host(node), CLIENTS_HOST);

@@ -39,6 +39,20 @@ impl Executor<'_, '_> {
         Ok(())
     }
 
+    /// Makes the observer forget the recovered generations of which no disk has a log or an entry.
+    /// Another recovery can start them again. Call this after a disk was replaced.
+    pub(super) fn forget_lost_generations(&self) -> Result<(), BoxError> {
+        let clocks = self.stored_clocks(&self.present)?;
+        self.admin.observer.lock().retain_generations(|group, generation| {
+            let origin = Origin::Group { group: GroupId(group), generation };
+            let mut logs = self.present.iter().filter_map(|n| self.cluster.stored_log(*n, group));
+            generation == 0
+                || clocks.iter().any(|clock| clock.get(origin) > 0)
+                || logs.any(|log| log.identity.generation == generation)
+        });
+        Ok(())
+    }
+
     /// Returns true if `error`, from a recovery, advises restoring a backup and is right to: the
     /// operator destroyed the group's only copy, and none of `members` can replace it.
     pub(super) fn needs_backup(

@@ -162,6 +162,13 @@ impl Observer {
         self.generations.iter().filter(|(_, log)| is_contradicted(log)).map(|(k, _)| *k).collect()
     }
 
+    /// Forgets the votes and entries of each group's generation that `keep` rejects.
+    pub(crate) fn retain_generations(&mut self, keep: impl Fn(u32, u32) -> bool) {
+        for (_, log) in self.generations.iter_mut().filter(|((group, n), _)| !keep(*group, *n)) {
+            *log = Generation { events: core::mem::take(&mut log.events), ..Generation::default() };
+        }
+    }
+
     /// Checks a batch that was just applied to `disk`.
     pub(super) fn on_write(&mut self, node: u64, disk: &dyn Engine, batch: &Batch) {
         for op in batch.ops() {
