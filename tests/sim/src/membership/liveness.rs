@@ -310,6 +310,11 @@ impl Executor<'_, '_> {
                 result = self.recover(&voters)?;
             }
         }
+        if result.as_ref().is_err_and(|error| error.contains("choose other voters"))
+            && let Some(other) = candidates.iter().find(|node| !voters.contains(node))
+        {
+            result = self.recover(&[*other])?;
+        }
         for node in stopped {
             self.execute(&Step::Start(node))?;
         }

@@ -123,6 +123,12 @@ fn recovers_if_every_store_is_new_or_restored() {
 
 #[test]
 #[ignore = "integration tier"]
+fn recovers_on_other_voters_if_the_chosen_one_has_discarded_changes() {
+    check("membership", "19286..19287");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn outgoing_voter_wins_an_election() {
     check("membership", "16369..16370");
 }
