@@ -113,8 +113,8 @@ pub mod federation {
 pub mod membership {
     pub use crate::command::{
         AccountMoved, AccountReleased, AddGroup, AddSigningKey, ChangeMembership, DrainNode,
-        EvictNode, MembershipChange, MigrateAccount, ReadmitNode, RegisterNode, RetireNode,
-        SetIssuing, group::migration::*,
+        EvictNode, MembershipChange, MigrateAccount, ReadmitNode, RegisterNode, ResumeMigration,
+        RetireNode, SetIssuing, group::migration::*,
     };
 }
 

@@ -229,6 +229,8 @@ messages! {
         index: u64 = (uint64, tag = "2");
         /// Upper bound on the revisions assigned in this Raft group.
         base: u64 = (uint64, tag = "3");
+        /// The placement epoch that the migration starts.
+        epoch: u64 = (uint64, tag = "4");
     }
 
     /// The account that owns a custom access key ID.
@@ -483,9 +485,12 @@ pub struct AccountPlacement {
     /// The number of accounts that this one can create, if an operator has set it.
     #[prost(uint32, optional, tag = "31")]
     pub account_limit: Option<u32>,
-    /// Placement epoch: the number of migrations started for this account.
+    /// Placement epoch. Each migration starts a greater one.
     #[prost(uint64, tag = "10")]
     pub epoch: u64,
+    /// During a migration, the placement epoch of the source's copy.
+    #[prost(uint64, tag = "32")]
+    pub previous_epoch: u64,
     /// The source Raft group during a migration, or 0 otherwise.
     #[prost(uint32, tag = "11")]
     pub previous: u32,

@@ -8,15 +8,15 @@ use std::{collections::BTreeMap, time::Duration};
 use tidegate_base::AccountId;
 use tidegate_cluster::Cluster;
 use tidegate_model::{
-    Command, GroupState, Key,
+    Command, GroupState, Key, LocalPlacement,
     membership::{
         AccountMoved, AccountReleased, AdoptAccount, FenceAccount, MembershipChange, MigratedRow,
-        MigrationStep, ReleaseAccount,
+        MigrationAction, MigrationStep, ReleaseAccount, ResumeMigration,
     },
-    record::{AccountPlacement, Fence},
+    record::AccountPlacement,
 };
 use tidegate_replica::{Clock, GroupId, Record};
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{Reason, ServiceError, View};
 use tidegate_store::{NodeStore, StoreError};
 
 use crate::{
@@ -29,6 +29,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(20);
+/// How often a recovered directory's leader compares all placements with the Raft groups.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
@@ -43,13 +45,22 @@ const IDEMPOTENCY_PREFIX: u8 = 0xff;
 pub(crate) struct AccountMigration {
     /// By account and epoch, the positions at which the migration was first seen to be complete.
     completed_at: BTreeMap<(u64, u64), Clock>,
+    /// When to look for lost migrations again, on the monotonic clock.
+    next_scan: Duration,
 }
 
 impl Controller for AccountMigration {
     const NAME: &'static str = "account_migration";
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
-        Migrator { cluster, completed_at: &mut self.completed_at }.advance_all().await;
+        let mut migrator = Migrator { cluster, completed_at: &mut self.completed_at };
+        let is_recovered = !cluster.views.load().generation_ends(GroupId::DIRECTORY).is_empty();
+        let now = cluster.platform.monotonic();
+        if is_recovered && now >= self.next_scan && cluster.leads(GroupId::DIRECTORY) {
+            self.next_scan = now + SCAN_INTERVAL;
+            migrator.resume_lost().await;
+        }
+        migrator.advance_all().await;
         Ok(Requeue::OnViewChange { max_wait: POLL_INTERVAL, debounce: DEBOUNCE })
     }
 }
@@ -67,7 +78,7 @@ fn read_error(error: &StoreError) -> ServiceError {
 fn account_not_found(account: AccountId) -> ServiceError {
     ServiceError::new(
         Reason::AccountNotFound,
-        format!("account {account} has not been replicated to this node yet"),
+        format!("this node has no complete copy of account {account} in either Raft group"),
     )
 }
 
@@ -101,7 +112,12 @@ struct Migration<'a> {
 impl Migration<'_> {
     /// The epoch that ends.
     fn old_epoch(&self) -> u64 {
-        self.placement.epoch - 1
+        self.placement.previous_epoch
+    }
+
+    /// Returns the account's placement in the destination.
+    fn arrived(&self, view: &View) -> Option<LocalPlacement> {
+        view.groups.get(&self.new.0)?.placement(self.account).cloned()
     }
 
     /// Returns about [`ROWS_PER_READ`] live rows from the source group, ordered by their epoch-free
@@ -189,10 +205,27 @@ impl Migration<'_> {
 }
 
 impl Migrator<'_> {
+    /// Records the migrations again that a recovery of the directory has discarded.
+    async fn resume_lost(&self) {
+        let view = self.cluster.views.load();
+        let find = |placement| ResumeMigration::find(&view.directory, &view.groups, placement);
+        let lost: Vec<_> = view.directory.accounts().filter_map(find).collect();
+        for resume in lost {
+            let Ok(account) = AccountId::from_u64(resume.account) else { continue };
+            tracing::warn!(%account, to = resume.to, "resuming a migration after a recovery");
+            let command = MembershipChange::Resume(resume);
+            if let Err(error) = self.propose(GroupId::DIRECTORY, account, command).await {
+                tracing::info!(%account, %error, "failed to resume the migration; will retry");
+                return;
+            }
+        }
+    }
+
     async fn advance_all(&mut self) {
         let view = self.cluster.views.load();
-        self.completed_at.retain(|(account, epoch), _| {
+        self.completed_at.retain(|(account, epoch), positions| {
             view.directory.migrating().any(|m| m.account == *account && m.epoch == *epoch)
+                && view.check_positions(positions).is_ok()
         });
         for placement in view.directory.migrating() {
             let Ok(account) = AccountId::from_u64(placement.account) else { continue };
@@ -201,7 +234,10 @@ impl Migrator<'_> {
                 continue;
             }
             let migration = Migration { account, old, new, placement };
-            let result = if placement.moved {
+            let action = view.groups.get(&old.0).and_then(|source| {
+                MigrationAction::next(placement, source, migration.arrived(&view).as_ref())
+            });
+            let result = if action == Some(MigrationAction::Release) {
                 self.release(&migration).await
             } else {
                 self.transfer(&migration).await
@@ -240,57 +276,57 @@ impl Migrator<'_> {
     /// Fences the account in the source group, and transfers it part by part.
     async fn transfer(&self, migration: &Migration<'_>) -> Result<(), ServiceError> {
         let Migration { account, old, new, placement } = migration;
+        // A recovered source can lack the fence of chunks that the destination has.
+        if self.cluster.generation(&self.cluster.views.load(), *old) > 0 {
+            self.wait_for_view(&self.cluster.read_index(*new, STEP_TIMEOUT).await?).await?;
+        }
+        let mut arrived = migration.arrived(&self.cluster.views.load());
         // Catch up with the log first: gossip does not replicate idempotency records.
         let positions = self.cluster.local_read_index(vec![*old]).await;
         if positions.is_empty() {
             return Ok(());
         }
         self.wait_for_view(&positions.into_iter().collect()).await?;
-        let fence = loop {
-            if let Some(fence) = self.current_fence(migration)? {
-                break fence;
-            }
-            let fence = FenceAccount { epoch: placement.epoch, to: new.0 };
-            self.propose(*old, *account, MigrationStep::Fence(fence)).await?;
-        };
-        loop {
+        let (epoch, missing) = (placement.epoch, || account_not_found(*account));
+        let report = loop {
             let view = self.cluster.views.load();
-            let residency = view.groups.get(&new.0).and_then(|group| group.placement(*account));
-            let residency = residency.filter(|residency| residency.epoch == placement.epoch);
-            if residency.is_some_and(tidegate_model::LocalPlacement::is_installed) {
-                break;
+            let source = view.groups.get(&old.0).ok_or_else(missing)?;
+            match MigrationAction::next(placement, source, arrived.as_ref()).ok_or_else(missing)? {
+                MigrationAction::Fence => {
+                    let fence = FenceAccount { epoch, to: new.0 };
+                    self.propose(*old, *account, MigrationStep::Fence(fence)).await?;
+                }
+                MigrationAction::Adopt { fence, after } => {
+                    let Part { rows, requests, upto, last, .. } =
+                        migration.part(self.cluster.store(), source, &after)?;
+                    let adopt = AdoptAccount {
+                        epoch,
+                        from: old.0,
+                        fence: fence.index,
+                        base: fence.base,
+                        after,
+                        up_to: upto,
+                        is_last: last,
+                        rows,
+                        requests,
+                    };
+                    self.propose(*new, *account, MigrationStep::Adopt(adopt)).await?;
+                }
+                MigrationAction::Restart => {
+                    break MembershipChange::Resume(ResumeMigration::restart(placement));
+                }
+                MigrationAction::ReportMoved => {
+                    tracing::info!(%account, from = %old, to = %new, "account migrated");
+                    break MembershipChange::Moved(AccountMoved {
+                        account: account.as_u64(),
+                        epoch,
+                    });
+                }
+                MigrationAction::Release => return Ok(()),
             }
-            let home = residency.and_then(|residency| residency.source.as_ref());
-            let after = home.map(|home| home.up_to.clone()).unwrap_or_default();
-            let state = view.groups.get(&old.0).ok_or_else(|| account_not_found(*account))?;
-            let Part { rows, requests, upto, last, .. } =
-                migration.part(self.cluster.store(), state, &after)?;
-            let adopt = AdoptAccount {
-                epoch: placement.epoch,
-                from: old.0,
-                fence: fence.index,
-                base: fence.base,
-                after,
-                up_to: upto,
-                is_last: last,
-                rows,
-                requests,
-            };
-            self.propose(*new, *account, MigrationStep::Adopt(adopt)).await?;
-        }
-        tracing::info!(%account, from = %old, to = %new, "account migrated");
-        let moved = AccountMoved { account: account.as_u64(), epoch: placement.epoch };
-        self.propose(GroupId::DIRECTORY, *account, MembershipChange::Moved(moved)).await
-    }
-
-    /// Returns the account's fence in this node's view.
-    fn current_fence(&self, migration: &Migration<'_>) -> Result<Option<Fence>, ServiceError> {
-        let view = self.cluster.views.load();
-        let residency =
-            view.groups.get(&migration.old.0).and_then(|group| group.placement(migration.account));
-        let residency = residency.filter(|residency| residency.epoch == migration.old_epoch());
-        let residency = residency.ok_or_else(|| account_not_found(migration.account))?;
-        Ok(residency.fence.as_deref().cloned())
+            arrived = migration.arrived(&self.cluster.views.load());
+        };
+        self.propose(GroupId::DIRECTORY, *account, report).await
     }
 
     /// Deletes the account from the source group, once every node serves it from the new one.

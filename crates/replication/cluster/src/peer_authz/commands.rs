@@ -5,7 +5,7 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     Command, Envelope,
     command::{AddSigningKey, ClaimLogs, caller_kind},
-    membership::{MembershipChange, MigrationStep},
+    membership::{MembershipChange, MigrationStep, ResumeMigration},
     recovery::RecoverGroups,
 };
 use tidegate_replica::{GroupId, NodeId};
@@ -112,6 +112,15 @@ fn authoritative_group(
         Command::ChangeMembership(c) => match c.change.as_ref()? {
             MembershipChange::Moved(c) => source_group(c.account, c.epoch),
             MembershipChange::Released(c) => source_group(c.account, c.epoch),
+            // Only a recovered source can have lost its fence. It may not replace a complete copy.
+            MembershipChange::Resume(c) => {
+                let account = AccountId::from_u64(c.account).ok()?;
+                let placement = view.directory.account(account)?;
+                let source = source_group(c.account, placement.epoch)?;
+                let may_restart = !view.generation_ends(source).is_empty()
+                    && view.group_of(account) == Ok(source);
+                (may_restart && *c == ResumeMigration::restart(placement)).then_some(source)
+            }
             _ => None,
         },
         _ => None,

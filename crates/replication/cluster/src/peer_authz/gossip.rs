@@ -73,7 +73,9 @@ fn owns_key(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bo
     let Some(placement) = placement else { return directory.was_closed(account).then_some(true) };
     Some(match placement.epoch.checked_sub(epoch)? {
         0 => placement.group == group.0,
-        1 if placement.previous != 0 => placement.previous == group.0,
+        _ if placement.previous != 0 && epoch == placement.previous_epoch => {
+            placement.previous == group.0
+        }
         _ => true,
     })
 }

@@ -54,6 +54,8 @@ fn flags_are_consistent() {
         // Queues are per account, and a stream cannot be buffered for forwarding.
         assert!(row.queue().is_none() || !row.has(Flag::Unsigned), "{row:?}");
         assert!(changes_nothing || !row.has(Flag::StreamingInput), "{row:?}");
+        // A new or restored store must not authenticate anyone.
+        assert!(row.has(Flag::Unsigned) || !row.has(Flag::Recovery), "{row:?}");
         assert!(row.kind == Kind::Decision || !row.has(Flag::Bearer), "{row:?}");
         assert!(!changes_nothing || !row.has(Flag::CrossAccount), "{row:?}");
     }

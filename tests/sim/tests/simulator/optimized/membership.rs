@@ -129,6 +129,12 @@ fn recovers_on_other_voters_if_the_chosen_one_has_discarded_changes() {
 
 #[test]
 #[ignore = "integration tier"]
+fn resumes_a_migration_that_the_recovered_directory_has_lost() {
+    check("membership", "19538..19539");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn outgoing_voter_wins_an_election() {
     check("membership", "16369..16370");
 }

@@ -31,6 +31,7 @@ impl ApplyToDirectory for ChangeMembership {
             Some(MembershipChange::Move(c)) => cx.migrate_account(c),
             Some(MembershipChange::Moved(c)) => cx.account_moved(c),
             Some(MembershipChange::Released(c)) => cx.account_released(c),
+            Some(MembershipChange::Resume(c)) => cx.resume_migration(c),
             None => Err(Rejection::invalid("Unknown membership change.")),
         }
     }
@@ -140,6 +141,20 @@ messages! {
         group: u32 = (uint32, tag = "2");
     }
 
+    /// Records a migration again after a recovery has discarded one of its steps. It has no effect
+    /// if the directory has reached `epoch`.
+    ResumeMigration {
+        account: u64 = (uint64, tag = "1");
+        /// The source Raft group.
+        from: u32 = (uint32, tag = "2");
+        /// The placement epoch of the source's copy. It equals `epoch` if the source has none.
+        from_epoch: u64 = (uint64, tag = "3");
+        /// The destination Raft group.
+        to: u32 = (uint32, tag = "4");
+        /// The new placement epoch.
+        epoch: u64 = (uint64, tag = "5");
+    }
+
     /// Reports that the destination Raft group has the whole account.
     AccountMoved {
         account: u64 = (uint64, tag = "1");
@@ -178,7 +193,7 @@ messages! {
 /// A directory command that changes cluster membership or account placement.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ChangeMembership {
-    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "MembershipChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub change: Option<MembershipChange>,
 }
 
@@ -201,6 +216,8 @@ pub enum MembershipChange {
     Moved(AccountMoved),
     #[prost(message, tag = "8")]
     Released(AccountReleased),
+    #[prost(message, tag = "9")]
+    Resume(ResumeMigration),
 }
 
 impl From<MembershipChange> for Command {
@@ -360,15 +377,34 @@ impl DirectoryContext<'_> {
             let message = format!("The account is already in g{}.", c.group);
             return Err(Rejection::invalid(message));
         }
+        let first_epoch = self.directory.first_placement_epoch();
         let migrating = AccountPlacement {
             group: c.group,
             previous: placement.group,
-            epoch: placement.epoch + 1,
+            epoch: placement.epoch.max(first_epoch).saturating_add(1),
+            previous_epoch: placement.epoch,
             moved: false,
             ..placement.clone()
         };
         self.changes.put(Key::AccountPlacement(c.account), &migrating);
         Ok(Reply::AccountPlacement(migrating))
+    }
+
+    fn resume_migration(&mut self, c: &ResumeMigration) -> ApplyResult {
+        let placement = self.directory.require_account(c.account)?;
+        if !c.applies_to(self.directory, placement) {
+            return Ok(Reply::Done(false));
+        }
+        let migrating = AccountPlacement {
+            group: c.to,
+            previous: c.from,
+            epoch: c.epoch,
+            previous_epoch: c.from_epoch,
+            moved: false,
+            ..placement.clone()
+        };
+        self.changes.put(Key::AccountPlacement(c.account), &migrating);
+        Ok(Reply::Done(true))
     }
 
     fn account_moved(&mut self, c: &AccountMoved) -> ApplyResult {

@@ -15,11 +15,14 @@
 //! 5. [`ReleaseAccount`]: once every node serves the account from the destination's state, the
 //!    source deletes its rows in chunks. `AccountReleased` then completes the migration.
 
+mod plan;
+
 use bytes::Bytes;
 use prost::Message;
 use tidegate_base::AccountId;
 use tidegate_replica::{Dot, Record, Stamp};
 
+pub use self::plan::MigrationAction;
 use super::{ApplyToGroup, GroupResult, LogEntry, account_not_found, check_sizes, origin, records};
 use crate::{
     ApplyOutput, Command, DirectoryState, Envelope, GroupState, Key, LocalPlacement, LocalRow,
@@ -117,7 +120,7 @@ impl GroupState {
     fn fence(&self, index: u64, id: AccountId, c: &FenceAccount) -> StepResult {
         let placement = self.account(id).map(|account| account.placement().clone());
         let placement = placement.ok_or_else(|| account_not_found(id.as_u64()))?;
-        if placement.epoch.checked_add(1) != Some(c.epoch) {
+        if placement.epoch >= c.epoch {
             return Err(Rejection::invalid(
                 "The account has a different placement epoch in this Raft group.",
             ));
@@ -133,7 +136,7 @@ impl GroupState {
             }
             None => {}
         }
-        let fence = Fence { to: c.to, index, base: placement.base() + index };
+        let fence = Fence { to: c.to, index, base: placement.base() + index, epoch: c.epoch };
         let key = Key::Fence(id.as_u64(), placement.epoch);
         let value = Some(fence.encode_to_vec().into());
         Ok((records(origin(self.group), index, &placement, vec![(key, value)]), Vec::new()))

@@ -7,12 +7,17 @@ use tidegate_cluster::join_token::{self, JoinToken};
 use tidegate_controllers::membership::decommission;
 use tidegate_model::{
     Reply,
-    membership::{AddGroup, DrainNode, EvictNode, MembershipChange, MigrateAccount, RetireNode},
+    membership::{
+        AddGroup, DrainNode, EvictNode, MembershipChange, MigrateAccount, ResumeMigration,
+        RetireNode,
+    },
     record::{self, node_state},
 };
 use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::{GroupId, NodeId, RegionName};
-use tidegate_service::{GetFederationToken, View, get_federation_token, is_operator};
+use tidegate_service::{
+    GetFederationToken, Reason, ServiceError, View, get_federation_token, is_operator,
+};
 
 use super::{Promotion, check_new_voters, commit_as_operator, confirm_operator, disconnects};
 use crate::{
@@ -244,6 +249,24 @@ pub(crate) async fn add_group(
     Ok(pb::AddGroupResponse { group: placement.group, region: placement.region, metadata })
 }
 
+/// Fails if the directory has yet to resume a migration that a recovery discarded. Another one
+/// would start from the source's copy, and lose the writes at the destination.
+async fn check_no_lost_migration(cx: &Context, account: AccountId) -> Result<(), ServiceError> {
+    let view = cx.current_view()?;
+    if view.generation_ends(GroupId::DIRECTORY).is_empty() {
+        return Ok(());
+    }
+    let view = cx.strong_view(&view.groups_of(account)).await?;
+    let find = |placement| ResumeMigration::find(&view.directory, &view.groups, placement);
+    let Some(lost) = view.directory.account(account).and_then(find) else { return Ok(()) };
+    let message = format!(
+        "the migration of account {account} to g{} is about to resume after a recovery; retry when \
+         it has finished",
+        lost.to
+    );
+    Err(ServiceError::new(Reason::NotReady, message))
+}
+
 pub(crate) async fn migrate_account(
     cx: &Context,
     request: pb::MigrateAccountRequest,
@@ -253,6 +276,7 @@ pub(crate) async fn migrate_account(
         .parse()
         .map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
     let caller = confirm_operator(cx, "tidegate:MigrateAccount", &cx.account_arn(account)).await?;
+    check_no_lost_migration(cx, account).await?;
     let change =
         MembershipChange::Move(MigrateAccount { account: account.as_u64(), group: request.group });
     let result = cx.commit_to_directory(&caller, change.into()).await?;

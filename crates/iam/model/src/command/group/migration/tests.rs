@@ -1,5 +1,7 @@
 //! Tests that account migration loses and repeats nothing, even if chunks are resent.
 
+mod recovery;
+
 use tidegate_replica::GroupId;
 
 use super::*;
@@ -13,6 +15,7 @@ use crate::{
 };
 
 /// A Raft group's state and every record that it has written.
+#[derive(Clone)]
 struct TestGroup {
     state: GroupState,
     index: u64,
@@ -125,7 +128,7 @@ fn fence(epoch: u64, to: u32) -> MigrationStep {
 /// records.
 fn chunks(old: &TestGroup, epoch: u64, chunk_size: usize) -> Vec<AdoptAccount> {
     let fence = old.state.placement(id()).unwrap().fence.clone().unwrap();
-    let rows = old.rows(epoch - 1);
+    let rows = old.rows(old.state.placement(id()).unwrap().epoch);
     let requests: Vec<_> = old.state.requests_after(id(), None).map(|(_, row)| row).collect();
     let mut after = Vec::new();
     let mut chunks: Vec<_> = rows
@@ -243,7 +246,7 @@ fn rejects_unauthorized_and_invalid_steps() {
     let root = CallerRef { kind: caller_kind::ROOT, account: ACCOUNT, ..CallerRef::default() };
     let rejection = old.apply(root, "", fence(1, 2)).unwrap_err();
     assert_eq!(rejection.kind(), RejectionKind::AccessDenied);
-    assert!(old.step(fence(2, 2)).is_err(), "wrong epoch");
+    assert!(old.step(fence(0, 2)).is_err(), "the epoch must be new");
     old.step(fence(1, 2)).unwrap();
     assert!(old.step(fence(1, 3)).is_err(), "different destination");
     let chunk = chunks(&old, 1, 100).remove(0);
