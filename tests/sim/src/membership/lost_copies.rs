@@ -17,10 +17,22 @@ impl Executor<'_, '_> {
         nodes.iter().map(|node| Ok(self.cluster.store(*node)?.clock()?)).collect()
     }
 
+    /// Like [`Self::stored_clocks`], without the groups that a node has only begun to fetch. Their
+    /// ended generations lack the records that were overwritten later.
+    fn complete_clocks(&self, nodes: &BTreeSet<u64>) -> Result<Vec<Clock>, BoxError> {
+        let mut clocks = self.stored_clocks(nodes)?;
+        for (node, clock) in nodes.iter().zip(&mut clocks) {
+            for (group, _) in self.cluster.store(*node)?.group_rows(b"partial")? {
+                clock.retain(|origin| origin.group() != Some(group));
+            }
+        }
+        Ok(clocks)
+    }
+
     /// Records the recovered groups that only `node` has. Call this before its disk is lost.
     pub(super) fn record_lost_copies(&mut self, node: u64) -> Result<(), BoxError> {
         let others = &(&self.present - &self.removed) - &BTreeSet::from([node]);
-        let (store, others) = (self.cluster.store(node)?, self.stored_clocks(&others)?);
+        let (store, others) = (self.cluster.store(node)?, self.complete_clocks(&others)?);
         for group in (0..=GROUPS).map(GroupId) {
             let clock = store.group_clock(group)?;
             // A recovery counts from its start, when the new generation is still empty.
@@ -60,7 +72,7 @@ impl Executor<'_, '_> {
         error: &str,
         members: &BTreeSet<u64>,
     ) -> Result<bool, BoxError> {
-        let clocks = self.stored_clocks(&(members & &self.present))?;
+        let clocks = self.complete_clocks(&(members & &self.present))?;
         let is_lost = |(group, ends): &(GroupId, Clock)| {
             error.contains(&format!("the state of {group} "))
                 && !clocks.iter().any(|clock| has_state_at(clock, ends))

@@ -135,6 +135,12 @@ fn resumes_a_migration_that_the_recovered_directory_has_lost() {
 
 #[test]
 #[ignore = "integration tier"]
+fn advises_a_restore_if_only_a_partial_copy_is_left() {
+    check("membership", "20203..20204");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn outgoing_voter_wins_an_election() {
     check("membership", "16369..16370");
 }
