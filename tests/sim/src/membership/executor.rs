@@ -342,13 +342,15 @@ impl<'a, 'b> Executor<'a, 'b> {
             && self.removed.is_empty()
             && self.destroyed.is_empty()
             && self.present.iter().all(|n| self.is_ready(*n));
-        let replaced: Vec<_> = (0..=GROUPS).map(|g| self.cluster.stored_log(node, g)).collect();
         self.replace_disk(node, rows, "old disks restored");
-        for (group, replaced) in (0..).zip(replaced) {
-            // A copy with a pending claim creates the replaced disk's log again.
-            let claimed = replaced.filter(|_| self.cluster.has_pending_claim(node, group));
-            let log = claimed.or_else(|| self.cluster.stored_log(node, group));
-            self.rolled_back.extend(log.map(|log| ((group, log.identity.id), now)));
+        for group in 0..=GROUPS {
+            let stored = self.cluster.stored_log(node, group).map(|log| log.identity.id);
+            let mut ids = Vec::from_iter(stored);
+            // A copy with a pending claim creates the log of an earlier disk again.
+            if self.cluster.has_pending_claim(node, group) {
+                ids.extend(self.admin.observer.lock().ids_of(node, group));
+            }
+            self.rolled_back.extend(ids.into_iter().map(|id| ((group, id), now)));
         }
         if !is_detectable {
             self.disturb();

@@ -162,6 +162,14 @@ impl Observer {
         self.generations.iter().filter(|(_, log)| is_contradicted(log)).map(|(k, _)| *k).collect()
     }
 
+    /// Returns every Raft ID that a node has had in a group.
+    pub(crate) fn ids_of(&self, node: u64, group: u32) -> Vec<u64> {
+        let logs = self.generations.range((group, 0)..=(group, u32::MAX));
+        logs.flat_map(|(_, log)| log.votes.keys().copied())
+            .filter(|id| node_of(*id) == node)
+            .collect()
+    }
+
     /// Forgets the votes and entries of each group's generation that `keep` rejects.
     pub(crate) fn retain_generations(&mut self, keep: impl Fn(u32, u32) -> bool) {
         for (_, log) in self.generations.iter_mut().filter(|((group, n), _)| !keep(*group, *n)) {

@@ -84,7 +84,7 @@ fn failures_from_random_seeds() {
 #[test]
 #[ignore = "integration tier"]
 fn recoveries_raise_no_false_alarms() {
-    for seed in [1068, 1109, 1450, 1527, 1776, 8029, 10527, 17043, 18247] {
+    for seed in [1068, 1109, 1450, 1527, 1776, 8029, 10527, 17043, 18247, 20516] {
         check("membership", &format!("{seed}..{}", seed + 1));
     }
 }
