@@ -2,6 +2,9 @@
 //!
 //! The router has no per-request state: it takes an encoded log entry and a timeout, and retries
 //! across voters for as long as a retry cannot apply the entry twice.
+//!
+//! The voters of an ended generation may still have a leader, because they were unreachable during
+//! the recovery. A node that knows of a later generation neither writes nor reads through it.
 
 mod precheck;
 
@@ -208,7 +211,8 @@ impl Cluster {
             return self.propose_locally(group, envelope, timeout).await;
         }
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        let request = ForwardRequest { group: group.0, envelope, timeout_ms };
+        let generation = self.generation(&self.views.load(), group);
+        let request = ForwardRequest { group: group.0, envelope, timeout_ms, generation };
         let response = self
             .peers
             .call(node, timeout, |mut client| async move { client.forward(request).await })
@@ -250,7 +254,21 @@ impl Cluster {
         envelope: Bytes,
         timeout: Duration,
     ) -> Result<(u64, Bytes), ProposeFailure> {
-        let Some(handle) = self.group(group) else { return Err(ProposeFailure::NotLeader(None)) };
+        self.propose_in_generation(group, 0, envelope, timeout).await
+    }
+
+    /// Like [`Self::propose_locally`], for a sender that knows of the group's `generation`. A log
+    /// whose generation has ended, as far as either node knows, does not count as the leader.
+    pub async fn propose_in_generation(
+        &self,
+        group: GroupId,
+        generation: u32,
+        envelope: Bytes,
+        timeout: Duration,
+    ) -> Result<(u64, Bytes), ProposeFailure> {
+        let latest = generation.max(self.generation(&self.views.load(), group));
+        let handle = self.group(group).filter(|log| log.identity().generation >= latest);
+        let Some(handle) = handle else { return Err(ProposeFailure::NotLeader(None)) };
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
         // A malformed entry is rejected when it is applied.
         let decoded = Envelope::from_bytes(&envelope).unwrap_or_default();
@@ -323,7 +341,7 @@ impl Cluster {
                     return Err(no_quorum(group));
                 }
                 let wait = remaining.min(ATTEMPT_TIMEOUT);
-                let positions = if node == self.me {
+                let mut positions = if node == self.me {
                     // A leader without a quorum would block.
                     let local = self.local_read_index(vec![group]);
                     tokio::time::timeout(wait, local).await.unwrap_or_default()
@@ -339,6 +357,10 @@ impl Cluster {
                     };
                     positions.into_iter().map(to_position).collect()
                 };
+                let latest = self.generation(&self.views.load(), group);
+                positions.retain(|(origin, _)| {
+                    matches!(origin, Origin::Group { generation, .. } if *generation >= latest)
+                });
                 if !positions.is_empty() {
                     self.note_leader(group, node);
                     return Ok(positions.into_iter().collect());

@@ -291,11 +291,10 @@ impl PeerHandler {
     ) -> Result<Response<ForwardResponse>, Status> {
         let request = request.into_inner();
         let timeout = Duration::from_millis(request.timeout_ms).min(PROPOSAL_TIMEOUT_MAX);
-        let result = match self
-            .cluster
-            .propose_locally(GroupId(request.group), request.envelope, timeout)
-            .await
-        {
+        let ForwardRequest { group, generation, envelope, .. } = request;
+        let proposal =
+            self.cluster.propose_in_generation(GroupId(group), generation, envelope, timeout);
+        let result = match proposal.await {
             Ok((index, outcome)) => Forwarded::Applied(Applied { index, outcome }),
             Err(ProposeFailure::NotLeader(leader)) => Forwarded::Leader(leader.map_or(0, |l| l.0)),
             Err(ProposeFailure::Leaderless) => Forwarded::Reason(Reason::NoQuorum as i32),

@@ -83,7 +83,12 @@ fn forged() -> ForwardRequest {
     let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     let command = Command::ActivateAccount(ActivateAccount { account: 1 });
     let envelope = Envelope { caller: Some(caller), command: Some(command), ..Envelope::default() };
-    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
+    ForwardRequest {
+        group: 0,
+        generation: 0,
+        envelope: envelope.encode_to_vec().into(),
+        timeout_ms: 5_000,
+    }
 }
 
 /// Builds an evicted node's request to be readmitted.
@@ -91,7 +96,12 @@ fn readmission() -> ForwardRequest {
     let caller = CallerRef { kind: caller_kind::NODE, ..CallerRef::default() };
     let command = MembershipChange::Readmit(ReadmitNode { node: 99 }).into();
     let envelope = Envelope { caller: Some(caller), command: Some(command), ..Envelope::default() };
-    ForwardRequest { group: 0, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
+    ForwardRequest {
+        group: 0,
+        generation: 0,
+        envelope: envelope.encode_to_vec().into(),
+        timeout_ms: 5_000,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

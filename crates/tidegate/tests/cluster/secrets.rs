@@ -71,7 +71,12 @@ fn forged_request(cluster: &Cluster) -> ForwardRequest {
         command: Some(Command::CreateUser(user)),
         ..Envelope::default()
     };
-    ForwardRequest { group: 1, envelope: envelope.encode_to_vec().into(), timeout_ms: 5_000 }
+    ForwardRequest {
+        group: 1,
+        generation: 0,
+        envelope: envelope.encode_to_vec().into(),
+        timeout_ms: 5_000,
+    }
 }
 
 /// Starts five nodes whose voters have a sealing key. Also returns the key file.

@@ -107,7 +107,12 @@ impl AdversaryState {
         let caller = self.random.random_bool(0.9).then_some(caller);
         let envelope =
             Envelope { account: OPERATOR, caller, command: Some(command), ..Default::default() };
-        pb::ForwardRequest { group, envelope: envelope.to_bytes(), timeout_ms: self.near(500) }
+        pb::ForwardRequest {
+            group,
+            generation: 0,
+            envelope: envelope.to_bytes(),
+            timeout_ms: self.near(500),
+        }
     }
 
     /// Builds a recovery step whose plan is self-signed or unsigned.

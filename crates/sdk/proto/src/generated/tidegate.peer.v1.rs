@@ -98,6 +98,9 @@ pub struct ForwardRequest {
     /// The caller's timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
+    /// The latest generation of the group that the sender knows. An earlier one declines the command.
+    #[prost(uint32, tag = "4")]
+    pub generation: u32,
 }
 /// An HTTP header or trailer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

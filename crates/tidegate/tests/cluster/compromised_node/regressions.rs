@@ -76,7 +76,12 @@ async fn cannot_evict_nodes(cluster: &Cluster) {
     let command = RecoverGroups { groups: Vec::new(), voters: vec![1], lost: vec![99] };
     let envelope =
         Envelope { command: Some(Command::RecoverGroups(command)), ..Envelope::default() };
-    let request = ForwardRequest { group: 0, envelope: envelope.to_bytes(), timeout_ms: 1_000 };
+    let request = ForwardRequest {
+        group: 0,
+        generation: 0,
+        envelope: envelope.to_bytes(),
+        timeout_ms: 1_000,
+    };
     assert!(as_node(cluster, COMPROMISED, 1).await.forward(request).await.is_err());
 }
 

@@ -141,6 +141,12 @@ fn advises_a_restore_if_only_a_partial_copy_is_left() {
 
 #[test]
 #[ignore = "integration tier"]
+fn old_leader_returns_before_the_last_step_of_a_recovery() {
+    check("membership", "22697..22698");
+}
+
+#[test]
+#[ignore = "integration tier"]
 fn outgoing_voter_wins_an_election() {
     check("membership", "16369..16370");
 }
