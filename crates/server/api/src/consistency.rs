@@ -58,10 +58,6 @@ pub(crate) fn parse_tokens<'t>(
     Ok(positions)
 }
 
-fn too_stale(cluster: &ClusterHandle, message: String) -> ServiceError {
-    ServiceError::new(Reason::TooStale, message).with_detail("node", cluster.me)
-}
-
 /// Returns the error for a view that did not reach `required` in time, with its current position.
 pub fn not_propagated(cluster: &ClusterHandle, required: &Clock) -> ServiceError {
     let view = cluster.views.load();
@@ -90,6 +86,9 @@ pub fn not_propagated(cluster: &ClusterHandle, required: &Clock) -> ServiceError
 pub struct ReadView {
     view: Arc<View>,
     freshness: Arc<BTreeMap<GroupId, Duration>>,
+    /// When a bounded read checked its bound, on the monotonic clock. The response reports the
+    /// staleness at that time, so that it never exceeds the bound.
+    checked_at: Option<Duration>,
 }
 
 impl Deref for ReadView {
@@ -116,7 +115,7 @@ impl ReadView {
     /// Returns the node's current view.
     pub fn current(cluster: &Cluster) -> Self {
         let freshness = cluster.gossip().freshness.load_full();
-        Self { freshness, view: cluster.views.load() }
+        Self { freshness, view: cluster.views.load(), checked_at: None }
     }
 
     /// Returns a view of `groups` that satisfies `consistency`, waiting up to `timeout`.
@@ -134,14 +133,17 @@ impl ReadView {
             Box::pin(wait_for(cluster, consistency, groups, timeout)).await?;
         }
         // Views never go back, so the current one is at least as new as the one waited for.
-        let view = Self::current(cluster);
+        let mut view = Self::current(cluster);
+        if let Consistency::Bounded(bound) = consistency {
+            view.check_bound(cluster, groups, *bound)?;
+        }
         view.check_replayed(groups.iter().copied())?;
         view.check_ceiling(cluster, groups)?;
         Ok(view)
     }
 
-    /// Like [`Self::for_groups`], for the Raft groups of one account. A strong read of an account
-    /// that is being migrated confirms with both groups.
+    /// Like [`Self::for_groups`], for the Raft groups of one account. A strong or bounded read of
+    /// an account that is being migrated confirms with both groups.
     pub async fn for_account(
         cluster: &Cluster,
         consistency: &Consistency,
@@ -153,7 +155,7 @@ impl ReadView {
         loop {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
             let view = Self::for_groups(cluster, consistency, &groups, remaining).await?;
-            if !matches!(consistency, Consistency::Strong) {
+            if !matches!(consistency, Consistency::Strong | Consistency::Bounded(_)) {
                 return Ok(view);
             }
             let current = view.groups_of(account);
@@ -175,7 +177,29 @@ impl ReadView {
         cluster: &ClusterHandle,
         groups: &[GroupId],
     ) -> Option<Duration> {
-        max_staleness(&self.freshness, cluster.platform.monotonic(), groups)
+        let now = self.checked_at.unwrap_or_else(|| cluster.platform.monotonic());
+        max_staleness(&self.freshness, now, groups)
+    }
+
+    /// Fails with `TooStale` unless this view of `groups` is at most `bound` old.
+    fn check_bound(
+        &mut self,
+        cluster: &Cluster,
+        groups: &[GroupId],
+        bound: Duration,
+    ) -> Result<(), ServiceError> {
+        self.checked_at = Some(cluster.platform.monotonic());
+        let current_bound = match self.staleness(cluster, groups) {
+            Some(age) if age <= bound => return Ok(()),
+            Some(age) => format!("{} ms", age.as_millis()),
+            None => "unknown".to_owned(),
+        };
+        let message = format!(
+            "the view of {} may be older than {} ms: its staleness bound is {current_bound}",
+            cluster.me,
+            bound.as_millis()
+        );
+        Err(ServiceError::new(Reason::TooStale, message).with_detail("node", cluster.me))
     }
 
     /// Rejects a view that is older than `limits.staleness_hard_ms`.
@@ -246,7 +270,7 @@ pub(crate) async fn wait_for_all_nodes(
     }
 }
 
-/// Returns once the current view satisfies `consistency`.
+/// Returns once the current view has the positions that `consistency` requires.
 async fn wait_for(
     cluster: &Cluster,
     consistency: &Consistency,
@@ -254,22 +278,8 @@ async fn wait_for(
     timeout: Duration,
 ) -> Result<(), ServiceError> {
     match consistency {
-        Consistency::Eventual => Ok(()),
+        Consistency::Eventual | Consistency::Bounded(_) => Ok(()),
         Consistency::AtLeast(positions) => wait_for_positions(cluster, positions, timeout).await,
-        Consistency::Bounded(bound) => {
-            let staleness = ReadView::current(cluster).staleness(cluster, groups);
-            if staleness.is_some_and(|age| age <= *bound) {
-                return Ok(());
-            }
-            let current_bound = staleness
-                .map_or_else(|| "unknown".to_owned(), |age| format!("{} ms", age.as_millis()));
-            let message = format!(
-                "the view of {} may be older than {} ms: its staleness bound is {current_bound}",
-                cluster.me,
-                bound.as_millis()
-            );
-            Err(too_stale(cluster, message))
-        }
         Consistency::Strong => {
             let deadline = cluster.platform.monotonic() + timeout;
             let remaining = || deadline.saturating_sub(cluster.platform.monotonic());

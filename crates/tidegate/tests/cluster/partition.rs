@@ -9,8 +9,8 @@ use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     decision::v1::{
-        AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, Effect,
-        decision_service_client::DecisionServiceClient,
+        AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, BatchAuthorizeRequest,
+        BatchAuthorizeResponse, Effect, decision_service_client::DecisionServiceClient,
     },
     iam::v1::{CreateAccessKeyRequest, DeleteUserPolicyRequest, UpdateAccessKeyRequest},
     propagation::v1::{
@@ -20,14 +20,15 @@ use tidegate_proto::{
 use tonic::Code;
 
 use crate::harness::{
-    Cluster, NODES, TIMEOUT, any_authorize_request, authorize, create_user, eventually, set_policy,
-    setup,
+    Cluster, NODES, TIMEOUT, any_authorize_request, authorize, call, create_user, eventually,
+    set_policy, setup,
 };
 
 const ALLOW: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["s3:*",
     "tidegate:*"],"Resource":"*"}}"#;
 const DENY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
+const BATCH: &str = "/tidegate.decision.v1.DecisionService/BatchAuthorize";
 const STREAM: &str = "/tidegate.decision.v1.DecisionService/AuthorizeStream";
 const WATCH: &str = "/tidegate.propagation.v1.PropagationService/WatchPropagation";
 pub(crate) const REMOTE: &str = "ap-southeast-2";
@@ -47,6 +48,30 @@ fn effect(response: &AuthorizeResponse) -> Effect {
 fn staleness(response: &AuthorizeResponse) -> Duration {
     let bound = response.consistency_metadata.as_ref().unwrap().staleness_bound.unwrap();
     Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs())
+}
+
+/// Sends large batches to a partitioned replica until its view is too stale for them. The view
+/// often passes the bound while a batch is evaluated, and that response must still be within it.
+async fn check_reported_staleness_is_within_the_bound(replica: &Client) {
+    let requests = vec![request_for_user("ada", None).request.unwrap(); 1_000];
+    for _ in 0..10 {
+        let current = authorize(replica, request_for_user("ada", None)).await.unwrap();
+        let bound = staleness(&current) + Duration::from_millis(200);
+        let bounded = Consistency { mode: Some(Mode::Bounded(bound.try_into().unwrap())) };
+        let batch =
+            BatchAuthorizeRequest { requests: requests.clone(), consistency: Some(bounded) };
+        let error = loop {
+            match call::<_, BatchAuthorizeResponse>(replica, BATCH, batch.clone()).await {
+                Ok(response) => {
+                    let metadata = response.consistency_metadata.unwrap();
+                    let reported = Duration::try_from(metadata.staleness_bound.unwrap()).unwrap();
+                    assert!(reported <= bound, "{reported:?} exceeds {bound:?}");
+                }
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(reason(&error).0, "TOO_STALE");
+    }
 }
 
 /// Partitions the remote region from the other two, or heals it.
@@ -115,6 +140,7 @@ async fn partitioned_replica_reports_staleness_and_catches_up() {
         (error.code(), reason(&error)),
         (Code::FailedPrecondition, ("TOO_STALE".to_owned(), true))
     );
+    check_reported_staleness_is_within_the_bound(replica).await;
     let fresh =
         |token: &str| Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token.to_owned()] });
     let error =
