@@ -285,6 +285,9 @@ pub fn is_gateway_call(call: &ForwardedCall) -> bool {
 /// The forwarded request then goes through the client endpoint, which authenticates the client.
 impl PeerRule for ForwardCallRequest {
     fn check(&self, cluster: &Cluster, _: NodeId) -> Result<(), Status> {
+        if cluster.generation(&cluster.views.load(), GroupId(self.group)) < self.generation {
+            return Err(Status::failed_precondition("this node has missed a recovery"));
+        }
         // In development mode, the console injects faults and delays changes on every node.
         let is_about_node = |uri: &str| {
             uri.starts_with("/tidegate.cluster.v1.") || uri.ends_with("/GetReplicationStatus")

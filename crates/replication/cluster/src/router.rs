@@ -266,8 +266,9 @@ impl Cluster {
         envelope: Bytes,
         timeout: Duration,
     ) -> Result<(u64, Bytes), ProposeFailure> {
-        let latest = generation.max(self.generation(&self.views.load(), group));
-        let handle = self.group(group).filter(|log| log.identity().generation >= latest);
+        let is_current =
+            |log: &Group| !self.has_ended(log) && log.identity().generation >= generation;
+        let handle = self.group(group).filter(is_current);
         let Some(handle) = handle else { return Err(ProposeFailure::NotLeader(None)) };
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
         // A malformed entry is rejected when it is applied.
@@ -305,12 +306,19 @@ impl Cluster {
         }
     }
 
+    /// Returns true if this node knows of a later generation than that of its own `log`.
+    fn has_ended(&self, log: &Group) -> bool {
+        log.identity().generation < self.generation(&self.views.load(), log.id())
+    }
+
     /// Returns the positions of those `groups` that this node leads, confirmed by a quorum after
     /// the call began.
     pub async fn local_read_index(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
         // Iterate over the local groups, because a peer could list one group many times.
         let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
-        handles.retain(|g| groups.contains(&g.id()) && forks::check(self, g.id()).is_ok());
+        handles.retain(|g| {
+            groups.contains(&g.id()) && !self.has_ended(g) && forks::check(self, g.id()).is_ok()
+        });
         let reads = handles.iter().map(|handle| async move {
             match handle.read_index().await {
                 Ok(index) => {

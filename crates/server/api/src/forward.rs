@@ -92,8 +92,9 @@ pub(crate) async fn send(
             if remaining.is_zero() {
                 return Err(last_error);
             }
-            last_error = match send_to(&turns, node, request, remaining.min(attempt_timeout)).await
-            {
+            let (request, wait) =
+                (address(cluster, group, request), remaining.min(attempt_timeout));
+            last_error = match send_to(&turns, node, request, wait).await {
                 // That node does not vote in the group yet, or lacks the sealing key.
                 Ok(response) if response.group == Some(group.0) => must_forward(),
                 // The account was migrated, and this node has not seen the migration yet.
@@ -121,13 +122,18 @@ pub(crate) async fn send(
     }
 }
 
+/// Addresses `call` to the latest generation of `group` that this node knows.
+fn address(cluster: &Cluster, group: GroupId, call: &ForwardedCall) -> ForwardCallRequest {
+    let generation = cluster.generation(&cluster.views.load(), group);
+    ForwardCallRequest { call: Some(call.clone()), group: group.0, generation }
+}
+
 async fn send_to(
     turns: &Turns<'_>,
     node: NodeId,
-    request: &ForwardedCall,
+    request: ForwardCallRequest,
     timeout: Duration,
 ) -> Result<ForwardCallResponse, PeerCallError> {
-    let request = ForwardCallRequest { call: Some(request.clone()) };
     turns.call(node, timeout, |mut client| async move { client.forward_call(request).await }).await
 }
 

@@ -180,7 +180,17 @@ fn forward_request(
         body: [&[0], &length[..], &message].concat().into(),
         source: String::new(),
     };
-    ForwardCallRequest { call: Some(call) }
+    ForwardCallRequest { call: Some(call), ..ForwardCallRequest::default() }
+}
+
+/// A voter that missed a recovery would commit the request to a log that has ended.
+async fn check_later_generation_is_declined(cluster: &Cluster, client: &Client) {
+    let (mut voter, path) = (as_node(cluster, 5, 1).await, format!("{DECISIONS}Authorize"));
+    let signed = client.sign(&path, request_for("", "s3:GetObject")).unwrap();
+    let request = forward_request(cluster.profile.address(1), &path, &signed);
+    voter.forward_call(request.clone()).await.unwrap();
+    let later = ForwardCallRequest { generation: 1, ..request };
+    assert_eq!(voter.forward_call(later).await.unwrap_err().code(), Code::FailedPrecondition);
 }
 
 /// Replays a captured header with a different payload against every RPC.
@@ -244,6 +254,7 @@ async fn requests_are_independent_and_signatures_cannot_be_reused() {
     check_batches(&home).await;
     check_streams(&home, &remote).await;
     check_captured_headers(&cluster, &home).await;
+    check_later_generation_is_declined(&cluster, &home).await;
 
     // A read replica also reports propagation events.
     let mut watch = remote.watch_propagation().await.unwrap();

@@ -357,7 +357,7 @@ impl Adversary {
             0 => ("Grant", peer.grant(pb::GrantRequest { call }).await.is_ok()),
             1 => {
                 let response = peer
-                    .forward_call(pb::ForwardCallRequest { call })
+                    .forward_call(pb::ForwardCallRequest { call, ..Default::default() })
                     .await
                     .map(tonic::Response::into_inner);
                 (

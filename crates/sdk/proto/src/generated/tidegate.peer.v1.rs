@@ -146,6 +146,13 @@ pub struct ForwardCallRequest {
     /// The client's request.
     #[prost(message, optional, tag = "1")]
     pub call: ::core::option::Option<ForwardedCall>,
+    /// The Raft group that the sender expects to serve the request.
+    #[prost(uint32, tag = "2")]
+    pub group: u32,
+    /// The latest generation of that group that the sender knows. A node that knows only an earlier
+    /// one declines the request.
+    #[prost(uint32, tag = "3")]
+    pub generation: u32,
 }
 /// Response message for `ForwardCall`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -13,7 +13,7 @@ use tidegate_proto::peer::v1::{ForwardCallResponse, ForwardedCall};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
-use super::send_to;
+use super::{address, send_to};
 
 /// How often a waiting request checks whether its voter is still reachable.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,6 +66,7 @@ pub(super) async fn try_voters(
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
+        let request = address(cluster, group, request);
         let response = tokio::select! {
             biased;
             () = unreachable => None,

@@ -113,8 +113,8 @@ impl ConsoleAgent<'_> {
         // The other node finds the operation from the path.
         let operation = Operation::unsupported(Service::Tidegate, None);
         let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
-        let request =
-            ForwardCallRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
+        let call = Some(forward::encode_request(&head, body, Some(arrival)));
+        let request = ForwardCallRequest { call, ..ForwardCallRequest::default() };
         let response = cluster.peers().forward_without_faults(node, FORWARD_TIMEOUT, request).await;
         let response = ForwardedResponse::decode(response.map_err(unavailable)?);
         Ok(response
