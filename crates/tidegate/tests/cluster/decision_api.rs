@@ -190,7 +190,8 @@ async fn check_later_generation_is_declined(cluster: &Cluster, client: &Client) 
     let request = forward_request(cluster.profile.address(1), &path, &signed);
     voter.forward_call(request.clone()).await.unwrap();
     let later = ForwardCallRequest { generation: 1, ..request };
-    assert_eq!(voter.forward_call(later).await.unwrap_err().code(), Code::FailedPrecondition);
+    let declined = voter.forward_call(later).await.map(drop).unwrap_err();
+    assert_eq!(declined.code(), Code::FailedPrecondition);
 }
 
 /// Replays a captured header with a different payload against every RPC.
