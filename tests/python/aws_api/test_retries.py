@@ -101,9 +101,6 @@ def test_retry_of_every_write_returns_the_first_result(matrix, connections, sdk,
         # Test the harder case, where the retry's node has already applied the first attempt.
         matrix.connection.catch_up_with(connections[node])
         retry = sdk.send(retry_node, *request, is_retry=True)
-        if operation == "IamService/CreateAccessKey":
-            # A `request_id` may be guessable, so the retry does not return the secret.
-            del first.body["access_key"]["secret_access_key"]
         if result(retry) != result(first):
             differences.append(f"{operation} at {node}, then {retry_node}: {result(retry)}")
     assert not differences, "\n".join(differences)
@@ -202,8 +199,10 @@ def sessions(matrix, connections, sdk) -> list[Sdk]:
     statement = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": sdk.user.arn}}
     trust, name = json.dumps({"Version": "2012-10-17", "Statement": [statement]}), numbered("Job")
     role = matrix.operator.call_ok("iam CreateRole", RoleName=name, AssumeRolePolicyDocument=trust)
+    allow = {"Effect": "Allow", "Action": ["iam:*", "tidegate:*"], "Resource": "*"}
+    document = json.dumps({"Version": "2012-10-17", "Statement": [allow]})
     matrix.operator.call_ok(
-        "iam AttachRolePolicy", RoleName=name, PolicyArn="arn:aws:iam::aws:policy/IAMFullAccess"
+        "iam PutRolePolicy", RoleName=name, PolicyName="All", PolicyDocument=document
     )
 
     def assume() -> Sdk:
@@ -261,6 +260,18 @@ def test_grpc_retry_returns_a_secret_only_to_the_same_credentials(matrix, sessio
     assert secret and send(owner) == secret
     with pytest.raises(grpc.RpcError, match="same credentials"):
         send(other)
+
+
+@pytest.mark.parametrize(
+    "operation", ["IamService/CreateAccessKey", "AccountService/CreateAccount"]
+)
+def test_request_id_returns_a_secret_only_to_the_same_credentials(matrix, sessions, operation):
+    owner, other = sessions
+    request = (operation, resolve(matrix.parameters(operation)), str(uuid.uuid4()))
+    first = owner.send("n1", *request)
+    assert first.ok and "secret" in str(first.body), first
+    assert result(owner.send("n5", *request, is_retry=True)) == result(first)
+    assert "same credentials" in other.send("n1", *request, is_retry=True).message
 
 
 def test_retry_returns_a_secret_after_a_leader_change_but_only_briefly(matrix, sdk):

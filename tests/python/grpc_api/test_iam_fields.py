@@ -87,10 +87,10 @@ def test_policy(iam):
     assert iam("ListEntitiesForPolicy", **arn)["entities"] == ["user/attached"]
 
 
-def test_replayed_access_key_has_no_secret(iam):
+def test_replayed_access_key_has_the_same_secret(iam):
     iam("CreateUser", user_name="keyed")
     request = {"user_name": "keyed", "request_id": "create-key"}
     first = iam("CreateAccessKey", **request)["access_key"]
     assert first["secret_access_key"]
-    assert iam("CreateAccessKey", **request)["access_key"] == {"access_key": first["access_key"]}
+    assert iam("CreateAccessKey", **request)["access_key"] == first
     assert iam("ListAccessKeys", user_name="keyed")["access_keys"] == [first["access_key"]]

@@ -368,8 +368,6 @@ pub(crate) async fn run(
     let mut response = execute(client, verb, matches, globals).await?;
     if let Some(path) = &globals.save_profile {
         credentials::save(&mut response, &globals.profile, path)?;
-    } else {
-        credentials::warn_if_secret_lost(&response);
     }
     if !print_structured(globals.output, &message_to_json(&response)?)? {
         let (list, columns) = verb.list;

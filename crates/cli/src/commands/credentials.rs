@@ -4,7 +4,7 @@ use std::path::Path;
 
 use prost_reflect::{DynamicMessage, Value};
 
-use super::{BoxError, output::notice, report::UsageError};
+use super::{BoxError, report::UsageError};
 use crate::profile;
 
 /// RPCs that return credentials, with the field paths of the access key ID, secret and session
@@ -86,7 +86,6 @@ pub(crate) fn save(
     profile.recovery_key = None;
     profile.login = None;
     if profile.secret_access_key.is_empty() {
-        warn_if_secret_lost(response);
         return Err("the response contains no secret to save".into());
     }
     profile::write_new(path, &profile)?;
@@ -102,17 +101,4 @@ pub(crate) fn ensure_not_exists(path: &Path) -> Result<(), BoxError> {
         return Err(UsageError(format!("`{}` already exists", path.display())).into());
     }
     Ok(())
-}
-
-/// Warns if the secret is missing. A retried write returns its original result, but never repeats a
-/// secret.
-pub(crate) fn warn_if_secret_lost(response: &DynamicMessage) {
-    let Some((_, id, secret, _)) = credential_fields(response) else { return };
-    if get_field(response, secret).is_some_and(|s| s.is_empty()) {
-        let id = get_field(response, id).unwrap_or_default();
-        notice!(
-            "warning: the response with the secret of {id} was lost, and secrets are returned \
-             only once. Delete the key and create a new one."
-        );
-    }
 }

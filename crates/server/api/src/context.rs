@@ -282,8 +282,7 @@ impl Context {
         Ok((secret, sealed))
     }
 
-    /// Returns the secret of an access key that an earlier attempt of this request created. It is
-    /// empty if the client chose the request ID, because that may be guessable.
+    /// Returns the secret of an access key that an earlier attempt of this request created.
     ///
     /// # Errors
     /// As for [`Self::check_secret_retry`] and [`Self::open_secret`].
@@ -292,10 +291,6 @@ impl Context {
         key: &tidegate_model::record::AccessKey,
         remedy: &str,
     ) -> Result<String, ServiceError> {
-        if !self.options().idempotency_key.is_empty() {
-            return Ok(String::new());
-        }
-        // A transport-level retry: the client never saw the first attempt's secret.
         self.check_secret_retry(&format!("the access key {}", key.id), remedy)?;
         let stored = self.open_secret(self.caller()?.account, &key.id, &key.sealed_secret)?;
         Ok(String::from_utf8_lossy(&stored).into_owned())
