@@ -1,11 +1,18 @@
-"""An upload does not outlast its bucket or its credentials."""
+"""An upload does not outlast its bucket, its credentials or its permissions."""
 
 import contextlib
 import time
 
 import pytest
 
-from support.gateway import Tenant
+from support.gateway import Tenant, policy
+
+
+def allow_uploads(gateway, owner, bucket: str, principal) -> None:
+    put = {"Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{bucket}/*", "Principal": principal}
+    s3 = gateway.client("s3", owner)
+    s3.delete_public_access_block(Bucket=bucket)
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(put))
 
 
 @pytest.mark.parametrize("changes_hands", [False, True])
@@ -20,6 +27,7 @@ def test_slow_upload(gateway, changes_hands):
         if changes_hands:
             assert gateway.request(owner, "DELETE", f"/{bucket}").status == 204
             assert gateway.request(other, "PUT", f"/{bucket}").status == 200
+            allow_uploads(gateway, other, bucket, {"AWS": owner.arn})
         connection.send(body[-1:])
         assert connection.getresponse().status == (409 if changes_hands else 200)
     stored = gateway.store.request(gateway.store.admin, "GET", f"/{bucket}/key")
@@ -39,3 +47,42 @@ def test_an_upload_outlasts_its_url_but_not_a_quarantine(gateway, tenant, is_qua
         connection.send(b"data")
         assert connection.getresponse().status == (403 if is_quarantined else 200)
     assert gateway.store.get(bucket, "key") == (None if is_quarantined else b"data")
+
+
+@pytest.mark.parametrize(
+    ("denied", "status"),
+    [
+        ({"Action": "*"}, 403),
+        ({"Action": "s3:PutObjectTagging"}, 403),
+        ({"Action": "s3:GetObject"}, 200),
+        ({"Action": "*", "Condition": {"NumericGreaterThan": {"s3:signatureAge": 3000}}}, 200),
+    ],
+    ids=["everything", "tagging", "unrelated", "signature-age"],
+)
+def test_policies_are_checked_again_when_an_upload_ends(gateway, tenant, denied, status):
+    bucket, user = gateway.create_bucket(tenant.root), tenant.user({"Action": "s3:*"})
+    parameters = {"Bucket": bucket, "Key": "key", "Tagging": "a=b"}
+    url = gateway.client("s3", user).generate_presigned_url("put_object", parameters)
+    headers = {"Content-Length": "4", "x-amz-tagging": "a=b"}
+    with contextlib.closing(gateway.connect()) as connection:
+        connection.request("PUT", url.removeprefix(gateway.url), b"da", headers)
+        time.sleep(4)
+        document = policy(denied | {"Effect": "Deny"})
+        tenant.iam.put_user_policy(UserName=user.name, PolicyName="Deny", PolicyDocument=document)
+        connection.send(b"ta")
+        assert connection.getresponse().status == status
+    assert gateway.store.get(bucket, "key") == (b"data" if status == 200 else None)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_an_anonymous_upload_needs_its_bucket_policy_until_it_ends(gateway, tenant, is_closed):
+    bucket = gateway.create_bucket(tenant.root)
+    allow_uploads(gateway, tenant.root, bucket, "*")
+    with contextlib.closing(gateway.connect()) as connection:
+        connection.request("PUT", f"/{bucket}/key", b"da", {"Content-Length": "4"})
+        time.sleep(2)
+        if is_closed:
+            gateway.client("s3", tenant.root).delete_bucket_policy(Bucket=bucket)
+        connection.send(b"ta")
+        assert connection.getresponse().status == (403 if is_closed else 200)
+    assert gateway.store.get(bucket, "key") == (None if is_closed else b"data")

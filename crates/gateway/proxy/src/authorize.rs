@@ -1,6 +1,7 @@
 //! Has a node authenticate a client and decide its permissions.
 
 mod actor;
+mod upload;
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -23,7 +24,10 @@ use tidegate_proto::{
     gateway::v1 as pb,
 };
 
-pub(crate) use self::actor::{ActorDecision, decide_as};
+pub(crate) use self::{
+    actor::{ActorDecision, decide_as},
+    upload::reauthorize,
+};
 use crate::{
     config::PARTITION,
     state::{Gateway, RequestContext, now},
@@ -42,9 +46,6 @@ const OWNER_ACTIONS: [&str; 8] = [
     "s3:PutBucketPublicAccessBlock",
     "sns:Subscribe",
 ];
-
-/// The longest validity that a node accepts for a signature.
-const VALIDITY_MILLIS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 #[derive(Debug)]
 struct Verdict {
@@ -139,6 +140,11 @@ pub(crate) async fn decide(
         response = call(cx, signature, to_wire(keys.clone()), false).await?;
         completed = Some(keys);
     }
+    if let Some(mut kept) = cx.upload_permissions.take() {
+        let decided = to_wire(completed.clone().unwrap_or_else(|| keys(cx)));
+        kept.extend(upload::allowed(decided, &response));
+        cx.upload_permissions = Some(kept);
+    }
     if let Some(signed) = cx.signed.take() {
         // The node reads a write to the registry from the signed body.
         let origin = pb::ClientRequest { document: String::new(), ..client_request(cx) };
@@ -225,25 +231,6 @@ fn note_outcome(cx: &mut RequestContext, is_denied: bool, is_missing: bool, is_o
     };
 }
 
-/// Checks that the credentials of a request in progress have not been revoked or quarantined, and
-/// have not expired. The signature had to be current only when the request started.
-pub(crate) async fn revalidate(gateway: &Gateway, signature: &Signature) -> Result<(), Error> {
-    let mut credential = signature.credential.clone();
-    credential.expires_at = Some(UnixMillis(credential.signed_at.0 + VALIDITY_MILLIS));
-    let request = pb::AuthorizeSignedRequestRequest {
-        credential: Some(to_wire_credential(&credential)),
-        signed: Some(to_wire_signed(signature.signed.clone())),
-        consistency: consistency(gateway),
-        ..Default::default()
-    };
-    let response = gateway.nodes.decide(&request, request.credential.as_ref()).await;
-    let response = response.map_err(|error| gateway.nodes.unavailable(&error))?;
-    match response.rejection {
-        Some(error) => Err(rejection(&error, &credential)),
-        None => response.signer.map(drop).ok_or_else(invalid_response),
-    }
-}
-
 /// Returns the call for a request that needs no permission, signed with the gateway's own key.
 pub(crate) fn probe_request(gateway: &Gateway) -> pb::AuthorizeSignedRequestRequest {
     let own = gateway.config.cluster.credentials.clone();
@@ -292,6 +279,7 @@ async fn call(
         permissions,
         client_request: Some(client_request(cx)),
         provisional,
+        in_progress: false,
         consistency: consistency(gateway),
     };
     let start = Instant::now();

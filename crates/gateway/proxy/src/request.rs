@@ -139,6 +139,7 @@ fn new_context(
         record,
         document: String::new(),
         is_allowed: false,
+        upload_permissions: None,
         signed: None,
         development_feature: String::new(),
     }

@@ -19,7 +19,6 @@ use tidegate_gateway_protocol::{
     },
     signature::Signature,
 };
-use tidegate_net::connection::PeerIdentity;
 use tokio::time::timeout;
 
 use crate::{
@@ -53,6 +52,7 @@ pub(crate) async fn handle(
         return Ok(buckets::control(cx));
     }
     let head = read_head(cx, parts, signature)?;
+    cx.upload_permissions = (head.body_kind() == BodyKind::Stream).then(Vec::new);
     let mut payload = Payload::new(&gateway, parts, signature, body, file)?;
     let expected_owners = expected_owners(&head);
     let mut request = read_request(cx, raw, head, &mut payload).await?;
@@ -107,8 +107,7 @@ pub(crate) async fn handle(
         return Box::pin(buckets::forward(cx, forward, signature, &decisions)).await;
     }
     let region = region(&gateway, signature);
-    let response = execute(&gateway, &cx.peer, &mut forward, &decisions, payload, region);
-    let response = response.await?;
+    let response = execute(cx, &mut forward, &decisions, payload, region).await?;
     let existence = existence.filter(|_| response.status() == StatusCode::NOT_FOUND);
     let result = filter(&gateway, &forward, response).await;
     match existence {
@@ -223,13 +222,13 @@ async fn check_owners(gateway: &Gateway, expected: &[(String, String)]) -> Resul
 
 /// Sends an authorized request, and replaces the upstream's region and address in the response.
 async fn execute(
-    gateway: &Gateway,
-    peer: &PeerIdentity,
+    cx: &RequestContext,
     forward: &mut Forward,
     decisions: &Decisions,
     payload: Payload<'_>,
     region: &str,
 ) -> Result<Response, Error> {
+    let (gateway, peer) = (&*cx.gateway, &cx.peer);
     multipart::check(gateway, forward, payload.algorithm()).await?;
     if let Some(copy) = forward.streamed_copy() {
         return Box::pin(stream_copy(&gateway.upstream, forward, copy)).await;
@@ -238,7 +237,7 @@ async fn execute(
     let request = moto::route(gateway, bucket, forward.upstream_request()?).await?;
     match forward.head().operation() {
         _ if forward.head().body_kind() == BodyKind::Stream => {
-            let target = buckets::UploadTarget::new(forward.head(), decisions);
+            let target = buckets::UploadTarget::new(cx, forward.head(), decisions);
             Box::pin(payload.upload(forward, request, target)).await
         }
         Operation::GetObject | Operation::HeadObject => {

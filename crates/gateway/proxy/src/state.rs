@@ -16,7 +16,7 @@ use tidegate_gateway_protocol::{
 };
 use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::{
-    gateway::v1::{Header, SignedRequest},
+    gateway::v1::{Header, Permission, SignedRequest},
     resource::v1::Resource,
 };
 
@@ -124,6 +124,9 @@ pub(crate) struct RequestContext {
     pub(crate) document: String,
     /// True once a node has allowed the request.
     pub(crate) is_allowed: bool,
+    /// For an upload, the required permissions that policies have allowed so far, with the
+    /// condition keys of those decisions.
+    pub(crate) upload_permissions: Option<Vec<Permission>>,
     /// The request as it was received, if it can change the registry. Each decision updates it.
     pub(crate) signed: Option<SignedRequest>,
     /// The argument of [`Self::require_development`], or empty.

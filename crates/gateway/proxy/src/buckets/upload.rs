@@ -1,4 +1,4 @@
-//! Stops a slow upload whose credentials or bucket have changed in the meantime.
+//! Stops a slow upload whose credentials, permissions or bucket have changed in the meantime.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{bucket_arn, registry::is_active};
 use crate::{
     authorize::{self, Decisions},
     s3_replies::no_such_bucket,
-    state::{Gateway, now},
+    state::{RequestContext, now},
 };
 
 /// An upload that ends within this time is not checked, which saves calls to a node.
@@ -26,6 +26,7 @@ const UNCHECKED_DURATION: Duration = Duration::from_secs(1);
 /// upload open, delete its own bucket, and finish once another account has taken the name. It
 /// could also open uploads in advance, and choose their content after it has been quarantined.
 pub(crate) struct UploadTarget<'a> {
+    cx: &'a RequestContext,
     head: &'a Head,
     /// The uploader's account, or `None` if it is anonymous.
     account: Option<&'a str>,
@@ -34,24 +35,19 @@ pub(crate) struct UploadTarget<'a> {
 }
 
 impl<'a> UploadTarget<'a> {
-    pub(crate) fn new(head: &'a Head, decisions: &'a Decisions) -> Self {
+    pub(crate) fn new(cx: &'a RequestContext, head: &'a Head, decisions: &'a Decisions) -> Self {
         let account = decisions.signer.as_ref().map(|signer| signer.account_id.as_str());
-        Self { head, account, started: Instant::now(), started_at: now() }
+        Self { cx, head, account, started: Instant::now(), started_at: now() }
     }
 
-    /// Fails unless the credentials are still valid, and the bucket is the uploader's own or is
+    /// Fails unless the upload is still authorized, and the bucket is the uploader's own or is
     /// older than the upload.
-    pub(crate) async fn check(
-        &self,
-        gateway: &Gateway,
-        signature: Option<&Signature>,
-    ) -> Result<(), Error> {
+    pub(crate) async fn check(&self, signature: Option<&Signature>) -> Result<(), Error> {
         if self.started.elapsed() < UNCHECKED_DURATION {
             return Ok(());
         }
-        if let Some(signature) = signature {
-            Box::pin(authorize::revalidate(gateway, signature)).await?;
-        }
+        Box::pin(authorize::reauthorize(self.cx, signature)).await?;
+        let gateway = &self.cx.gateway;
         let resource = Box::pin(gateway.nodes.resource(&bucket_arn(self.head), false)).await?;
         let resource = resource.filter(is_active).ok_or_else(no_such_bucket)?;
         Box::pin(gateway.check_store(&resource)).await?;

@@ -99,7 +99,7 @@ impl<'a> Payload<'a> {
         let Step::Start(framing) = self.next().await? else {
             return Err(Error::new(ErrorKind::IncompleteBody, "The request body is malformed"));
         };
-        target.check(self.gateway, self.signature).await?;
+        target.check(self.signature).await?;
         let length = framing.content_length();
         let encoder = forward.encoder(&framing, request.headers_mut());
         let verified_parts = &self.gateway.verified_parts;
@@ -160,7 +160,7 @@ impl<'a> Payload<'a> {
                 Step::Data(data) => {
                     remaining = remaining.saturating_sub(data.len() as u64);
                     if remaining == 0 {
-                        target.check(self.gateway, self.signature).await?;
+                        target.check(self.signature).await?;
                     }
                     for piece in encoder.encode(data) {
                         send(piece).await?;

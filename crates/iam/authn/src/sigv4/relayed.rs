@@ -140,7 +140,7 @@ impl RelayedCredential {
     }
 
     /// Like [`Self::verify_request`], for an upload that is in progress. Its form or URL may have
-    /// expired since it started, so nothing may be decided on the result.
+    /// expired since it started, so the result must not admit a new request.
     ///
     /// # Errors
     /// The upload started too long ago, or the signature does not match.

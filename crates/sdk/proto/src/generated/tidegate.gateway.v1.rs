@@ -190,6 +190,10 @@ pub struct AuthorizeSignedRequestRequest {
     /// response is then not recorded.
     #[prost(bool, tag = "7")]
     pub provisional: bool,
+    /// True if the call checks an upload again before it completes. Its form or URL may have expired
+    /// up to a day ago. The call is recorded only if a permission is no longer allowed.
+    #[prost(bool, tag = "8")]
+    pub in_progress: bool,
 }
 /// The unknown condition keys that the decision on a permission depends on.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

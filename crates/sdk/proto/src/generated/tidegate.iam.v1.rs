@@ -381,7 +381,8 @@ pub struct AccessKey {
     #[prost(message, optional, tag = "20")]
     pub last_used: ::core::option::Option<LastUsed>,
 }
-/// A newly created access key. This is the only time that the secret is returned.
+/// A newly created access key. Only a retry with the same credentials, within two minutes, returns
+/// the secret again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct CreatedAccessKey {

@@ -67,6 +67,8 @@ pub(crate) struct ClientRequest {
     pub(crate) is_audit_only: bool,
     /// True if the gateway repeats the call when a decision lacks condition keys.
     pub(crate) is_provisional: bool,
+    /// True if the call checks an upload again, whose first decisions are already recorded.
+    pub(crate) is_in_progress: bool,
     /// The XML body or the JSON parameters of a change to a resource's configuration.
     pub(crate) document: String,
     /// True if an earlier call has allowed the request.
@@ -207,7 +209,10 @@ impl Client {
             .map_or_else(|| vec![GroupId::DIRECTORY], |signer| view.groups_of(signer.account));
         let metadata = view.metadata(&api.cluster, &groups)?;
         let is_missing_keys = |found: &GatewayDecision| !found.missing_keys.is_empty();
-        if origin.is_provisional && results.iter().flatten().any(is_missing_keys) {
+        let is_allowed = |found: &GatewayDecision| found.decision.is_allowed();
+        if (origin.is_provisional && results.iter().flatten().any(is_missing_keys))
+            || (origin.is_in_progress && results.iter().flatten().all(is_allowed))
+        {
             return Ok((results, metadata));
         }
         let (gateway, signer, now) = (cx.caller()?, signer.as_ref(), cx.now());

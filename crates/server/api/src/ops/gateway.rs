@@ -51,7 +51,7 @@ pub(crate) async fn authorize_signed_request(
     let mut client_request = input.client_request.unwrap_or_default();
     let feature = core::mem::take(&mut client_request.development_feature);
     let mut origin = to_client_request(client_request, region)?;
-    origin.is_provisional = input.provisional;
+    (origin.is_provisional, origin.is_in_progress) = (input.provisional, input.in_progress);
     if origin.address.is_empty() && requests.iter().any(|request| request.actor.is_none()) {
         return Err(ApiError::invalid("a decision requires the client's IP address"));
     }
@@ -61,7 +61,7 @@ pub(crate) async fn authorize_signed_request(
         (false, Some(credential), Some(signed)) => {
             let now = cluster.platform.real_wall();
             let verify = |credential: &RelayedCredential, key: &SigningKey| {
-                verify_for(&requests, credential, key, &signed, now)
+                verify_for(&requests, input.in_progress, credential, key, &signed, now)
             };
             authenticate(cx, credential, origin.address.parse().ok(), &consistency, verify).await
         }
@@ -111,15 +111,13 @@ pub(crate) async fn authorize_signed_request(
 /// Verifies the signature of a request that needs `permissions`.
 fn verify_for(
     permissions: &[Permission],
+    is_in_progress: bool,
     credential: &RelayedCredential,
     key: &SigningKey,
     signed: &pb::SignedString,
     now: UnixMillis,
 ) -> Result<(), AuthnError> {
     let pb::SignedString { string_to_sign, signature } = signed;
-    if permissions.is_empty() {
-        return credential.verify_in_progress(key, string_to_sign, signature, now);
-    }
     let is_in_scope = |Permission { request, .. }: &Permission| match credential.scope().kind {
         SignatureKind::Request => true,
         // S3 calls KMS for the client if the object is encrypted.
@@ -138,6 +136,9 @@ fn verify_for(
     }
     if !permissions.iter().all(is_in_scope) {
         return Err(AuthnError::IncompleteSignature("its kind cannot authorize this action"));
+    }
+    if is_in_progress || permissions.is_empty() {
+        return credential.verify_in_progress(key, string_to_sign, signature, now);
     }
     credential.verify_request(key, string_to_sign, signature, now)
 }
@@ -228,6 +229,7 @@ fn to_client_request(request: pb::ClientRequest, region: &str) -> Result<ClientR
         region: region.to_owned(),
         is_audit_only: request.audit_only,
         is_provisional: false,
+        is_in_progress: false,
         document: request.document,
         is_already_allowed: request.already_allowed,
     })
