@@ -3,7 +3,9 @@
 import contextlib
 import functools
 import json
+import time
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
@@ -267,3 +269,54 @@ def test_gateway_looks_up_the_tags_that_a_guardrail_tests(org, kind):
         kms.encrypt(KeyId=test, Plaintext=b"x")
         with pytest.raises(ClientError, match=arn):
             kms.encrypt(KeyId=live, Plaintext=b"x")
+
+
+def race_creation(member: Account, **attributes) -> set[str]:
+    """Repeats a change to a role's trust policy while the role is created. Returns the outcomes of
+    the first attempts that found it."""
+    name, trust = unique("role"), trust_policy({"AWS": member.id}, "sts:AssumeRole")
+    change, deadline = {"role_name": name, "policy_document": trust}, time.monotonic() + 30
+
+    def repeat() -> str:
+        while time.monotonic() < deadline:
+            code = member.call(member.admin, "IamService/UpdateAssumeRolePolicy", **change).code
+            if code != "NO_SUCH_ENTITY":
+                return code
+        raise TimeoutError(name)
+
+    with ThreadPoolExecutor(8) as pool:
+        attempts = [pool.submit(repeat) for _ in range(8)]
+        member.iam.create_role(RoleName=name, AssumeRolePolicyDocument=trust, **attributes)
+    return {attempt.result() for attempt in attempts}
+
+
+@pytest.mark.parametrize(
+    ("attributes", "outcome"),
+    [
+        ({"Path": "/org/"}, "ACCESS_DENIED"),
+        ({"Tags": [{"Key": "owner", "Value": "org"}]}, "ACCESS_DENIED"),
+        ({"Path": "/team/"}, "ok"),
+    ],
+    ids=["path", "tags", "unprotected"],
+)
+def test_scps_are_checked_against_the_role_that_a_write_changes(org, attributes, outcome):
+    action = "iam:UpdateAssumeRolePolicy"
+    with (
+        org.attached(SCP, deny(action) | {"Resource": "arn:aws:iam::*:role/org/*"}),
+        org.attached(SCP, deny(action, StringEquals={"aws:ResourceTag/owner": "org"})),
+    ):
+        for _ in range(30):
+            assert race_creation(org.member, **attributes) == {outcome}
+
+
+def test_an_scp_sees_the_tags_of_a_quarantined_user(org):
+    member, user = org.member, org.member.user()
+    target = {"target": {"principal_arn": user.arn}, "duration": "600s", "reason": "test"}
+    created = member.call(member.root, QUARANTINE, **target).body["accepted"]
+    lift = {"account_id": member.id, "quarantine_ids": [created["quarantine_id"]]}
+    other_teams = deny("tidegate:LiftQuarantine", StringNotEquals={"aws:ResourceTag/team": "dev"})
+    with org.attached(SCP, other_teams):
+        denied = member.call(member.root, "QuarantineService/LiftQuarantine", **lift)
+        assert BY_SCP in denied.message
+        member.iam.tag_user(UserName=user.name, Tags=[{"Key": "team", "Value": "dev"}])
+        assert member.call(member.root, "QuarantineService/LiftQuarantine", **lift).ok

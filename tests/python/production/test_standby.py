@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import queue
 import secrets
 import tomllib
 
@@ -11,6 +12,8 @@ from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from support.callers import Connection, Key, encode_request, trust_policy
+from support.follower import RawFollower
 from support.grpc import GrpcClient, generate_stubs
 from support.production import ONE_VOTER, production_cluster
 from support.tools import REPOSITORY
@@ -197,6 +200,56 @@ def test_only_a_standby_issues_sessions_for_other_nodes(cluster):
     assert accepted_at(replicas, VOTER) == []
     cluster.tidegate("cluster", "revoke-node", STANDBY, "--yes")
     wait_until(lambda: not accepted_at(standbys, VOTER, REPLICA), "the revocation")
+
+
+def test_revoking_a_standby_ends_the_streams_of_its_sessions(cluster):
+    ada, iam = create_key(cluster, "ada"), cluster.client("iam", VOTER)
+    trust = trust_policy({"AWS": "arn:aws:iam::000000000001:user/ada"}, "sts:AssumeRole")
+    role = iam.create_role(RoleName="app", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    statement = {"Effect": "Allow", "Action": ["*", "tidegate:*"], "Resource": "*"}
+    document = json.dumps({"Version": "2012-10-17", "Statement": statement})
+    cluster.tidegate("role", "put-policy", "app", "All", "-", "--wait", input=document)
+    wait_until(lambda: roles(cluster)[1] == "standby", "the standby's announcement")
+    cluster.tidegate("account", "create", "later", "later@example.com", "--wait")
+    cluster.kill(VOTER)
+    sts = cluster.client("sts", STANDBY, keys=ada)
+    session = sts.assume_role(RoleArn=role, RoleSessionName="app")["Credentials"]
+    cluster.start(VOTER)
+
+    caller = Connection(cluster).caller(Key.of(session))
+    start, requests = caller.connection.start_rpc, queue.Queue()
+    authorize, follow_events = "DecisionService/AuthorizeStream", "AuditService/FollowEvents"
+    request = encode_request(authorize, {"request": {"action": "s3:GetObject", "resource": "*"}})
+    decisions = start(authorize, iter(requests.get, None), caller.metadata(authorize, None))
+    events = start(follow_events, b"", caller.metadata(follow_events, b""))
+    with RawFollower(caller) as follower:
+        requests.put(request)
+        assert not next(decisions).decision.HasField("error")
+        next(events)
+        follower.update()
+        cluster.tidegate("cluster", "revoke-node", STANDBY, "--yes")
+        requests.put(request)
+        requests.put(None)
+        for stream in (decisions, events, follower.responses):
+            with pytest.raises(grpc.RpcError, match="issued by node n2 have been revoked"):
+                list(stream)
+
+
+def test_a_wait_ends_with_its_credentials(cluster):
+    """This handler does not check the caller again, so it relies on the rule for all streams."""
+    key, iam = create_key(cluster, "ada"), cluster.client("iam", VOTER)
+    cluster.kill(REPLICA)
+    statement = {"Effect": "Allow", "Action": "tidegate:*", "Resource": "*"}
+    document = json.dumps({"Version": "2012-10-17", "Statement": statement})
+    iam.put_user_policy(UserName="ada", PolicyName="All", PolicyDocument=document)
+    ada, wait = Connection(cluster).caller(Key(*key)), "PropagationService/WaitForPropagation"
+    request = encode_request(wait, {"timeout": "60s"})
+    arrivals = ada.connection.start_rpc(wait, request, ada.metadata(wait, request), timeout=90)
+    next(arrivals)
+    iam.delete_access_key(UserName="ada", AccessKeyId=key[0])
+    cluster.start(REPLICA)
+    with pytest.raises(grpc.RpcError, match="UNAUTHENTICATED"):
+        list(arrivals)
 
 
 def test_a_deleted_key_gets_no_session_for_other_nodes_from_an_outdated_standby(cluster):

@@ -5,8 +5,11 @@
 //! action. A decision must name exactly one of them. The member's parent is then a register, and
 //! the history checker applies the usual rules to it at every node and at a follower. Every
 //! decision for a new member must name the SCP of the root.
+//!
+//! No committed write may violate an SCP that every node had before the request was sent.
 
 mod api;
+mod guarded_writes;
 
 use std::{
     cell::{Cell, RefCell},
@@ -118,12 +121,13 @@ impl Test {
         retry(async || api::call(node(), operation, &input).await).await
     }
 
-    /// Attaches a new SCP that denies `action` to the root or a unit.
-    async fn restrict(&self, id: String, action: &str) -> Result<Parent, BoxError> {
-        let statement = json!({"Effect": "Deny", "Action": action, "Resource": "*"});
+    /// Attaches a new SCP that denies `action` on `resource` to the root or a unit.
+    async fn restrict(&self, id: String, action: &str, resource: &str) -> Result<Parent, BoxError> {
+        let statement = json!({"Effect": "Deny", "Action": action, "Resource": resource});
         let content = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
         let kind = "SERVICE_CONTROL_POLICY";
-        let input = json!({"Name": id, "Description": "", "Type": kind, "Content": content});
+        let name = format!("{id} {action}");
+        let input = json!({"Name": name, "Description": "", "Type": kind, "Content": content});
         let created = self.call("CreatePolicy", input).await?;
         let policy = created.text("/Policy/PolicySummary/Id")?;
         self.call("AttachPolicy", json!({"PolicyId": policy, "TargetId": id})).await?;
@@ -140,9 +144,12 @@ impl Test {
         for number in 1..=UNITS {
             let input = json!({"ParentId": root, "Name": format!("unit-{number}")});
             let unit = self.call("CreateOrganizationalUnit", input).await?;
-            units.push(self.restrict(unit.text("/OrganizationalUnit/Id")?, DENIED_BY_UNITS).await?);
+            units.push(
+                self.restrict(unit.text("/OrganizationalUnit/Id")?, DENIED_BY_UNITS, "*").await?,
+            );
         }
-        Ok((self.restrict(root, DENIED_BY_ROOT).await?, units))
+        self.restrict(root.clone(), guarded_writes::ACTION, guarded_writes::ROLES).await?;
+        Ok((self.restrict(root, DENIED_BY_ROOT, "*").await?, units))
     }
 
     async fn create_member(&self, number: u64, admin: &Credentials) -> Result<Member, BoxError> {
@@ -303,6 +310,7 @@ impl Test {
             try_join_all(NODES.map(|(node, _)| self.watch_node(node, &member, &units))),
             try_join_all(NODES.map(|(node, _)| self.watch_new_members(node, &root))),
             self.watch_follower(&member, &units),
+            Box::pin(self.race_guarded_writes(&member)),
             write,
         )
         .map(drop)

@@ -74,6 +74,9 @@ macro_rules! commands {
                 request_context: Bytes = (bytes = "bytes", tag = "6");
                 /// Encoded audit event for the request. It does not affect the state.
                 audit: Bytes = (bytes = "bytes", tag = "7");
+                /// The [`guardrail_digest`](crate::permissions::guardrail_digest) of what the
+                /// serving node checked SCPs and RCPs against. Empty if the caller has none.
+                guardrail_digest: Bytes = (bytes = "bytes", tag = "8");
                 command: Option<Command> = (
                     oneof = "Command",
                     tags($($a_tag,)* $($g_tag,)* $($d_tag),*)

@@ -61,7 +61,7 @@ pub use command::{
 pub use permissions::{Collection, RequiredPermission, TargetResource};
 pub use quota::*;
 pub use record::{
-    caller::CallerRef,
+    caller::{CallerRef, SessionIssuer},
     key::{EntityKind, Key},
     resource::ResourceKind,
 };

@@ -4,6 +4,7 @@
 //! AWS documents for the action. All three are computed from the operation and the account's state,
 //! never from the caller's spelling of a name. See [`TargetResource`].
 
+mod digest;
 mod target;
 
 use tidegate_policy::{
@@ -11,7 +12,10 @@ use tidegate_policy::{
     authorize,
 };
 
-pub use self::target::{Collection, TargetResource};
+pub use self::{
+    digest::guardrail_digest,
+    target::{Collection, TargetResource},
+};
 use crate::{Rejection, RejectionKind, ResolvedCaller, record::Tag};
 
 /// Condition keys that identify the organization of the caller's account.
@@ -175,7 +179,8 @@ impl RequiredPermission {
 }
 
 /// Authorizes a command again when it is applied, using the request context from the Raft log.
-/// SCPs and RCPs are in the directory, so only the serving node checks them.
+/// SCPs and RCPs are in the directory, so only the serving node checks them. See
+/// [`guardrail_digest`].
 ///
 /// # Errors
 ///

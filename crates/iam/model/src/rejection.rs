@@ -57,6 +57,8 @@ pub enum RejectionKind {
     PasswordPolicyViolation = 42,
     /// The account has migrated to another Raft group, or its migration is in progress.
     AccountMigrated = 140,
+    /// The caller or a target is not what the serving node checked SCPs and RCPs against.
+    GuardrailsOutdated = 141,
 }
 
 messages! {

@@ -1,25 +1,23 @@
 //! Authenticates signed requests and enforces the caller's permissions.
 
 pub(crate) mod guardrails;
+pub(crate) mod issuer;
 
 use std::sync::Arc;
 
 use tidegate_authn::{
-    CachedKey, ClusterKey, IssuerSignature, RequestSignature, Secret, Session, SessionError,
-    SessionKind, SessionTag, SigningKey, SigningKeyCache,
+    CachedKey, ClusterKey, RequestSignature, Secret, Session, SessionError, SessionKind,
+    SessionTag, SigningKey, SigningKeyCache,
 };
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, Membership, RequiredPermission, ResolvedCaller, TargetResource,
-    command::caller_kind, ids::is_long_term_key_id, record::Tag,
+    command::caller_kind, record::Tag,
 };
 use tidegate_policy::{Budget, Context, Request, WorkLimit};
 use tidegate_replica::GroupId;
 
-use crate::{
-    CheckLog, Denial, Reason, ServiceError, View, check_caller_status, federation,
-    quarantine_status::foreign_lineage,
-};
+use crate::{CheckLog, Denial, Reason, ServiceError, View, check_caller_status, federation};
 
 /// The work that authorizing an API request may do on a serving thread: a few tens of milliseconds,
 /// and thousands of times what is typical. Headers and tags are condition values, so without a
@@ -73,84 +71,6 @@ fn check_issue_time(session: &Session, now: UnixMillis) -> Result<(), ServiceErr
     Err(ServiceError::new(Reason::InvalidClientTokenId, message))
 }
 
-/// Returns true if `node` had already been removed from the cluster at the given time.
-fn issued_after_removal(view: &View, node: u64, issued_at: u64) -> bool {
-    let departed = view.directory.departed(node).filter(|_| view.directory.node(node).is_none());
-    departed.is_some_and(|departed| issued_at > departed.removed_at)
-}
-
-/// Returns true if `node` can issue the session as a voter does: for all nodes, and with its full
-/// lifetime.
-pub(crate) fn is_full_issuer(view: &View, node: u64, session: &Session) -> bool {
-    let directory = &view.directory;
-    AccountId::from_u64(session.account).is_ok_and(|account| {
-        directory.issues_everywhere(node, account)
-            || directory.was_authoritative_for(node, account, session.issued, session.expires)
-    })
-}
-
-/// Returns true if the session derives from an access key that is deleted or inactive.
-fn has_revoked_key(view: &View, session: &Session) -> bool {
-    let is_revoked = |account: u64, lineage: &[String]| {
-        let state = AccountId::from_u64(account).ok().and_then(|id| view.account(id).ok());
-        let is_active = |id: &str| state.and_then(|s| s.access_key(id)).is_some_and(|k| k.active);
-        lineage.iter().any(|entry| is_long_term_key_id(entry) && !is_active(entry))
-    };
-    is_revoked(session.account, &session.lineage)
-        || foreign_lineage(&session.lineage).iter().any(|(id, lineage)| is_revoked(*id, lineage))
-}
-
-/// Returns why other nodes reject a session that `node` has issued, if they do.
-fn reason_to_reject(view: &View, node: u64, session: &Session) -> Option<&'static str> {
-    if is_full_issuer(view, node, session) {
-        None
-    } else if view.directory.standbys().any(|id| id == node) {
-        // A partitioned standby still accepts a key that was revoked since.
-        has_revoked_key(view, session).then_some("and its access key is deleted or inactive")
-    } else {
-        Some("so it is read-only and valid only at that node")
-    }
-}
-
-/// Verifies that a cluster node issued the session. Every node can seal a token with the cluster
-/// key, so the token must also be signed with a node key listed in the directory.
-pub(crate) fn check_issuer(
-    view: &View,
-    me: Option<u64>,
-    cache: &SigningKeyCache,
-    session: &Session,
-    issued: Option<&IssuerSignature>,
-) -> Result<(), ServiceError> {
-    let reject = |message: String| Err(ServiceError::new(Reason::InvalidClientTokenId, message));
-    let Some(issued) = issued else {
-        return reject("the session token is not signed by a node of this cluster".to_owned());
-    };
-    let key = view.directory.signing_keys_of(issued.node).find(|k| issued.matches_key(&k.public));
-    match key {
-        None => reject(format!(
-            "the session token refers to an unknown key of node n{}; the key may not have \
-             propagated yet",
-            issued.node
-        )),
-        Some(key) if key.barred => {
-            reject(format!("sessions issued by node n{} have been revoked", issued.node))
-        }
-        Some(_) if issued_after_removal(view, issued.node, session.issued) => {
-            reject(format!("node n{} was removed before it issued the session", issued.node))
-        }
-        Some(key) if !cache.is_issuer_valid(issued, &key.public) => {
-            reject(format!("the session token has an invalid signature from node n{}", issued.node))
-        }
-        Some(_) if me == Some(issued.node) => Ok(()),
-        Some(_) => reason_to_reject(view, issued.node, session).map_or(Ok(()), |reason| {
-            reject(format!(
-                "node n{} issued the session without a voter, {reason}: request a new session",
-                issued.node
-            ))
-        }),
-    }
-}
-
 /// Converts a session to the form recorded in the Raft log.
 pub(crate) fn caller_ref_from_session(session: Session) -> CallerRef {
     let attributes = session.attributes;
@@ -178,6 +98,7 @@ pub(crate) fn caller_ref_from_session(session: Session) -> CallerRef {
         issued_ahead: attributes.ahead,
         time_resets: attributes.time_resets,
         import_id: 0,
+        issuer: None,
         federation: session.federation.map(federation::to_log_record),
     }
 }
@@ -243,7 +164,7 @@ pub fn authenticate(
         }
         Some(token) => {
             let opened = Session::open_with_issuer(cluster_key, token, now.0);
-            let (session, issued) = opened.map_err(|e| match e {
+            let (session, signature) = opened.map_err(|e| match e {
                 SessionError::Expired => ServiceError::new(Reason::ExpiredToken, e.to_string()),
                 _ => ServiceError::new(Reason::InvalidClientTokenId, e.to_string()),
             })?;
@@ -251,9 +172,9 @@ pub fn authenticate(
                 return Err(unknown_key_error(id));
             }
             check_issue_time(&session, now)?;
-            check_issuer(view, cluster_key.node(), cache, &session, issued.as_ref())?;
+            let issuer = Some(issuer::verify(view, cluster_key.node(), cache, signature.as_ref())?);
             let key = SigningKey::derive(&session.secret, presented);
-            (caller_ref_from_session(session), CachedKey::uncached(key))
+            (CallerRef { issuer, ..caller_ref_from_session(session) }, CachedKey::uncached(key))
         }
     };
     Ok((Caller::resolve(view, state, reference, now, context)?, key))

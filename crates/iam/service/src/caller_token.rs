@@ -31,12 +31,28 @@ pub(crate) fn is_caller_token(text: &str) -> bool {
 /// Decodes a caller token. Returns `None` unless this cluster sealed it.
 pub fn open_caller_token(text: &str, key: &ClusterKey) -> Option<CallerRef> {
     let sealed = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
-    CallerRef::decode(key.open(SEAL_LABEL, &sealed).ok()?.as_slice()).ok()
+    let mut caller = CallerRef::decode(key.open(SEAL_LABEL, &sealed).ok()?.as_slice()).ok()?;
+    if let Some(issuer) = &mut caller.issuer {
+        // A token is valid only at the nodes that accept its session.
+        issuer.is_local = key.node() == Some(issuer.node);
+    }
+    Some(caller)
 }
 
 #[cfg(test)]
 mod tests {
+    use tidegate_model::SessionIssuer;
+
     use super::*;
+
+    #[test]
+    fn a_session_is_not_local_to_another_node() {
+        let key = ClusterKey::new(&[7; 32]).unwrap();
+        let issuer = Some(SessionIssuer { node: 5, key: 0, is_local: true });
+        let caller = CallerRef { issuer, ..CallerRef::default() };
+        let text = seal_caller_token(&caller, &key, [1; 12]).unwrap();
+        assert!(!open_caller_token(&text, &key).unwrap().issuer.unwrap().is_local);
+    }
 
     #[test]
     fn opens_only_tokens_sealed_by_cluster() {

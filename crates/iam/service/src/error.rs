@@ -201,7 +201,9 @@ impl From<Rejection> for ServiceError {
             | RejectionKind::InvalidParameterValue
             | RejectionKind::PolicyNotAttachable => Reason::ValidationError,
             RejectionKind::AccessDenied => Reason::AccessDenied,
-            RejectionKind::ConcurrentModification => Reason::ConcurrentModification,
+            RejectionKind::ConcurrentModification | RejectionKind::GuardrailsOutdated => {
+                Reason::ConcurrentModification
+            }
             RejectionKind::AccountNotFound => Reason::AccountNotFound,
             RejectionKind::IdempotencyMismatch => Reason::IdempotencyMismatch,
             RejectionKind::InvalidClientTokenId => Reason::InvalidClientTokenId,

@@ -15,7 +15,7 @@ use tidegate_model::{
 };
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
-use crate::{Reason, ServiceError, View, claim_validator};
+use crate::{Reason, ServiceError, View, authenticate::issuer, claim_validator};
 
 /// Returns the error for a quarantined caller, with the quarantine's id, expiration and reason.
 pub fn quarantine_error(quarantine: &Quarantine) -> ServiceError {
@@ -193,8 +193,8 @@ fn check_foreign_user(
     }
 }
 
-/// Rejects a caller that is quarantined, whose session has been revoked, or whose user's status
-/// denies access in this view.
+/// Rejects a caller that is quarantined, whose session or its issuer has been revoked, or whose
+/// user's status denies access in this view. Requests, streams and tokens all use this function.
 pub fn check_caller_status(
     view: &View,
     account: &AccountState,
@@ -202,6 +202,7 @@ pub fn check_caller_status(
     resolved: &ResolvedCaller,
     now: UnixMillis,
 ) -> Result<(), ServiceError> {
+    issuer::check(view, reference)?;
     if let Some(quarantine) =
         find_quarantine(view, account, &QuarantineSubject::from_caller(reference, resolved), now)
     {

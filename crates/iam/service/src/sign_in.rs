@@ -4,14 +4,14 @@
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, SigningKeyCache};
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_model::{
-    AccountState, compliance::lineage_user, node_local::ROOT_ENTITY,
+    AccountState, CallerRef, compliance::lineage_user, node_local::ROOT_ENTITY,
     sign_in::SIGN_IN_SESSION_MILLIS_MAX,
 };
 use tidegate_policy::{Context, PrincipalKind};
 
 use crate::{
     Caller, Reason, ServiceError, View,
-    authenticate::{caller_ref_from_session, check_issuer},
+    authenticate::{caller_ref_from_session, issuer},
     quarantine_status::{check_lineage_accounts, check_not_quarantined, foreign_lineage},
     sts::{SessionSpec, issue},
 };
@@ -96,9 +96,10 @@ pub fn open(
     cache: &SigningKeyCache,
     token: &str,
 ) -> Result<Session, ServiceError> {
-    let (session, issued) = Session::open_with_issuer(key, token, 0)
+    let (session, signature) = Session::open_with_issuer(key, token, 0)
         .map_err(|e| ServiceError::new(Reason::InvalidClientTokenId, e.to_string()))?;
-    check_issuer(view, key.node(), cache, &session, issued.as_ref())?;
+    let issuer = Some(issuer::verify(view, key.node(), cache, signature.as_ref())?);
+    issuer::check(view, &CallerRef { issuer, ..caller_ref_from_session(session.clone()) })?;
     Ok(session)
 }
 

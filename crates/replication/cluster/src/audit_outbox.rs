@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tidegate_audit::{OutboxEvent, OutboxRowBuilder};
 use tidegate_aws_protocol::AwsError;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{Command, Envelope, Outcome, Reply, command::OutcomeResult};
+use tidegate_model::{Command, Envelope, Outcome, RejectionKind, Reply, command::OutcomeResult};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, NodeStore, Rows, StoreError, Tree};
@@ -66,8 +66,11 @@ impl ChangeEvents {
     pub fn add(&mut self, group: GroupId, index: u64, entry: &Envelope, outcome: &Outcome) {
         let Some(mut pending) = OutboxEvent::from_entry(&entry.audit, ENTRY_MAX) else { return };
         if let Some(error) = failure(entry, outcome) {
-            // The account is migrating. The request is retried, and recorded, at its new group.
-            if error.reason == Reason::NotReady {
+            // The serving node tries again, at the account's new group or with a newer view, and
+            // the outcome of that attempt is recorded.
+            if error.reason == Reason::NotReady
+                || error.kind == Some(RejectionKind::GuardrailsOutdated)
+            {
                 return;
             }
             let aws_error = AwsError::from(error);
@@ -103,7 +106,7 @@ fn failure(entry: &Envelope, outcome: &Outcome) -> Option<ServiceError> {
 #[cfg(test)]
 mod tests {
     use tidegate_audit::Event;
-    use tidegate_model::{Rejection, RejectionKind, command::VersionedReply};
+    use tidegate_model::{Rejection, command::VersionedReply};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     AccountState, CallerRef, Command, Envelope, Rejection, RejectionKind, RequiredPermission,
     ResolvedCaller, ResourceKind, check_reserved_tags,
-    permissions::reauthorize,
+    permissions::{guardrail_digest, reauthorize},
     record::{
         caller::caller_kind, mfa::as_mfa_device, node_local::target_kind,
         resource::credentials::split_owned_name, sign_in::sign_in_session_name,
@@ -160,7 +160,14 @@ pub(super) fn check_caller(
     } else {
         Context::default()
     };
-    check_permissions(&command.permissions(account), &resolved, &request_context)?;
+    let required = command.permissions(account);
+    check_permissions(&required, &resolved, &request_context)?;
+    let checked = &envelope.guardrail_digest;
+    if !checked.is_empty() && **checked != guardrail_digest(&resolved.principal, &required) {
+        let message = "The entity or the caller changed while the request was being authorized. \
+                       Nothing was changed. Try again.";
+        return Err(Rejection::new(RejectionKind::GuardrailsOutdated, message));
+    }
     check_reserved_tags(command)
 }
 

@@ -14,7 +14,8 @@ use crate::{
 /// between two attempts of a request.
 fn stable_identity(caller: &CallerRef) -> CallerRef {
     if caller.kind != caller_kind::SESSION {
-        return caller.clone();
+        // The issuer is local to only one of the nodes that an attempt can reach.
+        return CallerRef { issuer: None, ..caller.clone() };
     }
     CallerRef {
         kind: caller.kind,

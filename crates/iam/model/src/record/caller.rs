@@ -43,6 +43,17 @@ messages! {
         time_resets: u64 = (uint64, tag = "192");
         /// The `record::AccessKey::import_id` of the long-term key that signed the request.
         import_id: u64 = (uint64, tag = "193");
+        /// The node that signed the session's token.
+        issuer: Option<SessionIssuer> = (message, optional, tag = "46");
+    }
+
+    /// The verified signer of a session token.
+    SessionIssuer {
+        node: u64 = (uint64, tag = "1");
+        /// The `SigningKey::number` of its key.
+        key: u32 = (uint32, tag = "2");
+        /// `true` if the same node authenticated the request.
+        is_local: bool = (bool, tag = "3");
     }
 
     /// A condition key and its values, as captured by the serving node.

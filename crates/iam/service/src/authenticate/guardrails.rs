@@ -118,6 +118,12 @@ impl Caller {
         guardrails.is_empty() || can_read(view, self, &guardrails, limit.budget()).unwrap_or(false)
     }
 
+    /// Returns true if SCPs or RCPs apply to the caller's account.
+    pub fn has_guardrails(&self) -> bool {
+        let has_rcps = |member: &Membership| !member.resource_control.is_empty();
+        self.has_scps() || self.membership.as_deref().is_some_and(has_rcps)
+    }
+
     /// Returns true if SCPs apply to the caller's account.
     pub fn has_scps(&self) -> bool {
         self.membership.as_ref().is_some_and(|member| !member.service_control.is_empty())

@@ -92,7 +92,8 @@ impl Profile {
             let literal = selector.resource.split(['*', '?']).next().unwrap_or_default();
             !names_other_account(literal, caller.account)
         });
-        let mut reference = caller.reference.clone();
+        // A follower has no node records. The node ends the stream if the issuer is revoked.
+        let mut reference = CallerRef { issuer: None, ..caller.reference.clone() };
         // Decisions read only the sign-in, and other entries can name other accounts.
         reference
             .lineage

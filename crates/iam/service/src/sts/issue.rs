@@ -8,7 +8,11 @@ use tidegate_base::AccountId;
 use tidegate_model::ids;
 use tidegate_policy::{PolicyDocument, PolicyKind, aws, aws_managed};
 
-use crate::{Reason, ServiceError, View, authenticate::is_full_issuer, sts::SESSION_SECONDS_MIN};
+use crate::{
+    Reason, ServiceError, View,
+    authenticate::{caller_ref_from_session, issuer::is_full_issuer},
+    sts::SESSION_SECONDS_MIN,
+};
 
 /// The parameters of a new session.
 #[derive(Debug)]
@@ -86,7 +90,8 @@ pub(crate) fn issue(
         },
         federation: spec.federation,
     };
-    if key.node().is_some_and(|node| !is_full_issuer(view, node, &session)) {
+    let reference = caller_ref_from_session(session.clone());
+    if key.node().is_some_and(|node| !is_full_issuer(view, node, &reference)) {
         // A short expiration makes clients refresh soon and get a full session once a voter is
         // reachable. It also limits what a standby can grant from an outdated view.
         session.expires = session.expires.min(spec.issued + u64::from(SESSION_SECONDS_MIN) * 1_000);

@@ -6,15 +6,16 @@ use tidegate_authn::payload_hash;
 use tidegate_base::AccountId;
 use tidegate_cluster::{forks, propagation_delay::PropagationModel, router::Proposal};
 use tidegate_model::{
-    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, ResourceKind,
+    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, Rejection, RejectionKind, ResourceKind,
     command::{VersionedReply, caller_kind},
+    permissions::guardrail_digest,
 };
 use tidegate_net::telemetry::trace;
 use tidegate_policy::PrincipalKind;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{
-    Caller, Reason, ServiceError, UnknownPrincipal, View, encoded_condition_keys, find_principals,
-    find_unknown_principal,
+    Caller, Reason, ServiceError, UnknownPrincipal, View, check_permissions,
+    encoded_condition_keys, find_principals, find_unknown_principal,
 };
 use tracing::Instrument as _;
 
@@ -31,6 +32,9 @@ const READ_BACK_BY_AWS_CLIENTS: [ResourceKind; 4] = [
     ResourceKind::PasswordPolicy,
     ResourceKind::SamlProvider,
 ];
+
+/// How often a write is authorized again because its caller or target changed in the meantime.
+const GUARDRAIL_RETRIES: usize = 8;
 
 /// The position of an entry in a Raft group's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,11 +96,11 @@ impl Context {
         }
         let idempotency_key = self.next_idempotency_key()?;
         let span = tracing::info_span!("write", node = %cluster.me, group = %caller.group);
-        let envelope = Envelope {
+        let mut envelope = Envelope {
             request_id: scoped_key(&caller, &idempotency_key),
             account: caller.account.as_u64(),
             request_context: encoded_condition_keys(&caller),
-            caller: Some(caller.reference),
+            caller: Some(caller.reference.clone()),
             trace: trace::traceparent(&span).unwrap_or_default(),
             command: Some(command),
             ..Envelope::default()
@@ -105,7 +109,7 @@ impl Context {
             let reply = self.dry_run(&view, caller.account, envelope)?;
             return Ok(CommitResult { account, reply, position: None, idempotency_key });
         }
-        let submitted = self.submit_to_account(caller.account, &envelope).instrument(span).await;
+        let submitted = self.submit_own(&caller, &mut envelope).instrument(span).await;
         let (position, reply) =
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
         if tidegate_cluster::Cluster::is_development(&view) {
@@ -115,6 +119,38 @@ impl Context {
         self.state.lock().last_commit = Some((idempotency_key.clone(), reply.revision));
         self.wait_until_visible().await?;
         Ok(CommitResult { account, reply, position: Some(position), idempotency_key })
+    }
+
+    /// Submits a command to the account of `caller`, who has been authorized for it.
+    ///
+    /// Voters cannot evaluate SCPs and RCPs, so they apply the command only to the state that those
+    /// were checked against (ADR 40). If that state has changed, this node checks them again.
+    async fn submit_own(
+        &self,
+        caller: &Caller,
+        envelope: &mut Envelope,
+    ) -> Result<(LogPosition, VersionedReply), ServiceError> {
+        let (cluster, account) = (&self.api.cluster, caller.account);
+        let Some(command) = envelope.command.as_ref().filter(|_| caller.has_guardrails()).cloned()
+        else {
+            return self.submit_to_account(account, envelope).await;
+        };
+        let (mut caller, mut retries) = (caller.clone(), 0..GUARDRAIL_RETRIES);
+        loop {
+            let checked = command.permissions(&caller.state);
+            let digest = guardrail_digest(&caller.resolved.principal, &checked);
+            envelope.guardrail_digest = digest.to_vec().into();
+            let result = self.submit_to_account(account, envelope).await;
+            let kind = result.as_ref().err().and_then(|error| error.kind);
+            if kind != Some(RejectionKind::GuardrailsOutdated) || retries.next().is_none() {
+                return result;
+            }
+            let view =
+                ReadView::for_account(cluster, &Consistency::Strong, account, self.remaining())
+                    .await?;
+            caller = self.check_command(&view, &caller, &command)?;
+            envelope.request_context = encoded_condition_keys(&caller);
+        }
     }
 
     /// Rejects a trust policy that names an unknown service or account, and returns the view that
@@ -190,8 +226,12 @@ impl Context {
         account: AccountId,
         command: Command,
     ) -> Result<CommitResult, ServiceError> {
+        let is_guarded = account == caller.account && caller.has_guardrails();
+        if is_guarded {
+            check_permissions(caller, &command.permissions(&caller.state))?;
+        }
         let idempotency_key = self.next_idempotency_key()?;
-        let envelope = Envelope {
+        let mut envelope = Envelope {
             request_id: scoped_key(caller, &idempotency_key),
             account: account.as_u64(),
             request_context: encoded_condition_keys(caller),
@@ -199,7 +239,11 @@ impl Context {
             command: Some(command),
             ..Envelope::default()
         };
-        let submitted = self.submit_to_account(account, &envelope).await;
+        let submitted = if is_guarded {
+            Box::pin(self.submit_own(caller, &mut envelope)).await
+        } else {
+            self.submit_to_account(account, &envelope).await
+        };
         let (position, reply) =
             submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
         self.wait_until_visible().await?;

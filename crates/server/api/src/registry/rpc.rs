@@ -3,20 +3,21 @@
 use std::{
     collections::BTreeMap,
     future::{Ready, ready},
-    sync::LazyLock,
+    sync::{Arc, LazyLock},
 };
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture};
 use prost::Message;
 use tidegate_proto::gateway::v1::{MultiplexRequest, MultiplexResponse};
+use tidegate_service::Reason;
 
 use super::{Route, operation};
 pub use crate::ops::wire::MessageStream;
 use crate::{
     context::ClusterContext,
     error::ApiError,
-    operation::{Kind, Operation},
+    operation::{Flag, Kind, Operation},
     ops::{
         admin::{
             access_keys, accounts, backup, cluster, development, group_time, membership, node,
@@ -76,6 +77,27 @@ fn encode_stream<T: Message + 'static>(messages: MessageStream<T>) -> MessageStr
     messages.map(|message| message.map(encode)).boxed()
 }
 
+/// Ends a response stream before the first message at which the caller's credentials are no longer
+/// valid. Bidirectional handlers check for themselves, in the view that each response comes from.
+fn while_authenticated(
+    cx: &ClusterContext,
+    mut messages: MessageStream<Bytes>,
+) -> Result<MessageStream<Bytes>, ApiError> {
+    let (cluster, mut caller) = (Arc::clone(cx.cluster()?), cx.caller()?.clone());
+    let is_revocation = cx.operation().has(Flag::Revocation);
+    Ok(Box::pin(async_stream::try_stream! {
+        while let Some(message) = messages.next().await {
+            let status = caller.revalidate(&cluster.views.load(), cluster.platform.wall());
+            // A caller that quarantines its own key must still learn how far that has got.
+            let is_quarantined = status.as_ref().is_err_and(|e| e.reason == Reason::Quarantined);
+            if !(is_revocation && is_quarantined) {
+                status?;
+            }
+            yield message?;
+        }
+    }))
+}
+
 macro_rules! handler {
     (unary $handler:path) => {
         Handler::Unary(|cx, message| {
@@ -84,7 +106,9 @@ macro_rules! handler {
     };
     (streaming $handler:path) => {
         Handler::ServerStreaming(|cx, message| {
-            Box::pin(async move { $handler(cx, decode(message)?).await.map(encode_stream) })
+            Box::pin(async move {
+                while_authenticated(cx, encode_stream($handler(cx, decode(message)?).await?))
+            })
         })
     };
     (bidirectional $handler:path) => {

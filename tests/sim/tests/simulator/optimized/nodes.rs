@@ -172,6 +172,7 @@ fn members_are_never_seen_without_their_policies() {
     assert!(output.status.success(), "{stdout}");
     for outcome in [
         "first decisions for a new member",
+        "roles that an SCP protected in a race",
         "decisions with a former parent's SCP",
         "SCP checks: strong",
         "SCP checks on followers: at least as fresh",

@@ -63,8 +63,8 @@ impl Apply for ImportLocalRecords {
 }
 
 impl Apply for LiftQuarantine {
-    fn permissions(&self, _: &AccountState) -> Vec<RequiredPermission> {
-        self.quarantines.iter().map(lift_permission).collect()
+    fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission> {
+        self.quarantines.iter().map(|quarantine| lift_permission(account, quarantine)).collect()
     }
 
     /// Lifts quarantines by ID, so that one created after the caller's read is not affected.
@@ -128,9 +128,9 @@ messages! {
     }
 }
 
-fn lift_permission(quarantine: &Quarantine) -> RequiredPermission {
+fn lift_permission(account: &AccountState, quarantine: &Quarantine) -> RequiredPermission {
     let arn = quarantine.target.as_ref().map(|t| t.arn.as_str()).unwrap_or_default();
-    RequiredPermission::new("tidegate:LiftQuarantine", TargetResource::from_trusted_arn(arn))
+    RequiredPermission::new("tidegate:LiftQuarantine", TargetResource::entity_by_arn(account, arn))
 }
 
 /// Returns the values that fit in one list's share of an import log entry.
