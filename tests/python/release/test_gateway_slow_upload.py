@@ -15,8 +15,11 @@ def allow_uploads(gateway, owner, bucket: str, principal) -> None:
     s3.put_bucket_policy(Bucket=bucket, Policy=policy(put))
 
 
-@pytest.mark.parametrize("changes_hands", [False, True])
-def test_slow_upload(gateway, changes_hands):
+@pytest.mark.parametrize(
+    ("changes_hands", "is_shared", "status"),
+    [(False, False, 200), (True, False, 403), (True, True, 409)],
+)
+def test_slow_upload(gateway, changes_hands, is_shared, status):
     owner, other = (Tenant(gateway.cluster).root for _ in range(2))
     bucket, body = gateway.create_bucket(owner), b"data" * 1000
     headers = gateway.sign(owner, "PUT", f"/{bucket}/key", body=body)
@@ -27,9 +30,10 @@ def test_slow_upload(gateway, changes_hands):
         if changes_hands:
             assert gateway.request(owner, "DELETE", f"/{bucket}").status == 204
             assert gateway.request(other, "PUT", f"/{bucket}").status == 200
+        if is_shared:
             allow_uploads(gateway, other, bucket, {"AWS": owner.arn})
         connection.send(body[-1:])
-        assert connection.getresponse().status == (409 if changes_hands else 200)
+        assert connection.getresponse().status == status
     stored = gateway.store.request(gateway.store.admin, "GET", f"/{bucket}/key")
     assert (stored.body == body) != changes_hands
 
