@@ -2,6 +2,7 @@
 
 mod cycles;
 mod docs;
+mod file_access;
 mod imports;
 mod public_docs;
 mod wording;
@@ -17,7 +18,8 @@ use std::{
 const LINES_MAX: usize = 600;
 
 /// Crates that pure crates must not depend on, because they do I/O or read the clock.
-const IMPURE: [&str; 6] = ["tokio", "tonic", "sled", "openraft", "hyper-util", "tempfile"];
+const IMPURE: [&str; 7] =
+    ["tidegate-files", "tokio", "tonic", "sled", "openraft", "hyper-util", "tempfile"];
 
 /// The output of `cargo xtask generate`, which is exempt from all checks.
 const GENERATED: &str = "crates/sdk/proto/src/generated";
@@ -448,6 +450,7 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(crate_graph(root, &architecture));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
     all.extend(task_locals(&sources));
+    all.extend(file_access::check(&sources));
     all.extend(undocumented_metrics_and_settings(&sources));
     all.extend(undocumented_limits(&sources));
     all.extend(undocumented_peer_rpcs(&sources));

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use tidegate_files::InputDir;
 use tidegate_policy_analysis::export::{FILES, FOLDERS, OrganizationExport};
 
 use crate::{BoxError, files};
@@ -11,7 +12,7 @@ pub(crate) const SCRIPT: &str = include_str!("export/export-organization.sh");
 
 /// Returns `true` if `path` is an organization export, or an incomplete one.
 pub(crate) fn is_export(path: &Path) -> bool {
-    FILES.iter().any(|name| path.join(name).exists())
+    FILES.iter().any(|name| files::exists(&path.join(name)))
 }
 
 /// Reads and validates the export in `directory`.
@@ -23,14 +24,16 @@ pub fn read(directory: &Path) -> Result<OrganizationExport, BoxError> {
     if !directory.is_dir() {
         return Err(format!("`{}` is not a directory", directory.display()).into());
     }
+    let input = InputDir::open(directory).map_err(files::read_error(directory))?;
+    let read = |path: &Path| input.read_text(path).map_err(files::read_error(path));
     let mut texts = BTreeMap::new();
-    for name in FILES.into_iter().filter(|name| directory.join(name).exists()) {
-        texts.insert(name.to_owned(), files::read(&directory.join(name))?);
+    for name in FILES.into_iter().filter(|name| files::exists(&directory.join(name))) {
+        texts.insert(name.to_owned(), read(&directory.join(name))?);
     }
     for folder in FOLDERS {
-        for (name, path) in files::sorted_entries(&directory.join(folder))? {
+        for (name, path) in files::sorted_entries(&input, &directory.join(folder))? {
             if path.extension().is_some_and(|extension| extension == "json") {
-                texts.insert(format!("{folder}/{name}"), files::read(&path)?);
+                texts.insert(format!("{folder}/{name}"), read(&path)?);
             }
         }
     }

@@ -1,56 +1,55 @@
 //! File access with errors that name the file.
 
 use std::{
-    fs::{self, File, Permissions},
-    io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    io,
     path::{Path, PathBuf},
 };
 
-/// Failure to write a private file.
-#[derive(Debug, thiserror::Error)]
-#[error("failed to write `{path}`")]
-pub struct WriteFileError {
-    pub path: PathBuf,
-    pub source: io::Error,
+use tidegate_files::{Access, InputDir};
+
+/// Returns a function that describes a failure to read `path`.
+pub(crate) fn read_error(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("failed to read `{}`: {error}", path.display())
 }
 
-/// Reads a text file.
+/// Returns a function that describes a failure to write `path`.
+pub(crate) fn write_error(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("failed to write `{}`: {error}", path.display())
+}
+
+/// Reads a text file that the user named.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|e| format!("failed to read `{}`: {e}", path.display()))
+    tidegate_files::read_text(path).map_err(read_error(path))
+}
+
+/// Reads a text file that must be inside `dir`.
+pub(crate) fn read_in(dir: &Path, path: &Path) -> Result<String, String> {
+    InputDir::open(dir).and_then(|input| input.read_text(path)).map_err(read_error(path))
+}
+
+/// Returns true if anything has this path, even a broken link.
+pub(crate) fn exists(path: &Path) -> bool {
+    path.symlink_metadata().is_ok()
 }
 
 /// Lists a directory's entries by file name, except for hidden ones. A missing directory has none.
-pub(crate) fn sorted_entries(dir: &Path) -> Result<Vec<(String, PathBuf)>, String> {
-    if !dir.is_dir() {
+pub(crate) fn sorted_entries(
+    input: &InputDir,
+    dir: &Path,
+) -> Result<Vec<(String, PathBuf)>, String> {
+    if !exists(dir) {
         return Ok(Vec::new());
     }
-    let read_error = |e| format!("failed to read `{}`: {e}", dir.display());
-    let mut all = Vec::new();
-    for entry in fs::read_dir(dir).map_err(read_error)? {
-        let path = entry.map_err(read_error)?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if !name.starts_with('.') {
-            all.push((name, path));
-        }
-    }
-    all.sort();
-    Ok(all)
+    let entries = input.entries(dir).map_err(read_error(dir))?.into_iter();
+    Ok(entries.filter(|e| !e.name.starts_with('.')).map(|e| (e.name, e.path)).collect())
 }
 
-/// Creates or replaces a text file.
+/// Creates or replaces a text file that the user named.
 pub fn write(path: &Path, text: &str) -> Result<(), String> {
-    fs::write(path, text).map_err(|e| format!("failed to write `{}`: {e}", path.display()))
+    tidegate_files::write(path, text.as_bytes(), Access::Shared).map_err(write_error(path))
 }
 
-/// Writes a file that only its owner may read.
-pub fn write_private(path: &Path, text: &str) -> Result<(), WriteFileError> {
-    let write = || {
-        let mut file =
-            File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        // The mode only applies to a new file, so restrict an existing one before writing to it.
-        file.set_permissions(Permissions::from_mode(0o600))?;
-        file.write_all(text.as_bytes())
-    };
-    write().map_err(|source| WriteFileError { path: path.into(), source })
+/// Like [`write`], but only the owner may read the file.
+pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), String> {
+    tidegate_files::write(path, text.as_bytes(), Access::Private).map_err(write_error(path))
 }

@@ -4,6 +4,7 @@ use std::{future::Future, io, time::Duration};
 
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header::HeaderName};
 use http_body_util::{BodyExt as _, Full, Limited};
+use tidegate_base::Tenancy;
 use tidegate_net::{
     connection::Acceptor,
     http_server::{Incoming, Server, Versions},
@@ -18,8 +19,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum request body size. All expected bodies are small.
 const BODY_BYTES_MAX: usize = 16 << 10;
-/// Placeholder account for connection limits, since these endpoints have no accounts.
-const NO_ACCOUNT: u64 = 0;
+/// Placeholder tenant for connection limits, since these endpoints have no accounts.
+const NO_TENANT: Tenancy = Tenancy { account: 0, sponsor: 0, is_operator: false };
 
 /// A fully buffered HTTP request.
 #[derive(Clone, Debug)]
@@ -150,7 +151,7 @@ where
                 Err(response) => response,
             };
             if let Some(slot) = peer.slot.as_ref().filter(|_| response.status < 400) {
-                slot.assign_to_account(NO_ACCOUNT);
+                slot.assign_to_tenant(NO_TENANT);
             }
             Ok(response.into_hyper())
         }

@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    io::Write as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -129,9 +128,7 @@ impl LoginSession {
     /// Exchanges a grant for tokens and atomically replaces the file.
     pub(crate) async fn exchange(&mut self, grant: Value, path: &Path) -> Result<(), BoxError> {
         // The request consumes the old token, so create the new file first.
-        let mut file = tempfile::NamedTempFile::new_in(
-            path.parent().ok_or("the token file has no parent directory")?,
-        )?;
+        let file = tidegate_files::Replacement::new(path)?;
         let url = format!("{}/v1/token", self.console.url);
         let proof = tidegate_authn::sign_dpop(
             &hex::decode(&self.key)?,
@@ -143,10 +140,7 @@ impl LoginSession {
         self.tokens = self.console.post("/v1/token", ("dpop", &proof), grant.to_string()).await?;
         self.expires = now().as_secs()
             + self.tokens.get("expiresIn").and_then(Value::as_u64).unwrap_or_default();
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        Ok(())
+        Ok(file.commit(&serde_json::to_vec(self)?)?)
     }
 }
 
@@ -154,7 +148,7 @@ impl LoginSession {
 /// a token that has been invalidated. Returns `None` if it is taken and `should_wait` is false.
 async fn lock(path: &Path, should_wait: bool) -> Result<Option<fs::File>, BoxError> {
     // The token file itself is replaced by each refresh.
-    let file = fs::File::create(path.with_added_extension("lock"))?;
+    let file = tidegate_files::open_lock(&path.with_added_extension("lock"))?;
     if should_wait {
         return Ok(Some(tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await??));
     }

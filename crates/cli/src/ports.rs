@@ -15,7 +15,6 @@ use std::{
 };
 
 use rand::Rng;
-use rustix::fs::{Mode, OFlags};
 
 /// The range from which Linux picks ephemeral ports.
 const EPHEMERAL_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
@@ -43,8 +42,7 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 
 /// Opens or creates the cursor file, and locks it until it is closed.
 fn lock(path: &Path) -> io::Result<File> {
-    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
+    let file = tidegate_files::open_lock(path)?;
     file.lock()?;
     Ok(file)
 }

@@ -4,7 +4,6 @@
 //! user selects it. The profile says which nodes are read replicas, because a replica could lie.
 
 use std::{
-    fs,
     io::{self, Write as _},
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -121,7 +120,7 @@ pub enum ProfileError {
 
 /// Reads a profile. Relative paths in it start at its directory.
 pub fn read(path: &Path) -> Result<Profile, ProfileError> {
-    let text = fs::read_to_string(path)
+    let text = tidegate_files::read_text(path)
         .map_err(|source| ProfileError::Read { path: path.into(), source })?;
     let invalid = |reason| ProfileError::Syntax { path: path.into(), reason };
     let mut profile: Profile = redact::parse_toml(&text).map_err(invalid)?;
@@ -157,11 +156,9 @@ pub(crate) fn write_new(path: &Path, profile: &Profile) -> Result<(), ProfileErr
     use io::Write as _;
     let write_error = |source| ProfileError::Write { path: path.into(), source };
     let text = toml::to_string(profile).map_err(|e| write_error(io::Error::other(e)))?;
-    let mut options = fs::File::options();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(write_error)
+    tidegate_files::create(path, tidegate_files::Access::Private)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .map_err(write_error)
 }
 
 /// Returns the endpoints that match a list of node and region names, or all of them if it is
@@ -275,7 +272,8 @@ fn warn_about_replicas(selected: &[&Endpoint]) {
 /// Returns the CAs in the file `ca`, or else the system's, as PEM.
 pub fn read_ca(ca: Option<&Path>) -> Result<String, ProfileError> {
     let Some(path) = ca else { return Ok(tidegate_client::system_roots()) };
-    fs::read_to_string(path).map_err(|source| ProfileError::Read { path: path.into(), source })
+    tidegate_files::read_text(path)
+        .map_err(|source| ProfileError::Read { path: path.into(), source })
 }
 
 /// Returns the profile's credentials, and renews those of a login if necessary.

@@ -10,7 +10,7 @@ mod sim;
 use std::{ffi::OsString, io::Write, process::ExitCode};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use tidegate_base::text::escape_multiline;
+use tidegate_base::text::escape;
 use tidegate_cli::{
     BoxError,
     commands::{self as cli, GlobalOptions, client, environment, init, output, report},
@@ -115,8 +115,17 @@ fn print_usage(error: &clap::Error) -> ExitCode {
     let is_usage_error = error.use_stderr();
     // clap quotes unexpected arguments, and its help shows the values of environment variables.
     let text = error.to_string();
-    let scrubbed = redact::scrub_process_inputs(&text);
-    if scrubbed == text && escape_multiline(&text) == text {
+    let mut scrubbed = redact::scrub_process_inputs(&text);
+    // A shell pattern can turn any file name into an argument.
+    for argument in std::env::args_os() {
+        let argument = argument.to_string_lossy();
+        // clap quotes an option and its value separately, and drops escape sequences from both.
+        for part in argument.splitn(2, '=').filter(|part| !part.trim().is_empty()) {
+            let quoted = clap::builder::StyledStr::from(part.to_owned()).to_string();
+            scrubbed = scrubbed.replace(&quoted, &escape(&quoted));
+        }
+    }
+    if scrubbed == text && output::sanitize(&text) == text {
         let _printed = error.print();
     } else if is_usage_error {
         output::eprint(&scrubbed);

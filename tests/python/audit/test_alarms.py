@@ -171,6 +171,20 @@ def test_a_step_of_an_escalation_path_raises_alarms(cluster, hooks, action):
     hooks.wait_for("pager", CREDENTIALS, f"user/{name}")
 
 
+def test_removing_a_privileged_role_from_an_instance_profile_raises_an_alarm(cluster, hooks):
+    iam, names = cluster.iam, {"InstanceProfileName": "fleet", "RoleName": "fleet"}
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"Service": "ec2.amazonaws.com"}})
+    iam.create_role(RoleName="fleet", AssumeRolePolicyDocument=trust)
+    iam.attach_role_policy(RoleName="fleet", PolicyArn=ADMINISTRATOR)
+    iam.create_instance_profile(InstanceProfileName="fleet")
+    iam.add_role_to_instance_profile(**names)
+    iam.remove_role_from_instance_profile(**names)
+    assert credential_alarms(cluster, hooks, "after-fleet", "role/fleet") == [
+        "AddRoleToInstanceProfile",
+        "RemoveRoleFromInstanceProfile",
+    ]
+
+
 def test_root_and_indirect_administrators_raise_alarms(cluster, hooks):
     iam, provider = cluster.iam, f"arn:aws:iam::{ACCOUNT}:oidc-provider/id.example"
     principals = [{"AWS": ACCOUNT}, {"Service": "ec2.amazonaws.com"}]

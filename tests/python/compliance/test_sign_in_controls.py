@@ -62,6 +62,7 @@ def test_a_user_without_a_device_can_only_enroll(account):
     assert browser.is_signed_in()
     assert account.begin("ada", NEW_PASSWORD)[1].heading == MFA_PROMPT
 
+    wait_for_record(account, "Alarm", "called EnableMFADevice on the credentials of")
     serial = f"arn:aws:iam::{account.id}:mfa/ada"
     assert wait_for_record(account, "EnableMFADevice", serial)["userIdentity"]["userName"] == "ada"
     assert (

@@ -14,7 +14,7 @@ import urllib.parse
 import pytest
 
 from support.callers import Caller, Connection, encode_request, policy_document
-from support.cluster import dev_cluster
+from support.cluster import dev_cluster, is_idle
 from support.escalation import Environment
 from support.raw_http import connect, iam_request
 from support.sign_in import PASSWORD, Browser, ConsoleCluster
@@ -139,22 +139,6 @@ def cpu_seconds(cluster: ConsoleCluster) -> float:
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
-def has_runnable_thread(cluster: ConsoleCluster) -> bool:
-    """Whether a thread of the cluster is running or waiting for a core."""
-    for thread in pathlib.Path(f"/proc/{cluster.process.pid}/task").iterdir():
-        # The thread may have exited.
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            if (thread / "stat").read_text().rpartition(")")[2].split()[0] == "R":
-                return True
-    return False
-
-
-def is_idle(cluster: ConsoleCluster) -> bool:
-    """Whether all threads are blocked. One that evaluates is runnable, even on a busy machine."""
-    # A single scan can miss work that moves from one thread to another.
-    return not has_runnable_thread(cluster) and not has_runnable_thread(cluster)
-
-
 @pytest.fixture(scope="module")
 def cluster(tidegate):
     with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
@@ -236,5 +220,6 @@ def test_other_accounts_are_served_and_disconnect_cancels_work(
                 metadata = neighbor.metadata(operation, request)
                 remaining = start + TIMEOUT_SECONDS - time.monotonic()
                 neighbor.connection.start_rpc(operation, request, metadata, timeout=remaining)
+    process = cluster.process
     # Heartbeats keep waking an idle cluster.
-    wait_until(lambda: is_idle(cluster), "the cluster is idle", TIMEOUT_SECONDS, interval_max=0.02)
+    wait_until(lambda: is_idle(process), "the cluster is idle", TIMEOUT_SECONDS, interval_max=0.02)

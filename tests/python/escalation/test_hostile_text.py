@@ -123,7 +123,7 @@ OTHERS = {
     "tested with a hostile target in gateway/test_workloads.py": "dev",
     "prints only what an operator chose": "backup, cluster, env, health, init, login, restore, "
     "status, gateway policy, bootstrap",
-    "prints only valid bucket names": "gateway adopt",
+    "prints only valid bucket names": "gateway adopt, gateway delete",
     "is a server, whose log is escaped": "agent, metadata, node",
     "does not read a tenant's data": "check, completions, demo, policy export-script, protocol, "
     "sim",

@@ -1,6 +1,8 @@
 """The gateways of `tidegate dev --upstream`, and `tidegate policy generate` on their log."""
 
 import json
+import socket
+import ssl
 import subprocess
 import uuid
 
@@ -32,6 +34,7 @@ def seeded(tidegate, tmp_path_factory):
     # A reset deletes moto's data, so this module cannot use the shared one.
     with running_store("moto") as moto:
         args = ["--upstream", moto.url, "--seed", seed, "--ignore-acls", "--allow-signature-v2"]
+        args += ["--domain", "s3.example"]
         with dev_cluster(tidegate, cls=DevGateway, args=args) as cluster:
             yield cluster
 
@@ -245,6 +248,13 @@ def test_other_upstream_keeps_its_data_and_leaves_no_stale_address(tidegate, sto
         dev.start(args=["--in-memory"])
         assert dev.exports()["AWS_ENDPOINT_URL"] == dev.endpoint("n1")["aws"]
         assert "--upstream" in dev.tidegate("dev", "env", "--http", code=1).stderr
+
+
+def test_the_ca_covers_a_domain_that_was_added_later(seeded):
+    context = ssl.create_default_context(cafile=seeded.profile["ca"])
+    port = int(seeded.endpoint("n1")["gateway"].rpartition(":")[2])
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        context.wrap_socket(connection, server_hostname="photos.s3.example").close()
 
 
 def test_detach_prints_a_summary_with_warnings(tidegate, tmp_path):

@@ -1,5 +1,6 @@
 """CloudFormation through `tidegate dev`, which copies the resources of moto's stacks."""
 
+import functools
 import json
 
 import pytest
@@ -46,6 +47,18 @@ class Account(Tenant):
         listed = self.stacks.list_stack_resources(StackName=name)["StackResourceSummaries"]
         return {entry["LogicalResourceId"]: entry["PhysicalResourceId"] for entry in listed}
 
+    @functools.cached_property
+    def bucket(self) -> str:
+        s3, name = self.client("s3"), unique("templates")
+        location = {"LocationConstraint": s3.meta.region_name}
+        s3.create_bucket(Bucket=name, CreateBucketConfiguration=location)
+        return name
+
+    def upload(self, key: str, body: str, **more) -> str:
+        """Returns the object's URL."""
+        self.client("s3").put_object(Bucket=self.bucket, Key=key, Body=body, **more)
+        return f"https://s3.amazonaws.com/{self.bucket}/{key}"
+
     def findings(self) -> str:
         output = self.cluster.tidegate("dev", "findings", "--output", "json", code=None).stdout
         own = [found for found in json.loads(output)["findings"] if self.id in found["source"]]
@@ -84,6 +97,25 @@ def grant(action: str, name={"Ref": "Role"}) -> dict:  # noqa: B006
 def function(arn) -> dict:
     code = {"ZipFile": "pass"}
     return resource("Lambda::Function", Role=arn, Code=code, Runtime="python3.12", Handler="a.b")
+
+
+def nested(url, **more) -> dict:
+    return resource("CloudFormation::Stack", TemplateURL=url, **more)
+
+
+def parent_of(url) -> str:
+    return template({"Nested": nested(url)})
+
+
+def with_role(name) -> str:
+    return template({"Role": role(RoleName=name)})
+
+
+@pytest.fixture
+def hostile(tmp_path):
+    """A template that makes moto create a directory. The test fails if it does."""
+    yield f"Resources: {{}}\nMetadata: !!python/object/apply:os.mkdir ['{tmp_path}/executed']"
+    assert not (tmp_path / "executed").exists()
 
 
 def test_resources_are_copied_updated_and_removed(account):
@@ -149,12 +181,8 @@ def test_what_moto_leaves_out_is_a_finding(account):
 
 
 def test_nested_stacks_and_roles_from_elsewhere(account):
-    s3, bucket, existing = account.client("s3"), unique("templates"), account.role()
-    location = {"LocationConstraint": s3.meta.region_name}
-    s3.create_bucket(Bucket=bucket, CreateBucketConfiguration=location)
-    s3.put_object(Bucket=bucket, Key="t", Body=template({"Role": role(RoleName="inner")}))
-    nested = resource("CloudFormation::Stack", TemplateURL=f"https://s3.amazonaws.com/{bucket}/t")
-    account.deploy("outer", {"Nested": nested, "Function": function(existing)})
+    url, existing = account.upload("t", with_role("inner")), account.role()
+    account.deploy("outer", {"Nested": nested(url), "Function": function(existing)})
     account.deploy("other", {"Grant": grant("s3:*", "inner")})
     assert account.iam.list_role_policies(RoleName="inner")["PolicyNames"] == ["grant", "own"]
     account.stacks.delete_stack(StackName="other")
@@ -220,3 +248,131 @@ def test_a_request_cannot_reach_another_account(dev, account):
     deployer = account.client("cloudformation", account.user({"Action": "cloudformation:*"}))
     with fails("AccessDenied", "iam:PassRole"):
         deployer.create_stack(StackName="app", TemplateBody=body, RoleARN=account.role())
+
+
+def test_a_nested_template_cannot_run_code(account, hostile):
+    stacks, url = account.stacks, account.upload("hostile", hostile)
+    plain, stack = parent_of(url), json.dumps(nested(url))
+    account.deploy("app", {})
+    for body in (
+        plain,
+        parent_of(account.upload("middle", plain)),
+        parent_of({"Fn::Join": ["", [url[:-3], url[-3:]]]}),
+        plain.replace("::Stack", r"::\u0053tack"),
+        plain.replace("::Stack", "::St\\\n  ack"),
+        plain.replace('"Type"', '"Type": "AWS::SQS::Queue", "Type"'),
+        f"Metadata: &stack {stack}\nResources: {{Nested: {{<<: *stack}}}}",
+    ):
+        with fails("ValidationError", "YAML tags for Python"):
+            stacks.create_stack(StackName="new", TemplateBody=body)
+    with fails("ValidationError", "YAML tags for Python"):
+        stacks.update_stack(StackName="app", TemplateURL=account.upload("top", plain))
+    with fails("ValidationError", "YAML tags for Python"):
+        stacks.create_change_set(StackName="app", ChangeSetName="c", TemplateBody=plain)
+
+    # moto would replace the checked URL with the result of the function.
+    safe = account.upload("safe", template({}))
+    for disguised in (
+        nested(safe) | {"Fn::Select": [0, [nested(url)]]},
+        nested(safe, **{"Fn::Select": [0, [{"TemplateURL": url}]]}),
+    ):
+        with fails("ValidationError", "a function cannot define"):
+            account.deploy("new", {"Nested": disguised})
+
+
+def test_moto_gets_the_nested_template_that_was_checked(account, hostile):
+    stacks, body = account.stacks, parent_of(account.upload("t", with_role("checked")))
+    change = {"StackName": "app", "ChangeSetName": "change"}
+    stacks.create_change_set(**change, ChangeSetType="CREATE", TemplateBody=body)
+    account.upload("t", hostile)
+    stacks.execute_change_set(**change)
+    assert account.roles() == ["checked"]
+    with fails("ValidationError", "YAML tags for Python"):
+        stacks.update_stack(StackName="app", UsePreviousTemplate=True)
+    with fails("InvalidBucketName"):
+        account.client("s3").put_object(Bucket="tidegate_templates", Key="t", Body=hostile)
+    stacks.delete_stack(StackName="app")
+    assert account.roles() == []
+
+
+def test_nested_objects_are_read_as_the_caller(dev, account):
+    url = account.upload("t", template({}))
+    account.upload("names", '{"Names": {"Role": "included"}}')
+    include = {"Name": "AWS::Include", "Parameters": {"Location": f"s3://{account.bucket}/names"}}
+    including = json.loads(with_role({"Fn::FindInMap": ["Map", "Names", "Role"]}))
+    including = json.dumps(including | {"Mappings": {"Map": {"Fn::Transform": include}}})
+    deployer = account.client("cloudformation", account.user({"Action": "cloudformation:*"}))
+    for stacks in (deployer, Account(dev).stacks):
+        for body in (parent_of(url), including):
+            with fails("AccessDenied", "s3:GetObject"):
+                stacks.create_stack(StackName="app", TemplateBody=body)
+    account.stacks.create_stack(StackName="app", TemplateBody=including)
+    assert account.roles() == ["included"]
+    assert deployer.get_template_summary(TemplateBody=parent_of("./local.yaml"))["ResourceTypes"]
+
+    key = account.client("kms").create_key()["KeyMetadata"]["Arn"]
+    account.upload("t", template({}), ServerSideEncryption="aws:kms", SSEKMSKeyId=key)
+    reader = account.client("cloudformation", account.user({"NotAction": "kms:*"}))
+    with fails("AccessDenied", "kms:Decrypt"):
+        reader.create_stack(StackName="encrypted", TemplateBody=parent_of(url))
+
+
+def test_templates_have_limits_and_only_s3_urls(account):
+    url, bucket = account.upload("t", template({})), account.bucket
+    other_urls = (
+        f"https://{bucket}.example.com/t",
+        f"https://example.com/{bucket}/t",
+        f"https://{bucket}.s3.amazonaws.com.example.com/t",
+        f"file://localhost/{bucket}/t",
+        "https://s3.amazonaws.com/tidegate_templates/t",
+    )
+    aliases = f"A: &a {'x' * 10_000}\nB: [{'*a, ' * 1000}]"
+    for body, message in (
+        *((parent_of(other), "not a supported S3 URL") for other in other_urls),
+        (parent_of({"Fn::GetAtt": ["Parameter", "Value"]}), "not known before the deployment"),
+        (parent_of(url + "-missing"), "does not exist"),
+        (parent_of(account.upload("large", template({}) + " " * 2**20)), "exceeds 1 MiB"),
+        (parent_of(account.upload("t-loop", parent_of(url + "-loop"))), "8 levels deep"),
+        (template({f"N{i}": nested(url) for i in range(201)}), "over 200 nested templates"),
+        (parent_of(account.upload("aliases", aliases)), "expands to over 4 MiB"),
+        ("[" * 20_000, "brackets"),
+    ):
+        with fails("ValidationError", message):
+            account.stacks.create_stack(StackName="app", TemplateBody=body)
+    lint = "Metadata: {cfn-lint: {config: {append_rules: [.]}}}"
+    with fails("ValidationError", "append_rules is not allowed"):
+        account.stacks.validate_template(TemplateBody=lint)
+    assert account.stacks.list_stacks()["StackSummaries"] == []
+
+
+def test_parameters_and_conditions_select_nested_templates(account):
+    body = """# Comments & <markup> are kept.
+Description: "caf\\u00e9"
+Parameters: {Bucket: {Type: String}, Stage: {Type: String, Default: test}}
+Mappings: {Stages: {test: {Key: first}, live: {Key: second}}}
+Conditions: {Never: !Not [!Equals [yes, true]]}
+Resources:
+  Unused: {Type: 'AWS::CloudFormation::Stack', Condition: Never, Properties: {TemplateURL: none}}
+  Nested:
+    Type: AWS::CloudFormation::Stack
+    Properties:
+      TemplateURL: !Sub https://${Bucket}.s3.${AWS::Region}.${AWS::URLSuffix}/middle
+      Parameters:
+        Path: !Join [/, [!Ref Bucket, !FindInMap [Stages, !Ref Stage, Key]]]
+"""
+    stacks = account.stacks
+    middle = json.loads(parent_of({"Fn::Sub": stacks.meta.endpoint_url + "/${Path}"}))
+    account.upload("middle", json.dumps(middle | {"Parameters": {"Path": {"Type": "String"}}}))
+    for name in ("first", "second"):
+        account.upload(name, with_role(name))
+    bucket = {"ParameterKey": "Bucket", "ParameterValue": account.bucket}
+    stacks.create_stack(StackName="app", TemplateBody=body, Parameters=[bucket])
+    assert account.roles() == ["first"]
+    parameters = [
+        {"ParameterKey": "Bucket", "UsePreviousValue": True},
+        {"ParameterKey": "Stage", "ParameterValue": "live"},
+    ]
+    stacks.update_stack(StackName="app", UsePreviousTemplate=True, Parameters=parameters)
+    assert account.roles() == ["second"]
+    assert stacks.get_template(StackName="app")["TemplateBody"] == body
+    assert stacks.describe_stacks(StackName="app")["Stacks"][0]["Description"] == "caf\u00e9"

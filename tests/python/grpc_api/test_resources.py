@@ -55,6 +55,8 @@ def test_claim_is_exclusive_and_audited_for_the_owner(env):
         "the owner's audit log has the claim",
     )
     env.root.call_ok("AccountService/DeleteAccount", account_id=account)
+    assert call(env.root, "GetResource", arn=arn, **STRONG).body["resource"]["state"] == "ORPHANED"
+    assert call(env.root, "ReleaseResource", **claim).ok
     assert call(env.root, "GetResource", arn=arn, **STRONG).code == "NO_SUCH_ENTITY"
 
 

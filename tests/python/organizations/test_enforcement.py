@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import itertools
 import json
 import time
 import urllib.parse
@@ -197,12 +198,12 @@ def test_simulation_reports_the_organizations_decision(org):
     with org.attached(SCP, scp), org.attached(RCP, deny(send)):
         assert simulate(org.member, "ec2:RunInstances") == ("explicitDeny", False)
         assert simulate(org.management, "ec2:RunInstances") == ("allowed", None)
-        assert simulate(org.member, "tidegate:Quarantine") == ("allowed", True)
+        assert simulate(org.member, "tidegate:Quarantine") == ("explicitDeny", False)
         assert simulate(org.member, send, queue(org.management)) == ("allowed", True)
         assert simulate(org.management, send, queue(org.member)) == ("explicitDeny", False)
 
 
-def test_move_applies_an_allow_list_that_cannot_block_a_quarantine(org):
+def test_move_applies_an_allow_list(org):
     member, leaked = org.member, org.member.user()
     unit = org.api.create_organizational_unit(ParentId=org.root, Name="storage")
     unit = unit["OrganizationalUnit"]["Id"]
@@ -218,7 +219,8 @@ def test_move_applies_an_allow_list_that_cannot_block_a_quarantine(org):
         assert "because no service control policy allows the iam:ListRoles" in denied.message
         assert member.get_object(member.admin).status == 200
         request = {"target": {"principal_arn": leaked.arn}, "reason": "leak", "duration": "600s"}
-        assert member.call(member.admin, QUARANTINE, **request).ok
+        denied = member.call(member.admin, QUARANTINE, **request)
+        assert "no service control policy allows the tidegate:Quarantine" in denied.message
 
 
 def test_organization_keys_admit_no_other_tenant(org):
@@ -320,3 +322,25 @@ def test_an_scp_sees_the_tags_of_a_quarantined_user(org):
         assert BY_SCP in denied.message
         member.iam.tag_user(UserName=user.name, Tags=[{"Key": "team", "Value": "dev"}])
         assert member.call(member.root, "QuarantineService/LiftQuarantine", **lift).ok
+
+
+def test_scps_are_checked_against_the_caller_at_the_position_of_a_write(org):
+    member, target = org.member, org.member.user()
+
+    def move(caller, user, path: str) -> int | None:
+        result = member.call(caller, "IamService/UpdateUser", user_name=user.name, new_path=path)
+        assert result.ok or BY_SCP in result.message, result
+        return int(result.body["metadata"]["revision"]) if result.ok else None
+
+    def write_until_denied() -> int:
+        writes = iter(lambda: move(member.admin, target, "/"), None)
+        return max(itertools.islice(writes, 100), default=0)
+
+    frozen = {"aws:PrincipalArn": "arn:aws:iam::*:user/frozen/*"}
+    with org.attached(SCP, deny("iam:UpdateUser", ArnLike=frozen)):
+        for _ in range(10):
+            with ThreadPoolExecutor(8) as pool:
+                writers = [pool.submit(write_until_denied) for _ in range(8)]
+                frozen_at = move(member.root, member.admin, "/frozen/")
+            move(member.root, member.admin, "/")
+            assert max(writer.result() for writer in writers) < frozen_at

@@ -45,6 +45,22 @@ def aws_client(service: str, url: str, region: str, ca: str | None, keys, token,
         )
 
 
+def has_runnable_thread(process: subprocess.Popen) -> bool:
+    """Whether a thread of the process is running or waiting for a core."""
+    for thread in pathlib.Path(f"/proc/{process.pid}/task").iterdir():
+        # The thread may have exited.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "stat").read_text().rpartition(")")[2].split()[0] == "R":
+                return True
+    return False
+
+
+def is_idle(process: subprocess.Popen) -> bool:
+    """Whether all threads are blocked. One that evaluates is runnable, even on a busy machine."""
+    # A single scan can miss work that moves from one thread to another.
+    return not has_runnable_thread(process) and not has_runnable_thread(process)
+
+
 class Profile:
     """The endpoints and operator credentials of a `profile.toml`."""
 

@@ -1,5 +1,6 @@
 """HTTP requests as bytes, for tests that decide themselves when a connection is closed."""
 
+import http.client
 import socket
 import ssl
 import urllib.parse
@@ -38,3 +39,12 @@ def connect(cluster: Profile, url: str) -> socket.socket:
         return connection
     tls = ssl.create_default_context(cafile=cluster.profile["ca"])
     return tls.wrap_socket(connection, server_hostname=site.hostname)
+
+
+def exchange(connection, request: bytes) -> int:
+    """Sends a request, and returns the status. The connection stays open."""
+    connection.sendall(request)
+    response = http.client.HTTPResponse(connection)
+    response.begin()
+    response.read()
+    return response.status

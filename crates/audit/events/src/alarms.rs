@@ -32,9 +32,14 @@ pub const GUARDRAIL: &str = "guardrailChange";
 /// The fact set on an event that adds an existing account to an organization, or removes one. Its
 /// value describes the change.
 pub const MEMBERSHIP: &str = "membershipChange";
-/// The fact set with [`MEMBERSHIP`]. Its value is the ID of the member account.
+/// The fact set with [`MEMBERSHIP`], and when a management account responds to an incident in a
+/// member. Its value is the ID of the member account.
 pub const MEMBER_ACCOUNT: &str = "memberAccount";
-/// The fact set with [`MEMBERSHIP`]. Its value is the ID of the management account.
+/// The fact set on an event that adds a quarantine in a member of an organization. Its value
+/// describes the quarantine.
+pub const MEMBER_QUARANTINE: &str = "memberQuarantine";
+/// The fact set with [`MEMBERSHIP`] and [`MEMBER_QUARANTINE`]. Its value is the ID of the
+/// management account.
 pub const MANAGEMENT_ACCOUNT: &str = "managementAccount";
 /// The fact that has the time of the event that raised an alarm, in milliseconds since the Unix
 /// epoch.
@@ -303,6 +308,14 @@ fn membership_alarms(event: &Event, caller: &str) -> Vec<Alarm> {
     others.chain([caused_by(event, rule, format!("{caller} {change}"))]).collect()
 }
 
+/// Returns the management account's alarm for a quarantine that another account added in a member.
+fn member_quarantine_alarm(event: &Event) -> Option<Alarm> {
+    let message = format!("account {:012} {}", event.account, event.facts.get(MEMBER_QUARANTINE)?);
+    let manager = event.facts.get(MANAGEMENT_ACCOUNT)?.parse().ok()?;
+    let alarm = Alarm::new(Rule::Quarantine, manager, message);
+    (manager != event.account).then_some(Alarm { cause_time: Some(event.time), ..alarm })
+}
+
 fn caused_by(event: &Event, rule: Rule, message: String) -> Alarm {
     let sink = event.facts.get(SINK).filter(|_| rule == Rule::SinkChanged);
     Alarm {
@@ -417,8 +430,8 @@ impl AlarmDetector {
         let mut alarms = Vec::new();
         if is_own && event.error_code.is_empty() && !event.is_report {
             triggered.extend(alarm_for_change(event, caller));
-            alarms = access_alarms(event, caller);
-            alarms.extend(membership_alarms(event, caller));
+            alarms = [access_alarms(event, caller), membership_alarms(event, caller)].concat();
+            alarms.extend(member_quarantine_alarm(event));
         }
         alarms.extend(triggered.into_iter().map(|(rule, text)| caused_by(event, rule, text)));
         alarms

@@ -2,8 +2,8 @@
 
 use tidegate_audit::{Event, PermissionChange, alarms, resource_type, truncate_text};
 use tidegate_model::{
-    AccountState, Command, Envelope, ResourceKind, TargetResource,
-    resource::{Resource, ResourceBody, ResourceChange},
+    AccountState, Command, Envelope, TargetResource,
+    command::{CredentialOwner, Effect},
 };
 use tidegate_service::{ExternalGrant, View, external_grant};
 
@@ -20,25 +20,26 @@ pub fn flag_external_access(event: &mut Event, view: &View, envelope: &Envelope)
 /// Records in the event which sink, control or credentials `command` changes. This depends only on
 /// the command, so it covers every front end and every way to name the user.
 pub fn flag_command(event: &mut Event, account: &AccountState, command: &Command) {
-    if let Some(owner) = command.credential_owner(account) {
-        event.set_fact(alarms::CREDENTIAL_OWNER, truncate_text(&owner));
-        flag_administrator_change(event, account);
-    }
-    if let Command::ImportAccessKey(c) = command {
-        event.add_resource(TargetResource::user(account, &c.user).arn());
-        event.set_fact(alarms::RESOURCE_OWNER, account.id().as_u64().to_string());
-    }
-    if let Some(change) = command.weakening(account) {
-        event.set_fact(alarms::WEAKENED, truncate_text(&change));
-    }
-    if let Command::ChangeResource(c) = command
-        && c.kind() == Some(ResourceKind::AuditSink)
-    {
-        event.set_fact(alarms::SINK, truncate_text(&c.name).to_ascii_lowercase());
-        if let Some(ResourceChange::Create(Resource { body, .. })) = &c.change
-            && let Some(ResourceBody::AuditSink(sink)) = body
+    for effect in command.effects() {
+        if let Effect::Credential(.., owner) = effect
+            && let Some(name) = owner.describe(account)
         {
-            event.set_fact(alarms::SINK_HOST, truncate_text(&sink.host));
+            event.set_fact(alarms::CREDENTIAL_OWNER, truncate_text(&name));
+            flag_administrator_change(event, account);
+            // An operator's command is recorded in the owner's account too.
+            if let (CredentialOwner::User(user), Some(_)) = (owner, command.operator_action()) {
+                event.add_resource(TargetResource::user(account, user).arn());
+                event.set_fact(alarms::RESOURCE_OWNER, account.id().as_u64().to_string());
+            }
+        } else if let Effect::MayWeaken(protection) = effect
+            && let Some(change) = protection.weakening(account)
+        {
+            event.set_fact(alarms::WEAKENED, truncate_text(&change));
+        } else if let Effect::ChangesSink { name, host } = effect {
+            event.set_fact(alarms::SINK, truncate_text(name).to_ascii_lowercase());
+            if let Some(host) = host {
+                event.set_fact(alarms::SINK_HOST, truncate_text(host));
+            }
         }
     }
 }

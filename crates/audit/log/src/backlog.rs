@@ -7,6 +7,7 @@ use std::{
 
 use prost::Message as _;
 use tidegate_audit::{Event, Identity, Pool};
+use tidegate_base::Tenancy;
 
 use crate::{
     shares::{Room, Shares},
@@ -25,9 +26,9 @@ const BYTES_MAX: usize = 64 << 20;
 pub(crate) const INDEX_BYTES: usize = 256;
 /// Requests in flight may overdraw a bucket by half of what it refills in this time.
 const DEBT_MILLIS: u64 = 3_600_000;
-/// A principal's large reserve is this fraction (1/n) of its account's budget.
+/// A principal's large reserve is this fraction (1/n) of its tenant's budget.
 const LARGE_RESERVE_FRACTION: u64 = 128;
-/// A principal's small reserve is this fraction (1/n) of its account's budget.
+/// A principal's small reserve is this fraction (1/n) of its tenant's budget.
 const SMALL_RESERVE_FRACTION: u64 = 8_192;
 /// The smallest reserve. It is enough to list and disable a few access keys.
 const RESERVE_BYTES_MIN: u64 = 32 << 10;
@@ -68,27 +69,66 @@ impl Budget {
     }
 }
 
-/// An allowance for each principal of an account.
+/// A token bucket per tenant, of which members get only a part.
+#[derive(Debug)]
+struct TenantBudget {
+    tenants: Budget,
+    /// All members together, by sponsor.
+    members: Budget,
+    each_member: Budget,
+}
+
+impl TenantBudget {
+    fn new(bytes_max: u64) -> Self {
+        let (together, each) = Tenancy::member_limits(bytes_max);
+        Self {
+            tenants: Budget::new(bytes_max),
+            members: Budget::new(together),
+            each_member: Budget::new(each),
+        }
+    }
+
+    fn has_room(&self, tenancy: Tenancy, now: u64) -> bool {
+        self.tenants.has_room(tenancy.sponsor, now)
+            && (!tenancy.is_member()
+                || (self.members.has_room(tenancy.sponsor, now)
+                    && self.each_member.has_room(tenancy.account, now)))
+    }
+
+    fn spend(&mut self, tenancy: Tenancy, bytes: usize, now: u64) {
+        if tenancy.is_member() {
+            // A request that is exempt from the members' limit must not cost the sponsor its part.
+            if !self.members.has_room(tenancy.sponsor, now) {
+                return;
+            }
+            self.members.spend(tenancy.sponsor, bytes, now);
+            self.each_member.spend(tenancy.account, bytes, now);
+        }
+        self.tenants.spend(tenancy.sponsor, bytes, now);
+    }
+}
+
+/// An allowance for each principal of a tenant.
 #[derive(Debug)]
 struct Reserve {
     principals: Budget,
-    /// The sum of the allowances that an account has used. An account can create any number of
+    /// The sum of the allowances that a tenant has used. A tenant can create any number of
     /// principals.
-    totals: Budget,
+    totals: TenantBudget,
 }
 
 impl Reserve {
     /// The root user is exempt from the total, which the other principals can spend together.
-    fn has_room(&self, Payer { account, reserve, is_root, time, .. }: Payer) -> bool {
-        self.principals.has_room(reserve, time) && (is_root || self.totals.has_room(account, time))
+    fn has_room(&self, tenancy: Tenancy, Payer { reserve, is_root, time, .. }: Payer) -> bool {
+        self.principals.has_room(reserve, time) && (is_root || self.totals.has_room(tenancy, time))
     }
 }
 
-/// A budget that an account's principals share. Once it is spent, each draws on reserves of its
+/// A budget that a tenant's principals share. Once it is spent, each draws on reserves of its
 /// own, so that a flood by some does not lock out the others.
 #[derive(Debug)]
 struct SharedBudget {
-    accounts: Budget,
+    tenants: TenantBudget,
     /// A large reserve, which a few flooding principals cannot take from the others, and then a
     /// small one, which thousands cannot.
     reserves: [Reserve; 2],
@@ -98,11 +138,11 @@ impl SharedBudget {
     fn new(bytes_max: u64) -> Self {
         let reserve = |each: u64, total: u64| Reserve {
             principals: Budget::new(each.max(1)),
-            totals: Budget::new(total.max(1)),
+            totals: TenantBudget::new(total.max(1)),
         };
         let small = (bytes_max / SMALL_RESERVE_FRACTION).max(RESERVE_BYTES_MIN);
         Self {
-            accounts: Budget::new(bytes_max),
+            tenants: TenantBudget::new(bytes_max),
             reserves: [
                 reserve(bytes_max / LARGE_RESERVE_FRACTION, bytes_max / 4),
                 reserve(small, bytes_max / 2),
@@ -110,21 +150,21 @@ impl SharedBudget {
         }
     }
 
-    fn has_room(&self, payer: Payer) -> bool {
-        self.accounts.has_room(payer.account, payer.time)
-            || self.reserves.iter().any(|reserve| reserve.has_room(payer))
+    fn has_room(&self, tenancy: Tenancy, payer: Payer) -> bool {
+        self.tenants.has_room(tenancy, payer.time)
+            || self.reserves.iter().any(|reserve| reserve.has_room(tenancy, payer))
     }
 
-    fn spend(&mut self, payer: Payer, bytes: usize) {
-        let Payer { account, time, .. } = payer;
-        if self.accounts.has_room(account, time) {
-            self.accounts.spend(account, bytes, time);
+    fn spend(&mut self, tenancy: Tenancy, payer: Payer, bytes: usize) {
+        let time = payer.time;
+        if self.tenants.has_room(tenancy, time) {
+            self.tenants.spend(tenancy, bytes, time);
             return;
         }
         let [large, small] = &mut self.reserves;
-        let reserve = if large.has_room(payer) { large } else { small };
+        let reserve = if large.has_room(tenancy, payer) { large } else { small };
         reserve.principals.spend(payer.reserve, bytes, time);
-        reserve.totals.spend(account, bytes, time);
+        reserve.totals.spend(tenancy, bytes, time);
     }
 }
 
@@ -153,7 +193,7 @@ pub(crate) enum Shortage {
 /// The quota buckets that an event is charged to.
 #[derive(Clone, Copy, Debug)]
 pub struct Payer {
-    account: u64,
+    pub(crate) account: u64,
     /// Key of the user or role.
     principal: u64,
     /// Key of the access key, session or external identity.
@@ -215,7 +255,7 @@ pub(crate) struct Backlog {
     unprivileged: SharedBudget,
     /// Unprivileged requests, by credential.
     credentials: Budget,
-    decisions: Budget,
+    decisions: TenantBudget,
     /// Denied decisions.
     denials: Reserve,
     /// Requests without a caller; see [`Self::reserve_anonymous`].
@@ -255,10 +295,10 @@ impl Backlog {
             principals: Budget::new(daily_bytes_max / 2),
             unprivileged: SharedBudget::new(daily_bytes_max / 2),
             credentials: Budget::new(daily_bytes_max / 4),
-            decisions: Budget::new(daily_bytes_max),
+            decisions: TenantBudget::new(daily_bytes_max),
             denials: Reserve {
                 principals: Budget::new(daily_bytes_max.div_ceil(LARGE_RESERVE_FRACTION)),
-                totals: Budget::new(daily_bytes_max.div_ceil(4)),
+                totals: TenantBudget::new(daily_bytes_max.div_ceil(4)),
             },
             anonymous: Budget::new(daily_bytes_max.div_ceil(64)),
             rations: Budget::new(small),
@@ -268,9 +308,9 @@ impl Backlog {
         }
     }
 
-    /// Returns `false` if the request must be throttled because its caller or account is over
-    /// quota. The root user and requests that revoke access are exempt from the account quota, so
-    /// that they can stop a flood. An unprivileged `payer` also needs room in that budget.
+    /// Returns `false` if the request must be throttled because its caller or tenant is over quota.
+    /// The sponsor's root user and requests that revoke access are exempt from the tenant's quota,
+    /// so that they can stop a flood. An unprivileged `payer` also needs room in that budget.
     pub(crate) fn admits(
         &mut self,
         payer: Payer,
@@ -278,16 +318,17 @@ impl Backlog {
         is_revocation: bool,
     ) -> bool {
         let Payer { account, principal, credential, charge, time, .. } = payer;
-        let is_exempt = identity.kind == "Root" || is_revocation;
+        let tenancy = self.shares.tenancy(account);
+        let is_exempt = (identity.kind == "Root" && !tenancy.is_member()) || is_revocation;
         let is_rationed = || {
             self.shares.room(Pool::Rejected, account) != Room::Ample
                 && !self.rations.has_room(bucket_key((Pool::Rejected, payer.reserve)), time)
         };
         if self.principals.has_room(principal, time)
             && self.credentials.has_room(credential, time)
-            && (is_exempt || self.accepted.has_room(payer))
+            && (is_exempt || self.accepted.has_room(tenancy, payer))
             && (charge != Charge::Unprivileged
-                || (self.unprivileged.has_room(payer) && !is_rationed()))
+                || (self.unprivileged.has_room(tenancy, payer) && !is_rationed()))
         {
             return true;
         }
@@ -351,15 +392,16 @@ impl Backlog {
     /// Charges the event of a request without a caller to its budget. Returns `false` if there is
     /// no room.
     ///
-    /// Each account has separate budgets for sign-in attempts that count toward a lockout, for
+    /// Each tenant has separate budgets for sign-in attempts that count toward a lockout, for
     /// identities that its providers have asserted, and for the requests that a gateway allows and
     /// denies. Anyone can cause the other attempts, which share a budget.
     pub(crate) fn reserve_anonymous(&mut self, event: &Event) -> bool {
         let (pool, bytes) = (event.pool(), event.encoded_len());
+        let part = self.shares.tenancy(event.account).part();
         let owner = match &*event.identity.kind {
-            _ if event.is_data || pool == Pool::Public => bucket_key((pool, event.account)),
-            "SAMLUser" | "WebIdentityUser" => bucket_key(event.account),
-            _ if pool == Pool::Lockout => event.account,
+            _ if event.is_data || pool == Pool::Public => bucket_key((pool, part)),
+            "SAMLUser" | "WebIdentityUser" => bucket_key(part),
+            _ if pool == Pool::Lockout => bucket_key((pool, part)),
             _ => 0,
         };
         // Each kind has room in the backlog when a flood of the kinds below it has none.
@@ -381,32 +423,34 @@ impl Backlog {
     pub(crate) fn push_denial(&mut self, event: &Event) {
         let payer = Payer::new(event.account, &event.identity, event.time);
         let (Payer { account, reserve, time, .. }, bytes) = (payer, event.encoded_len());
+        let tenancy = self.shares.tenancy(account);
         if !(self.is_idle()
-            && self.denials.has_room(payer)
+            && self.denials.has_room(tenancy, payer)
             && self.draw(Pool::Rejected, account, reserve, bytes, time))
         {
             self.drop_event(event, account);
             return;
         }
         self.denials.principals.spend(reserve, bytes, time);
-        self.denials.totals.spend(account, bytes, time);
+        self.denials.totals.spend(tenancy, bytes, time);
         self.enqueue(event.encode_to_vec(), Pool::Rejected, account);
     }
 
     /// Adds the encoded event of a decision that lets a request proceed.
     pub(crate) fn push_decision(&mut self, encoded: Vec<u8>, payer: Payer) -> Result<(), Shortage> {
         let Payer { account, time, .. } = payer;
+        let tenancy = self.shares.tenancy(account);
         let principal = bucket_key(("decisions", payer.principal));
         if self.shares.room(Pool::Share, account) == Room::Exhausted {
             return Err(Shortage::Share);
         }
-        if !(self.decisions.has_room(account, time) && self.principals.has_room(principal, time)) {
+        if !(self.decisions.has_room(tenancy, time) && self.principals.has_room(principal, time)) {
             return Err(Shortage::Budget);
         }
         if self.bytes >= BYTES_MAX / 2 || self.is_disk_low {
             return Err(Shortage::Node);
         }
-        self.decisions.spend(account, encoded.len(), time);
+        self.decisions.spend(tenancy, encoded.len(), time);
         self.principals.spend(principal, encoded.len(), time);
         self.enqueue(encoded, Pool::Share, account);
         Ok(())
@@ -424,6 +468,7 @@ impl Backlog {
     /// Adds a request's event and its encoding. Events of changes and issued credentials are vital.
     pub(crate) fn push(&mut self, event: &Event, encoded: Vec<u8>, payer: Payer, is_vital: bool) {
         let Payer { account, principal, credential, reserve, charge, time, .. } = payer;
+        let tenancy = self.shares.tenancy(account);
         let bytes = encoded.len();
         if charge == Charge::Lookup {
             if event.is_denied() {
@@ -453,14 +498,14 @@ impl Backlog {
         };
         if has_room
             && is_unprivileged
-            && self.unprivileged.has_room(payer)
+            && self.unprivileged.has_room(tenancy, payer)
             && self.draw(small, account, reserve, bytes, time)
         {
-            self.unprivileged.spend(payer, bytes);
+            self.unprivileged.spend(tenancy, payer, bytes);
             self.enqueue(encoded, small, account);
         } else if has_room && (is_vital || !is_unprivileged) {
             // A permitted change that its Raft group rejected is recorded even beyond that budget.
-            self.accepted.spend(payer, bytes);
+            self.accepted.spend(tenancy, payer, bytes);
             self.principals.spend(principal, bytes, time);
             self.enqueue(encoded, event.pool(), account);
         } else {

@@ -12,25 +12,26 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{
     Event, FailureCounts, Identity, Pool,
     alarms::{self, Alarm, AlarmDetector, Rule},
 };
 use tidegate_authn::NodeKey;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Tenancy};
 use tidegate_cluster::{
     Cluster, ClusterHandle,
     config::audit::{AuditConfig, Keep, OnFailure},
 };
 use tidegate_net::{
     egress::Fetcher,
-    fair_limiter::{FairLimiter, FairQueue, Permit},
+    fair_limiter::{ClientLimiter, FairLimiter, FairQueue, Permit},
     platform,
     telemetry::metrics::RuleLabel,
     tls::TlsError,
 };
+use tidegate_replica::{GroupId, Origin};
 use tidegate_service::{Reason, ServiceError};
 use tokio::sync::Notify;
 
@@ -47,7 +48,7 @@ pub(crate) const FILE: &str = "trail.sqlite";
 const PULLED_WITHIN: Duration = Duration::from_secs(2);
 /// Concurrent pull requests per peer.
 const PULLS_MAX: usize = 2;
-/// Concurrent event streams per account.
+/// Concurrent event streams per tenant.
 const FOLLOWERS_MAX: usize = 8;
 /// Changes to the usage that are read from the archive at a time.
 const USAGE_PAGE: usize = 4_096;
@@ -90,6 +91,8 @@ pub struct AuditLog {
     /// Signs this node's blocks.
     pub(crate) key: Arc<NodeKey>,
     pub(crate) backlog: Mutex<Backlog>,
+    /// The directory's position when the shares last learned its tenants, and their number.
+    tenants: Mutex<(Option<(Origin, u64)>, u64)>,
     /// Wakes the writer before its next interval.
     pub(crate) wake_writer: Notify,
     /// The next sequence number. Locked while a block is written, to keep blocks in order.
@@ -119,9 +122,9 @@ pub struct AuditLog {
     pub(crate) peers: Mutex<BTreeMap<u64, PeerProgress>>,
     /// Daily quota of bytes pulled from each read replica.
     pub(crate) pull_budget: Mutex<Budget>,
-    pub(crate) pulls: Arc<FairLimiter>,
+    pub(crate) pulls: ClientLimiter,
     pub(crate) searches: FairQueue,
-    followers: Arc<FairLimiter>,
+    followers: FairLimiter,
     /// Client for the operator's sinks, which may have private addresses.
     pub(crate) operator_egress: Fetcher,
     /// Client for the accounts' sinks, restricted by `audit.private_hosts`.
@@ -160,6 +163,7 @@ impl AuditLog {
             folder,
             key,
             backlog: Mutex::new(Backlog::new(settings.daily_bytes_max)),
+            tenants: Mutex::default(),
             wake_writer: Notify::new(),
             sequence: Mutex::new(sequence),
             had_unclean_shutdown,
@@ -175,7 +179,7 @@ impl AuditLog {
             alarm_detector: Mutex::default(),
             peers: Mutex::default(),
             pull_budget: Mutex::new(Budget::new(settings.daily_bytes_max)),
-            pulls: FairLimiter::new(PULLS_MAX),
+            pulls: ClientLimiter::new(PULLS_MAX),
             searches: FairQueue::default(),
             followers: FairLimiter::new(FOLLOWERS_MAX),
             operator_egress: egress(true)?,
@@ -218,8 +222,7 @@ impl AuditLog {
         let exists = |id| AccountId::from_u64(id).is_ok_and(|id| directory.account(id).is_some());
         // A window gets this large only if it cannot evict.
         let is_binding = settings.keep == Keep::Full || size >= limit - limit / 16;
-        let accounts = directory.account_count() as u64;
-        let capacity = Capacity { limit, size, accounts, is_binding };
+        let capacity = Capacity { limit, size, tenants: self.update_tenants(), is_binding };
         loop {
             let version = self.backlog.lock().shares.version();
             let changes = self.archive.usage_after(version, USAGE_PAGE)?;
@@ -228,6 +231,37 @@ impl AuditLog {
                 return Ok(size);
             }
         }
+    }
+
+    /// Assigns every created account to its tenant, if the directory has changed. Returns the
+    /// number of tenants.
+    fn update_tenants(&self) -> u64 {
+        let mut known = self.tenants.lock();
+        let view = self.cluster.views.load();
+        let position = view.positions.latest_of_group(GroupId::DIRECTORY);
+        if known.0 != position {
+            let mut count = view.directory.account_count() as u64;
+            for tenancy in view.directory.created_accounts() {
+                self.backlog.lock().shares.assign(tenancy);
+                let is_open = !view.directory.was_closed(tenancy.account);
+                count = count.saturating_sub(u64::from(is_open && tenancy.is_member()));
+            }
+            *known = (position, count);
+        }
+        known.1
+    }
+
+    pub(crate) fn tenancy(&self, account: u64) -> Tenancy {
+        self.cluster.views.load().directory.tenancy(account)
+    }
+
+    /// Locks the backlog to admit a request of `account`. A new account joins its tenant first, or
+    /// it would have an allowance of its own until the next measurement.
+    pub(crate) fn backlog_for(&self, account: u64) -> MutexGuard<'_, Backlog> {
+        let tenancy = self.tenancy(account);
+        let mut backlog = self.backlog.lock();
+        backlog.shares.assign(tenancy);
+        backlog
     }
 
     /// Returns the accounts that have used most or all of their share, largest first.
@@ -242,7 +276,7 @@ impl AuditLog {
     /// Returns an account's use of its share. `None` on a window, which lacks the older records.
     pub fn share_of(&self, account: u64) -> Option<Allowance> {
         let is_complete = self.cluster.config.audit.keep == Keep::Full;
-        is_complete.then(|| self.backlog.lock().shares.allowance(Pool::Share, account, false))
+        is_complete.then(|| self.backlog_for(account).shares.allowance(Pool::Share, account, false))
     }
 
     /// Returns the cluster that this log records.
@@ -276,9 +310,9 @@ impl AuditLog {
         result.map_err(internal)
     }
 
-    /// Reserves one of the account's event streams. Returns `None` if all are in use.
-    pub fn follower_permit(&self, account: u64) -> Option<Permit> {
-        self.followers.try_acquire(account)
+    /// Reserves one of the tenant's event streams. Returns `None` if all are in use.
+    pub fn follower_permit(&self, tenancy: Tenancy) -> Option<Permit> {
+        self.followers.try_acquire(tenancy)
     }
 
     /// Gives peers time to pull the latest session events, because this node may never restart.

@@ -17,6 +17,7 @@ use tidegate_cluster::{
     config::audit::Keep,
     peer_authz::{self, PULL_BLOCKS_MAX},
 };
+use tidegate_net::fair_limiter::Client;
 use tidegate_proto::peer::v1::{
     AuditAllowance, BlockRef, PullAuditLogRequest, PullAuditLogResponse,
 };
@@ -93,7 +94,7 @@ pub async fn handle(
     peer: NodeId,
     request: PullAuditLogRequest,
 ) -> Result<PullAuditLogResponse, ServiceError> {
-    let permit = log.pulls.try_acquire(peer.0);
+    let permit = log.pulls.try_acquire(Client::Peer(peer));
     let permit = permit.ok_or_else(|| {
         ServiceError::new(Reason::Overloaded, "too many concurrent audit log pulls from this peer")
     })?;

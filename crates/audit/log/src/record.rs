@@ -38,7 +38,7 @@ impl AuditLog {
     /// Returns true if the caller's daily budget has room for another event. `is_revocation` is
     /// true if the operation can revoke access.
     pub fn admits(&self, payer: Payer, identity: &Identity, is_revocation: bool) -> bool {
-        self.backlog.lock().admits(payer, identity, is_revocation)
+        self.backlog_for(payer.account).admits(payer, identity, is_revocation)
     }
 
     /// Returns the pool that pays for a change or a session of `account`. `is_stored_here` is false
@@ -53,7 +53,8 @@ impl AuditLog {
         is_stored_here: bool,
         purpose: impl FnOnce() -> Purpose,
     ) -> Result<Pool, ServiceError> {
-        let is_exhausted = self.backlog.lock().shares.room(Pool::Share, account) == Room::Exhausted;
+        let is_exhausted =
+            self.backlog_for(account).shares.room(Pool::Share, account) == Room::Exhausted;
         let is_full = is_stored_here && self.is_full.load(Ordering::Acquire);
         if !is_exhausted && !is_full {
             return Ok(Pool::Share);
@@ -86,7 +87,7 @@ impl AuditLog {
         self.check_disk()?;
         let (account, encoded) = (event.account, event.encode_to_vec());
         let payer = Payer::new(account, &event.identity, event.time);
-        let mut backlog = self.backlog.lock();
+        let mut backlog = self.backlog_for(account);
         match backlog.push_decision(encoded, payer) {
             Ok(()) => Ok(()),
             Err(_) if self.cluster.config.audit.on_failure == OnFailure::Alarm => {

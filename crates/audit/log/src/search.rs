@@ -146,7 +146,7 @@ impl AuditReader {
         log: &AuditLog,
         work: impl FnOnce(&Archive) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let permit = log.searches.acquire(self.requester.as_u64()).await;
+        let permit = log.searches.acquire(log.tenancy(self.requester.as_u64())).await;
         log.with_archive(move |archive| {
             let _permit = permit;
             work(archive)

@@ -1,9 +1,9 @@
-//! Divides `audit.bytes_max` among the accounts.
+//! Divides `audit.bytes_max` among the tenants, and each tenant's part among its accounts.
 //!
 //! Usage is what the archive stores, whichever node wrote it, so a restart or another node gives no
-//! new allowance. In each [`Pool`], an account may use three quarters of what the others have left,
-//! and always an equal part of a guaranteed amount. The largest account therefore stops first, and
-//! no number of accounts can take a small one's room. See
+//! new allowance. In each [`Pool`], a tenant may use three quarters of what the others have left,
+//! and always an equal part of a guaranteed amount. The largest tenant therefore stops first, and
+//! no number of tenants can take a small one's room. See
 //! `docs/adr/0033-bound-and-back-up-the-audit-log.md`.
 
 use core::cmp::Reverse;
@@ -11,13 +11,14 @@ use std::collections::BTreeMap;
 
 use tidegate_archive::Usage;
 use tidegate_audit::Pool;
+use tidegate_base::Tenancy;
 
 /// Maximum number of allowances that a node reports as low or exhausted.
 pub(crate) const STRAINED_MAX: usize = 4_096;
 /// Beyond this many entries, only accounts that exist are tracked. A compromised node can name any.
 const UNCHECKED_ENTRIES_MAX: usize = 65_536;
 
-/// For each pool, the percentages of the limit that accounts compete for and that are guaranteed.
+/// For each pool, the percentages of the limit that tenants compete for and that are guaranteed.
 const POOLS: [(Pool, u64, u64); 10] = [
     (Pool::Share, 66, 8),
     (Pool::Rejected, 3, 1),
@@ -84,20 +85,57 @@ pub(crate) struct Capacity {
     pub(crate) limit: u64,
     /// The archive's actual size.
     pub(crate) size: u64,
-    pub(crate) accounts: u64,
+    pub(crate) tenants: u64,
     /// False on a window that still has room. What it stores says nothing about the full log.
     pub(crate) is_binding: bool,
+}
+
+/// Bytes by pool and account, with the sums of each sponsor's members.
+#[derive(Debug, Default)]
+struct Ledger {
+    accounts: BTreeMap<(Pool, u64), u64>,
+    members: BTreeMap<(Pool, u64), u64>,
+}
+
+impl Ledger {
+    fn of(&self, pool: Pool, account: u64) -> u64 {
+        self.accounts.get(&(pool, account)).copied().unwrap_or(0)
+    }
+
+    fn of_members(&self, pool: Pool, sponsor: u64) -> u64 {
+        self.members.get(&(pool, sponsor)).copied().unwrap_or(0)
+    }
+
+    /// Sets an account's bytes, and returns the previous value.
+    fn set(&mut self, pool: Pool, tenancy: Tenancy, bytes: u64) -> u64 {
+        let key = (pool, tenancy.account);
+        let old =
+            if bytes == 0 { self.accounts.remove(&key) } else { self.accounts.insert(key, bytes) };
+        let old = old.unwrap_or(0);
+        if tenancy.is_member() && old != bytes {
+            let sum = self.members.entry((pool, tenancy.sponsor)).or_default();
+            *sum = (*sum + bytes).saturating_sub(old);
+        }
+        old
+    }
+}
+
+/// Returns the part of `space` that one user of it can take when `others` is in use.
+fn most_of(space: u64, others: u64) -> u64 {
+    space.saturating_sub(others) / 4 * 3
 }
 
 /// Every account's usage of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
     capacity: Capacity,
-    stored: BTreeMap<(Pool, u64), u64>,
+    /// The sponsor of each member, including the closed ones.
+    sponsors: BTreeMap<u64, u64>,
+    stored: Ledger,
     /// The version of the archive's usage that `stored` reflects.
     version: u64,
     /// The size of the events that are not in `stored` yet.
-    pending: BTreeMap<(Pool, u64), u64>,
+    pending: Ledger,
     /// The part of `pending` that the writer has taken.
     flushing: BTreeMap<(Pool, u64), u64>,
     /// On a window: the strained allowances of a voter that keeps the full log.
@@ -109,6 +147,28 @@ pub(crate) struct Shares {
 impl Shares {
     pub(crate) fn version(&self) -> u64 {
         self.version
+    }
+
+    /// Returns the tenant that pays for `account`. The operator's reserve is a pool of its own.
+    pub(crate) fn tenancy(&self, account: u64) -> Tenancy {
+        let sponsor = self.sponsors.get(&account).copied().unwrap_or(account);
+        Tenancy { account, sponsor, is_operator: false }
+    }
+
+    /// Moves an account and its usage to a tenant.
+    pub(crate) fn assign(&mut self, new: Tenancy) {
+        let old = self.tenancy(new.account);
+        if old.sponsor == new.sponsor {
+            return;
+        }
+        self.sponsors.insert(new.account, new.sponsor);
+        self.strained = None;
+        for ledger in [&mut self.stored, &mut self.pending] {
+            for (pool, ..) in POOLS {
+                let bytes = ledger.set(pool, old, 0);
+                ledger.set(pool, new, bytes);
+            }
+        }
     }
 
     /// Applies the archive's changes.
@@ -128,37 +188,34 @@ impl Shares {
                 continue;
             }
             self.version = version;
-            let is_tracked = self.stored.len() < UNCHECKED_ENTRIES_MAX
+            let is_tracked = self.stored.accounts.len() < UNCHECKED_ENTRIES_MAX
                 || account == Usage::ALL_ACCOUNTS
+                || self.sponsors.contains_key(&account)
                 || exists(account);
-            if bytes > 0 && is_tracked {
-                self.stored.insert((pool, account), bytes);
-            } else {
-                self.stored.remove(&(pool, account));
-            }
+            self.stored.set(pool, self.tenancy(account), if is_tracked { bytes } else { 0 });
         }
     }
 
     /// Counts an event from the time that it is queued.
     pub(crate) fn add_pending(&mut self, pool: Pool, account: u64, bytes: usize) {
         for account in [account, Usage::ALL_ACCOUNTS] {
-            *self.pending.entry((pool, account)).or_default() += bytes as u64;
+            let sum = self.pending.of(pool, account) + bytes as u64;
+            self.pending.set(pool, self.tenancy(account), sum);
         }
     }
 
     /// Notes that the writer has taken all queued events.
     pub(crate) fn start_flush(&mut self) {
-        self.flushing.clone_from(&self.pending);
+        self.flushing.clone_from(&self.pending.accounts);
     }
 
     /// Forgets the events that the writer has taken, once the archive's usage includes them. Those
     /// that were queued during the write still count.
     pub(crate) fn finish_flush(&mut self) {
-        let flushed = core::mem::take(&mut self.flushing);
-        self.pending.retain(|key, bytes| {
-            *bytes = bytes.saturating_sub(flushed.get(key).copied().unwrap_or(0));
-            *bytes > 0
-        });
+        for ((pool, account), flushed) in core::mem::take(&mut self.flushing) {
+            let rest = self.pending.of(pool, account).saturating_sub(flushed);
+            self.pending.set(pool, self.tenancy(account), rest);
+        }
     }
 
     /// Replaces what a voter has reported.
@@ -169,9 +226,10 @@ impl Shares {
 
     /// Returns an account's allowance. With `pending`, it includes the queued events.
     pub(crate) fn allowance(&self, pool: Pool, account: u64, pending: bool) -> Allowance {
-        let Capacity { limit, size, accounts, .. } = self.capacity;
-        let stored = |pool, account| self.stored.get(&(pool, account)).copied().unwrap_or(0);
-        let queued = |account| self.pending.get(&(pool, account)).filter(|_| pending).copied();
+        let Capacity { limit, size, tenants, .. } = self.capacity;
+        let stored = |pool, account| self.stored.of(pool, account);
+        let none = Ledger::default();
+        let queued = if pending { &self.pending } else { &none };
         let total = if pool == Pool::Share {
             // The actual size corrects any error in the estimates.
             let others = POOLS.iter().filter(|row| row.0 != pool);
@@ -179,12 +237,26 @@ impl Shares {
         } else {
             stored(pool, Usage::ALL_ACCOUNTS)
         };
-        let total = total + queued(Usage::ALL_ACCOUNTS).unwrap_or(0);
-        let bytes = stored(pool, account) + queued(account).unwrap_or(0);
+        let total = total + queued.of(pool, Usage::ALL_ACCOUNTS);
+        let tenancy = self.tenancy(account);
+        let [bytes, sponsor] =
+            [account, tenancy.sponsor].map(|id| stored(pool, id) + queued.of(pool, id));
+        let members = self.stored.of_members(pool, tenancy.sponsor)
+            + queued.of_members(pool, tenancy.sponsor);
         let (_, common, guaranteed) =
             POOLS.into_iter().find(|row| row.0 == pool).unwrap_or_default();
-        let left = (limit / 100 * common).saturating_sub(total.saturating_sub(bytes));
-        let limit_bytes = (left / 4 * 3).max(limit / 100 * guaranteed / accounts.max(1));
+        let (common, guaranteed) =
+            (limit / 100 * common, limit / 100 * guaranteed / tenants.max(1));
+        let neighbors = total.saturating_sub(sponsor + members);
+        let tenant_limit = most_of(common, neighbors).max(guaranteed);
+        let limit_bytes = if tenancy.is_member() {
+            most_of(most_of(tenant_limit, sponsor), members.saturating_sub(bytes))
+        } else {
+            // The tenant's limit can shrink below what its members have already stored. The sponsor
+            // then keeps its quarter, as far as the pool has room for it.
+            let reserve = (tenant_limit / 4).min(most_of(common, neighbors + members));
+            tenant_limit.saturating_sub(members).max(reserve).max(guaranteed / 4)
+        };
         Allowance { pool, account, bytes, limit_bytes }
     }
 
@@ -197,7 +269,7 @@ impl Shares {
     /// Returns the allowances that are low or exhausted on this node, largest first.
     pub(crate) fn strained(&mut self) -> Vec<Allowance> {
         let strained = self.strained.take().unwrap_or_else(|| {
-            let keys = self.stored.keys().filter(|key| key.1 != Usage::ALL_ACCOUNTS);
+            let keys = self.stored.accounts.keys().filter(|key| key.1 != Usage::ALL_ACCOUNTS);
             let all = keys.map(|&(pool, account)| self.allowance(pool, account, false));
             let mut strained: Vec<_> = all
                 .filter(|found| self.capacity.is_binding && found.room() != Room::Ample)
@@ -214,7 +286,8 @@ impl Shares {
     pub(crate) fn used_ratio(&self, is_open: impl Fn(u64) -> bool) -> f64 {
         let ratio = |bytes: u64, limit: u64| bytes as f64 / limit.max(1) as f64;
         let mut largest = (0, 0);
-        for (&(_, account), &bytes) in self.stored.range((Pool::Share, 1)..=(Pool::Share, u64::MAX))
+        for (&(_, account), &bytes) in
+            self.stored.accounts.range((Pool::Share, 1)..=(Pool::Share, u64::MAX))
         {
             if bytes > largest.1 && is_open(account) {
                 largest = (account, bytes);

@@ -57,7 +57,7 @@ fn check(config: &NodeConfig) -> Result<(), String> {
 /// Creates the permit. Its owner does not matter: the node only looks for it and deletes it.
 fn create_permit(config: &NodeConfig) -> io::Result<()> {
     // Root must not follow a symbolic link in a directory that the node can write.
-    match File::create_new(config.bootstrap_permit()) {
+    match tidegate_files::create(&config.bootstrap_permit(), tidegate_files::Access::Shared) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => File::open(&config.data)?.sync_all(),
     }

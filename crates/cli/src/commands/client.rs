@@ -306,7 +306,7 @@ async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
 /// Reads an optional file. An empty one is an error, because the API would take it as absent.
 fn read_optional(path: Option<&Path>) -> Result<String, UsageError> {
     let Some(path) = path else { return Ok(String::new()) };
-    let text = std::fs::read_to_string(path)
+    let text = tidegate_files::read_text(path)
         .map_err(|error| UsageError(format!("cannot read {}: {error}", path.display())))?;
     if text.trim().is_empty() {
         return Err(UsageError(format!("{} is empty", path.display())));

@@ -204,7 +204,7 @@ pub(crate) async fn run(args: LoginArgs, globals: &GlobalOptions) -> Result<Exit
         login: Some(tokens),
         ..Profile::default()
     };
-    fs::write(&path, toml::to_string(&new_profile)?)?;
+    crate::files::write(&path, &toml::to_string(&new_profile)?)?;
     let identity = profile::connect_with_retries(&new_profile, &globals.at, globals.retries())
         .await?
         .send(&GetCallerIdentityRequest::default())

@@ -114,12 +114,12 @@ fn hostname() -> String {
 
 /// Returns the first network interface's MAC address, or an empty string if it is unavailable.
 fn mac_address() -> String {
-    let interfaces = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
-    let mut interfaces: Vec<PathBuf> = interfaces.map(|interface| interface.path()).collect();
-    interfaces.sort();
-    let address = |interface: PathBuf| fs::read_to_string(interface.join("address")).ok();
-    let mut addresses =
-        interfaces.into_iter().filter_map(address).map(|text| text.trim().to_owned());
+    let Ok(sys) = tidegate_files::InputDir::open("/sys".as_ref()) else { return String::new() };
+    let interfaces = sys.entries("/sys/class/net".as_ref()).unwrap_or_default();
+    let mut addresses = interfaces
+        .iter()
+        .filter_map(|interface| sys.read_text(&interface.path.join("address")).ok())
+        .map(|text| text.trim().to_owned());
     addresses.find(|text| text.len() == 17 && text != "00:00:00:00:00:00").unwrap_or_default()
 }
 

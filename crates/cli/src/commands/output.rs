@@ -49,6 +49,25 @@ pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMe
     Ok(DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?)
 }
 
+/// Escapes what a terminal or a CI runner would interpret, and keeps line breaks.
+///
+/// A name needs no line break to issue a command to a runner. GitHub Actions accepts `::name` at
+/// the start of a line, as in a table's first column, and `##[name]` anywhere. Azure Pipelines
+/// accepts `##vso[name]`.
+pub fn sanitize(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for line in escape_multiline(text).split_inclusive('\n') {
+        match line.trim_start().strip_prefix("::") {
+            // An IPv6 address such as `::1` is not a command.
+            Some(rest) if !rest.starts_with(|c: char| c.is_ascii_digit()) => {
+                safe += &line.replacen(':', r"\u003a", 1);
+            }
+            _ => safe += line,
+        }
+    }
+    safe.replace("##[", r"#\u0023[").replace("##vso[", r"#\u0023vso[")
+}
+
 /// Writes to stdout, with unprintable characters escaped. JSON keeps its value.
 ///
 /// Line breaks are kept. Put untrusted text into a table, or [`escape`] it, so that it cannot add
@@ -58,7 +77,7 @@ pub(crate) fn to_dynamic(name: &str, message: &impl Message) -> Result<DynamicMe
 ///
 /// Fails if the pipe is closed, as with `| head`. The program then exits quietly.
 pub fn print(text: &str) -> Result<(), BoxError> {
-    write_stdout(&escape_multiline(text))
+    write_stdout(&sanitize(text))
 }
 
 fn write_stdout(text: &str) -> Result<(), BoxError> {
@@ -69,7 +88,7 @@ fn write_stdout(text: &str) -> Result<(), BoxError> {
 
 /// Writes a line to stdout. `style` has the parameters of an ANSI color sequence, or is empty.
 pub(crate) fn print_styled(line: &str, style: &'static str) -> Result<(), BoxError> {
-    let line = escape(line);
+    let line = sanitize(&escape(line));
     write_stdout(&match style {
         "" => format!("{line}\n"),
         _ => format!("\u{1b}[{style}m{line}\u{1b}[0m\n"),
@@ -79,7 +98,7 @@ pub(crate) fn print_styled(line: &str, style: &'static str) -> Result<(), BoxErr
 /// Like [`print`], but writes to stderr.
 #[expect(clippy::print_stderr, reason = "the text is escaped")]
 pub fn eprint(text: &str) {
-    eprint!("{}", escape_multiline(text));
+    eprint!("{}", sanitize(text));
 }
 
 /// Formats a message and writes it to stderr as exactly one line.
@@ -95,7 +114,7 @@ pub(crate) use notice;
 /// not always choose, so a value that needs them is written in YAML's JSON subset.
 fn to_yaml(value: &Value) -> Result<String, BoxError> {
     let yaml = serde_yaml_ng::to_string(value)?;
-    Ok(if escape_multiline(&yaml) == yaml { yaml } else { format!("{value:#}\n") })
+    Ok(if sanitize(&yaml) == yaml { yaml } else { format!("{value:#}\n") })
 }
 
 /// Prints `value` as JSON or YAML. Returns `false` without printing if the format is `table`.

@@ -5,7 +5,6 @@
 
 use std::{
     fs,
-    io::Write as _,
     os::unix::fs::{MetadataExt as _, fchown},
     path::Path,
     time::Duration,
@@ -92,11 +91,8 @@ fn unmark(path: &Path, node: &str) -> Result<(), BoxError> {
         text.replace_range(value.span(), "false");
     }
     // The file may contain the only copy of a key, so it is replaced atomically.
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
-    fchown(file.as_file(), Some(metadata.uid()), Some(metadata.gid()))?;
-    file.as_file().set_permissions(metadata.permissions())?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(&path)?;
-    Ok(())
+    let replacement = tidegate_files::Replacement::new(&path)?;
+    fchown(replacement.file(), Some(metadata.uid()), Some(metadata.gid()))?;
+    replacement.file().set_permissions(metadata.permissions())?;
+    Ok(replacement.commit(text.as_bytes())?)
 }

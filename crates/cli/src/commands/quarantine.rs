@@ -23,7 +23,7 @@ use super::{
 /// Subcommands of `tidegate quarantine`.
 #[derive(Debug, Subcommand)]
 pub enum QuarantineCommand {
-    /// Immediately deny all requests from a principal, key or account
+    /// Immediately deny all requests from a principal, key, account or tenant
     ///
     /// Works on any node, and prints each node's acknowledgment as it arrives. Exits with 3 if the
     /// quarantine has not reached all nodes or, with `--wait=followers`, the connected followers of
@@ -37,7 +37,8 @@ pub enum QuarantineCommand {
     },
     /// Lift quarantines
     ///
-    /// Allowed for operators, and for the account's root user unless it is the target.
+    /// An operator can lift any quarantine. A management account can lift those in its members,
+    /// except an operator's. A root user can lift those that its own account added.
     Lift {
         /// Quarantine IDs
         #[arg(required = true, value_name = "ID")]
@@ -60,6 +61,9 @@ pub struct AddArgs {
     ///
     /// Accepts the ARN of a user, role or root user, and both long-term and session access key IDs.
     target: String,
+    /// Quarantine all accounts of the target account's tenant, including later ones (operators)
+    #[arg(long)]
+    tenant: bool,
     /// Reason, shown to every caller that is denied
     #[arg(long)]
     reason: String,
@@ -125,10 +129,17 @@ async fn add(
         let message = "this command supports only --wait=all and --wait=followers";
         return Err(UsageError(message.to_owned()).into());
     }
+    let target = match parse_target(&args.target) {
+        Whom::AccountId(id) if args.tenant => Whom::TenantAccountId(id),
+        _ if args.tenant => {
+            return Err(UsageError("--tenant needs a 12-digit account ID".to_owned()).into());
+        }
+        target => target,
+    };
     let request_id = request_id_or_random(globals);
     let request = QuarantineRequest {
         request_id: request_id.clone(),
-        target: Some(Target { target: Some(parse_target(&args.target)) }),
+        target: Some(Target { target: Some(target) }),
         reason: args.reason,
         duration: Some(wire_duration(*args.duration)),
         timeout: None,
@@ -156,7 +167,9 @@ fn format_event(update: QuarantineResponse) -> String {
             let until = format_time(q.expire_date.as_ref());
             let Quarantine { quarantine_id, target_arn, access_key_id, node, remaining, .. } = q;
             // A temporary key's ARN already ends with its ID.
-            let target = if target_arn.ends_with(&access_key_id) {
+            let target = if q.covers_tenant {
+                format!("tenant {}", q.account_id)
+            } else if target_arn.ends_with(&access_key_id) {
                 target_arn
             } else {
                 format!("key {access_key_id} of {target_arn}")
@@ -225,7 +238,9 @@ async fn list(
         "reason",
     ]);
     for q in all {
-        let key = if q.access_key_id.is_empty() {
+        let key = if q.covers_tenant {
+            " (whole tenant)".to_owned()
+        } else if q.access_key_id.is_empty() {
             String::new()
         } else {
             format!(" ({})", q.access_key_id)

@@ -196,6 +196,19 @@ pub(crate) fn describe(error: &(dyn Error + Send + Sync + 'static)) -> (String, 
     (format!("{text}  agent: {address} (from --agent or TIDEGATE_AGENT)\n"), exit_code)
 }
 
+/// Maximum length of an error message, which can quote a line of any length from a file.
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
+
+/// Escapes a message, since any message can quote untrusted text. Escaping could disguise a secret,
+/// so that is removed first.
+fn one_line(message: &str) -> String {
+    let mut message = crate::redact::scrub_process_inputs(message.trim_end());
+    if message.len() > MESSAGE_BYTES_MAX {
+        message.replace_range(message.floor_char_boundary(MESSAGE_BYTES_MAX).., " (truncated)");
+    }
+    escape(&message).into_owned()
+}
+
 fn describe_with(
     error: &(dyn Error + Send + Sync + 'static),
     hint: fn(ErrorReason) -> Option<&'static str>,
@@ -203,7 +216,7 @@ fn describe_with(
     if error.is::<clap::Error>() {
         return (error.to_string(), exit_code::USAGE);
     }
-    let mut text = format!("tidegate: {}\n", error.to_string().trim_end());
+    let mut text = format!("tidegate: {}\n", one_line(&error.to_string()));
     if error.is::<UsageError>() {
         text += "  see `tidegate --help`\n";
         return (text, exit_code::USAGE);
@@ -213,7 +226,7 @@ fn describe_with(
     let Some(call) = call else {
         let mut cause = error.source();
         while let Some(inner) = cause {
-            let message = inner.to_string();
+            let message = one_line(&inner.to_string());
             // Some errors already include their cause in their message.
             if !text.contains(message.trim()) {
                 text.extend(["  caused by: ", &message, "\n"]);
@@ -222,9 +235,6 @@ fn describe_with(
         }
         return (text, exit_code::ERROR);
     };
-    // A node's message can quote a tenant's text, which must not add lines. Escaping could
-    // disguise a secret, so that is removed first.
-    text = format!("{}\n", escape(&crate::redact::scrub_process_inputs(text.trim_end())));
     text += &call_details(call, write.map(|c| c.request_id.as_str()), hint(call.kind()));
     let exit_code = match call.kind() {
         ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,

@@ -1,7 +1,7 @@
 //! `tidegate service`: manages the definitions of an account's own services.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -47,7 +47,8 @@ pub enum ServiceCommand {
 /// Reads and validates a definition file. Returns its text too.
 pub(super) fn read(path: &Path) -> Result<(ServiceDefinition, String), BoxError> {
     let is_stdin = path == Path::new("-");
-    let text = if is_stdin { io::read_to_string(io::stdin()) } else { fs::read_to_string(path) };
+    let text =
+        if is_stdin { io::read_to_string(io::stdin()) } else { tidegate_files::read_text(path) };
     let text = text.map_err(|e| format!("failed to read `{}`: {e}", path.display()))?;
     let parsed = ServiceDefinition::parse(&text).map_err(|e| format!("{}: {e}", path.display()))?;
     Ok((parsed, text))

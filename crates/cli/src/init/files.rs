@@ -1,13 +1,17 @@
 //! File access for `tidegate init`. Files get mode 0600 and directories mode 0700.
 
 use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    fs,
+    io::Write as _,
     path::{Path, PathBuf},
 };
 
-use crate::BoxError;
+use tidegate_files::{Access, OutputDir};
+
+use crate::{
+    BoxError,
+    files::{exists, write_error},
+};
 
 /// Files to create together.
 pub(super) struct NewFiles {
@@ -21,12 +25,13 @@ impl NewFiles {
     }
 
     pub(super) fn add(&mut self, name: impl AsRef<Path>, text: impl Into<String>) {
-        self.files.push((self.dir.join(name), text.into()));
+        self.files.push((name.as_ref().to_owned(), text.into()));
     }
 
     /// Creates all of the files, or none. Fails if one exists.
     pub(super) fn write(self) -> Result<(), BoxError> {
-        if let Some((path, _)) = self.files.iter().find(|(p, _)| p.symlink_metadata().is_ok()) {
+        let mut paths = self.files.iter().map(|(name, _)| self.dir.join(name));
+        if let Some(path) = paths.find(|path| exists(path)) {
             return Err(format!(
                 "`{}` already exists, and init never overwrites a cluster's files: choose another \
                  directory, or see `tidegate init --help` to change an existing cluster",
@@ -35,9 +40,11 @@ impl NewFiles {
             .into());
         }
         let mut created = Vec::new();
-        for (path, text) in &self.files {
-            let written = create(path).and_then(|mut file| {
-                created.push(path);
+        let output = OutputDir::open(&self.dir, Access::Private).map_err(write_error(&self.dir))?;
+        for (name, text) in &self.files {
+            let path = self.dir.join(name);
+            let written = output.create(name).and_then(|mut file| {
+                created.push(path.clone());
                 file.write_all(text.as_bytes())?;
                 file.sync_all()
             });
@@ -45,28 +52,15 @@ impl NewFiles {
                 for path in created {
                     let _removed = fs::remove_file(path);
                 }
-                return Err(format!("failed to write `{}`: {error}", path.display()).into());
+                return Err(write_error(&path)(error).into());
             }
         }
         Ok(())
     }
 }
 
-fn create(path: &Path) -> io::Result<File> {
-    if let Some(parent) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
-    }
-    File::options().write(true).create_new(true).mode(0o600).open(path)
-}
-
-/// Replaces a file atomically.
-pub(super) fn replace(path: &Path, text: &str) -> Result<(), BoxError> {
-    let write = || -> io::Result<()> {
-        let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        Ok(())
-    };
-    Ok(write().map_err(|e| format!("failed to write `{}`: {e}", path.display()))?)
+/// Replaces a file in `dir` atomically.
+pub(super) fn replace(dir: &Path, name: &str, text: &str) -> Result<(), BoxError> {
+    let output = OutputDir::open(dir, Access::Private).map_err(write_error(dir))?;
+    Ok(output.replace(name, text.as_bytes()).map_err(write_error(&dir.join(name)))?)
 }

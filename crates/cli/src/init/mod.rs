@@ -25,7 +25,7 @@ use self::{
     files::{NewFiles, replace},
     topology::{Node, NodeSpec, Role, Topology},
 };
-use crate::{BoxError, files::read, profile::Profile, redact};
+use crate::{BoxError, files::read_in, profile::Profile, redact};
 
 const TOPOLOGY: &str = "admin/topology.toml";
 const TARGETS: &str = "admin/targets.json";
@@ -61,7 +61,7 @@ impl Layout {
     /// Reads the topology of an existing layout.
     pub(crate) fn topology(&self) -> Result<Topology, BoxError> {
         let path = self.path(TOPOLOGY);
-        let topology: Topology = redact::parse_toml(&read(&path)?)
+        let topology: Topology = redact::parse_toml(&read_in(&self.dir, &path)?)
             .map_err(|error| format!("invalid topology `{}`: {error}", path.display()))?;
         topology.check()?;
         Ok(topology)
@@ -142,7 +142,7 @@ impl Layout {
         topology.check()?;
         let mut profile = self.profile()?;
         let safe = |name: &str| {
-            read(&self.path("safe").join(name))
+            read_in(&self.path("safe"), &self.path("safe").join(name))
                 .map_err(|error| format!("{error}; put the safe directory back to add a node"))
         };
         let keys = NodeKeys {
@@ -176,7 +176,7 @@ impl Layout {
             let name = format!("n{}/node.key", node.id);
             let path = self.path(&name);
             let key = if fs::exists(&path)? {
-                KeyPair::from_pem(&read(&path)?)
+                KeyPair::from_pem(&read_in(&self.dir, &path)?)
                     .map_err(|_| format!("`{}` is not a PEM private key", path.display()))?
             } else {
                 let key = KeyPair::generate()?;
@@ -187,7 +187,7 @@ impl Layout {
         }
         new_keys.write()?;
         for (id, certificate) in certificates {
-            replace(&self.path(format!("n{id}/node.pem")), &certificate)?;
+            replace(&self.dir, &format!("n{id}/node.pem"), &certificate)?;
         }
         Ok(topology)
     }
@@ -195,14 +195,14 @@ impl Layout {
     /// Reads the profile without resolving its relative paths.
     fn profile(&self) -> Result<Profile, BoxError> {
         let path = self.path(PROFILE);
-        Ok(redact::parse_toml(&read(&path)?)
+        Ok(redact::parse_toml(&read_in(&self.dir, &path)?)
             .map_err(|error| format!("invalid profile `{}`: {error}", path.display()))?)
     }
 
     fn save(&self, topology: &Topology, profile: &Profile) -> Result<(), BoxError> {
-        replace(&self.path(TOPOLOGY), &toml::to_string(topology)?)?;
-        replace(&self.path(TARGETS), &render::prometheus_targets(topology))?;
-        replace(&self.path(PROFILE), &toml::to_string(profile)?)
+        replace(&self.dir, TOPOLOGY, &toml::to_string(topology)?)?;
+        replace(&self.dir, TARGETS, &render::prometheus_targets(topology))?;
+        replace(&self.dir, PROFILE, &toml::to_string(profile)?)
     }
 }
 

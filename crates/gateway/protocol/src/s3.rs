@@ -54,6 +54,7 @@ mod null_versions;
 mod operation;
 mod permissions;
 mod profile;
+pub mod purge;
 pub mod remnants;
 mod request;
 pub mod store;

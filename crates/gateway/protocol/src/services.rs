@@ -61,6 +61,7 @@ mod value;
 pub(crate) use accounts::check_region;
 pub use catalog::Services;
 pub use cloudformation::StackRequest;
+pub(crate) use cloudformation::object_of;
 pub use function_references::FunctionReferences;
 pub use missing_secrets::MissingSecrets;
 pub use parameter_tags::ParameterTags;
@@ -68,6 +69,7 @@ pub use plan::{Failure, Lookup, Plan, Step};
 pub use policy::{PolicyAction, PolicyOperation, key_policy};
 pub(crate) use probe::query_request;
 pub use probe::{Probe, placeholder_role};
+pub(crate) use request::finish;
 pub use request::{BODY_BYTES_MAX, Request};
 pub use response::ErrorFormat;
 
@@ -80,7 +82,7 @@ fn unmapped(reason: impl std::fmt::Display) -> Error {
 }
 
 /// Quotes the start of a client's value for an error message.
-fn quote(text: &str) -> String {
+pub(crate) fn quote(text: &str) -> String {
     format!("{:?}", text.chars().take(200).collect::<String>())
 }
 

@@ -1,11 +1,13 @@
-//! Reads what moto has created for a CloudFormation stack, so that `tidegate dev` can copy it.
-//!
-//! moto evaluates the template. The text of a template is read only to find what moto left out.
+//! Checks the CloudFormation templates that moto gets, and reads what moto has created for a
+//! stack, so that `tidegate dev` can copy it.
 
 #![allow(clippy::doc_markdown, reason = "CloudFormation is not an identifier")]
 
 mod document;
+mod functions;
+mod nested;
 mod template;
+mod yaml;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +15,10 @@ use bytes::Bytes;
 use roxmltree::{Document, Node};
 
 pub use document::{function_statements, policy_document, with_statement};
+pub use functions::Parameters;
+pub use nested::{
+    Pinned, Reference, TEMPLATE_BYTES_MAX, Template, template_error, template_source,
+};
 pub use template::{Resource, Stack};
 
 use crate::{Error, ErrorKind, services::query_request};
@@ -75,6 +81,17 @@ impl Reply {
     /// Returns the elements of the first list with this name.
     pub fn list(&self, name: &str) -> Vec<Member> {
         self.find(name, |list| list.children().filter(Node::is_element).map(member).collect())
+    }
+
+    /// Returns the response to `GetTemplate` with the text that the client sent.
+    pub fn with_template_source(self) -> String {
+        let source = template_source(&self.text("TemplateBody"));
+        let (range, mut xml) = (self.find("TemplateBody", |node| node.range()), self.0);
+        if let Some(source) = source {
+            let text = quick_xml::escape::escape(source);
+            xml.replace_range(range, &format!("<TemplateBody>{text}</TemplateBody>"));
+        }
+        xml
     }
 
     /// Returns the response without the elements of a list that `keep` rejects.

@@ -30,7 +30,7 @@ pub(crate) use self::{
 };
 use crate::{
     config::PARTITION,
-    state::{Gateway, RequestContext, now},
+    state::{Gateway, RequestContext, now, tenancy_of},
     tags,
 };
 
@@ -316,9 +316,9 @@ async fn call(
         cx.record.principal = Some(signer.arn.clone());
         // Until it is verified, an imported ID cannot be told from a misplaced secret.
         cx.record.access_key_id = signature.map(|found| found.credential.access_key_id.clone());
-        let account = signer.account_id.parse().map_err(|_| invalid_response())?;
+        let tenancy = *cx.tenancy.insert(tenancy_of(signer).ok_or_else(invalid_response)?);
         if let Some(slot) = &cx.peer.slot {
-            slot.assign_to_account(account);
+            slot.assign_to_tenant(tenancy);
         }
         // The signer's `Deny` statements would name another partition, and so would never match.
         if signer.arn.split(':').nth(1) != Some(PARTITION) {
@@ -383,7 +383,7 @@ async fn was_just_registered(
         return Ok(false);
     };
     let bucket = permission.resource.split('/').next().unwrap_or_default();
-    let resource = Box::pin(gateway.find_unknown_bucket(&signer.account_id, bucket)).await?;
+    let resource = Box::pin(gateway.find_unknown_bucket(signer, bucket)).await?;
     Ok(resource.is_some_and(|resource| resource.state == "ACTIVE"))
 }
 

@@ -3,6 +3,7 @@
 mod adopt;
 mod carry_over;
 mod lifecycle;
+mod orphans;
 mod registry;
 mod reservation;
 mod settings;
@@ -25,6 +26,7 @@ use self::registry::{Claim, is_active, is_deleted};
 pub use self::{
     adopt::{AdoptError, AdoptOutcome, Adopter},
     carry_over::{PolicyOutcome, StoreAccess},
+    orphans::DeleteOutcome,
 };
 pub(crate) use self::{
     adopt::{STRONG, describe_unregistered},
@@ -107,7 +109,7 @@ pub(crate) async fn unregistered(
     let is_delete = request.head().operation() == Operation::DeleteBucket;
     let signer = decisions.signer.as_ref().filter(|_| is_delete).ok_or_else(no_such_bucket)?;
     let arn = bucket_arn(request.head());
-    let resource = cx.gateway.find_unknown_bucket(&signer.account_id, &arn).await?;
+    let resource = cx.gateway.find_unknown_bucket(signer, &arn).await?;
     let resource = resource
         .filter(|resource| resource.account_id == signer.account_id && !is_active(resource))
         .filter(|resource| !is_deleted(resource))
@@ -128,7 +130,7 @@ async fn delete(
 ) -> Result<http::Response<Bytes>, Error> {
     let response = lifecycle::delete(&Claim::new(cx, resource, signer)).await?;
     if response.status().is_success() {
-        reservation::release_later(&cx.gateway, &resource.account_id, &resource.arn);
+        reservation::release_later(&cx.gateway, cx.tenancy, &resource.arn);
     }
     Ok(response)
 }
@@ -169,6 +171,7 @@ async fn list(
         let created = upstream.fetch(request, upstream.s3()).await?;
         let merged = bucket::merge_listings(&response, &created)?;
         *response.body_mut() = merged;
+        *response.body_mut() = moto::with_reassigned(upstream, &response, &owned).await?;
     }
     let mut inventory = Inventory::new(upstream.profile);
     if response.status().is_success() {

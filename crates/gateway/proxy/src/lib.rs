@@ -54,7 +54,7 @@ mod tags;
 mod telemetry;
 mod upstream;
 
-pub use buckets::{AdoptError, AdoptOutcome, Adopter, PolicyOutcome, StoreAccess};
+pub use buckets::{AdoptError, AdoptOutcome, Adopter, DeleteOutcome, PolicyOutcome, StoreAccess};
 pub use config::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, StartError, TlsIdentity,
     UpstreamConfig, required_policy,

@@ -4,12 +4,16 @@
 //! functions of the account that a request runs in, and each account has its own tags. All
 //! requests for a bucket must therefore run in the account that it was created in.
 
-use http::Request;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use http::{Request, Response};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Scope, UpstreamBody,
     references::Reference,
     s3::{Forward, bucket, notifications},
 };
+use tidegate_proto::resource::v1::Resource;
 
 pub(crate) use crate::namespace::in_account;
 use crate::{
@@ -28,6 +32,23 @@ pub(crate) async fn is_in_account(
     let request = in_account(bucket::prefix_request(name)?, account)?;
     let names = bucket::names(&upstream.fetch(request, upstream.s3()).await?)?;
     Ok(names.iter().any(|listed| listed == name))
+}
+
+/// Returns the body of a `ListBuckets` response, with those of the `owned` buckets added that moto
+/// keeps in a former owner's account.
+pub(crate) async fn with_reassigned(
+    upstream: &Upstream,
+    listing: &Response<Bytes>,
+    owned: &BTreeMap<String, Resource>,
+) -> Result<Bytes, Error> {
+    let (listed, mut found) = (bucket::names(listing)?, Vec::new());
+    for (name, Resource { store_creation_date: date, .. }) in owned {
+        if listed.binary_search(name).is_err() && !date.is_empty() {
+            let head = upstream.fetch(bucket::head_request(name)?, upstream.s3()).await?;
+            found.extend(bucket::exists(head.status())?.then_some((name.as_str(), date.as_str())));
+        }
+    }
+    bucket::merge_listings(listing, &bucket::listing(&found))
 }
 
 /// Makes a request for a bucket of `owner` run in that account if the bucket is there, and

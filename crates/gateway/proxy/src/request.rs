@@ -134,6 +134,7 @@ fn new_context(
     RequestContext {
         gateway,
         peer,
+        tenancy: None,
         user_agent,
         referer,
         record,

@@ -3,7 +3,7 @@
 //! The futures of uncommon steps are boxed. Otherwise, every request would allocate and copy the
 //! space for the largest of them.
 
-mod kms;
+pub(crate) mod kms;
 mod multipart;
 mod payload;
 mod versions;

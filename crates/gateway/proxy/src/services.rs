@@ -4,6 +4,7 @@ mod missing_keys;
 mod policies;
 mod registry;
 mod stacks;
+mod templates;
 
 use std::sync::Arc;
 
@@ -107,6 +108,11 @@ pub(crate) async fn handle(
                 call.authorize_keys(cx, &signature, &plan).await?;
                 call.check_references(cx, &signature, &plan.parsed).await?;
                 call.create_placeholder_roles(&plan.permissions).await?;
+                if let Some(request) = plan.parsed.for_stack() {
+                    let templates = templates::Templates::new(&call, cx, &signature, head);
+                    let execution = Box::pin(call.execute_for_stack(templates, request));
+                    return execution.await.map(body::buffered);
+                }
                 return call.execute(*plan).await;
             }
         };
@@ -198,9 +204,6 @@ impl Call<'_> {
     }
 
     async fn execute(&self, plan: Plan) -> Result<Response, Error> {
-        if let Some(request) = plan.parsed.for_stack() {
-            return Box::pin(self.execute_for_stack(request)).await.map(body::buffered);
-        }
         if let Some(missing) = &plan.missing_secrets {
             if !missing.needs_upstream() {
                 return missing.respond(None, now()).map(body::buffered);

@@ -223,8 +223,9 @@ impl StackCopier {
             execution.await
         };
         *self.omissions.lock() = state.omissions();
+        let saved = serde_json::to_vec(&*state).unwrap_or_default();
         if let Err(error) =
-            std::fs::write(&self.path, serde_json::to_vec(&*state).unwrap_or_default())
+            tidegate_files::write(&self.path, &saved, tidegate_files::Access::Private)
         {
             tracing::warn!(%error, "failed to save the state of the stacks");
         }

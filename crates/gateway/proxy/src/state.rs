@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Uri, request::Parts, uri::Authority};
 use parking_lot::Mutex;
+use tidegate_base::Tenancy;
 use tidegate_gateway_protocol::{
     Error, Scope,
     access_log::Record,
@@ -16,7 +17,7 @@ use tidegate_gateway_protocol::{
 };
 use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::{
-    gateway::v1::{Header, Permission, SignedRequest},
+    gateway::v1::{Header, Permission, SignedRequest, Signer},
     resource::v1::Resource,
 };
 
@@ -34,7 +35,7 @@ use crate::{
     upstream::Upstream,
 };
 
-/// Time that a request for an unknown bucket waits for those of its account that came before it.
+/// Time that a request for an unknown bucket waits for those of its tenant that came before it.
 const UNKNOWN_BUCKET_WAIT: Duration = Duration::from_secs(2);
 
 /// The upstream's response to a request that is in progress.
@@ -80,13 +81,14 @@ pub(crate) struct Gateway {
 
 impl Gateway {
     /// Makes a strong read of a bucket that a node's view lacks. Any valid key can cause one
-    /// without a permission, so each account gets only one at a time.
+    /// without a permission, so the reads of a tenant take turns.
     pub(crate) async fn find_unknown_bucket(
         &self,
-        account: &str,
+        signer: &Signer,
         arn: &str,
     ) -> Result<Option<Resource>, Error> {
-        let (lock, read) = (format!("unknown bucket {account}"), self.nodes.resource(arn, true));
+        let (lock, read) =
+            (tenant_lock("unknown bucket", tenancy_of(signer)), self.nodes.resource(arn, true));
         self.locks.run(&lock, UNKNOWN_BUCKET_WAIT, read).await.ok_or_else(overloaded)?
     }
 
@@ -104,6 +106,19 @@ impl Gateway {
     }
 }
 
+/// Returns the key under which limits count a client's work, or `None` if an ID is malformed.
+pub(crate) fn tenancy_of(signer: &Signer) -> Option<Tenancy> {
+    let (account, sponsor) = (signer.account_id.parse().ok()?, &signer.sponsor_account_id);
+    let sponsor = if sponsor.is_empty() { account } else { sponsor.parse().ok()? };
+    Some(Tenancy { account, sponsor, is_operator: signer.operator_account })
+}
+
+/// Returns the name of a lock that lets a sponsor, and all its members together, do one piece of
+/// `work` at a time. Anonymous clients share a lock.
+pub(crate) fn tenant_lock(work: &str, tenancy: Option<Tenancy>) -> String {
+    format!("{work} {:?}", tenancy.map(Tenancy::part))
+}
+
 /// Returns whether `text` has the form of an ID, so that a misplaced secret is not logged.
 pub(crate) fn is_access_key_id(text: &str) -> bool {
     (16..=32).contains(&text.len())
@@ -114,6 +129,8 @@ pub(crate) fn is_access_key_id(text: &str) -> bool {
 pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) peer: PeerIdentity,
+    /// The client's tenant, once a node has verified the signature.
+    pub(crate) tenancy: Option<Tenancy>,
     pub(crate) user_agent: String,
     pub(crate) referer: String,
     /// The access log record, which also has the request ID. A handler sets `operation` before it

@@ -79,8 +79,8 @@ pub(crate) fn is_administrator(caller: &Caller) -> Result<bool, ServiceError> {
     let (limit, membership) = (WorkLimit::new(STEPS_MAX), caller.membership.as_deref());
     let (budget, mut allows_any) = (limit.budget(), false);
     let Examples { actions, resources, contexts } = examples(caller);
+    let guardrails = guardrails(membership, membership);
     for action in actions.iter().filter_map(|action| Action::parse(action).ok()) {
-        let guardrails = guardrails(membership, membership, &action);
         for (resource, context) in
             resources.iter().flat_map(|r| contexts.iter().map(move |c| (r, c)))
         {

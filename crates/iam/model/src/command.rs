@@ -1,20 +1,23 @@
 //! The third layer: the commands that change an account or the directory.
 //!
 //! One file per feature holds its commands' messages and their implementations of `Apply`,
-//! `ApplyToGroup` or `ApplyToDirectory`. The list at the end of this file assigns the tags.
+//! `ApplyToGroup` or `ApplyToDirectory`. The list at the end of this file assigns the tags, and
+//! `declaration` has the apply version and the [effects](Effect) of each command.
 //!
 //! Commands are Protobuf messages, and fields are only ever added. Values are stored as the caller
 //! sent them and validated when the command is applied.
 
 pub(crate) mod account;
-mod alarms;
 mod authorize;
 mod content;
+mod declaration;
 pub(crate) mod directory;
+mod effect;
 mod envelope;
 pub(crate) mod group;
 mod outcome;
 pub(crate) mod retry;
+mod undeclared;
 
 use bytes::Bytes;
 use prost::Oneof;
@@ -22,6 +25,7 @@ use prost::Oneof;
 use self::{
     account::{Apply, ApplyContext, ApplyResult},
     content::Content,
+    declaration::{Declaration, Declare},
     directory::{ApplyToDirectory, not_for_directory},
     group::{ApplyToGroup, GroupResult, LogEntry},
 };
@@ -38,6 +42,7 @@ pub use self::{
         access_keys::*, accounts::*, cluster::*, membership::*, organizations::messages::*,
         recovery::*, registry::*, voters::*,
     },
+    effect::*,
     envelope::*,
     group::{batch::*, init::*, migration::*, time_reset::*, version::*},
     outcome::*,
@@ -95,6 +100,14 @@ macro_rules! commands {
                 match self {
                     $(Self::$a(c) => c.permissions(account),)*
                     _ => Vec::new(),
+                }
+            }
+
+            fn declare(&self) -> Option<Declaration<'_>> {
+                match self {
+                    $(Self::$a(c) => c.declare(),)*
+                    $(Self::$g(c) => c.declare(),)*
+                    $(Self::$d(c) => c.declare(),)*
                 }
             }
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use tidegate_base::{AccountId, Arn};
 use tidegate_model::{
     AccountState, ResolvedCaller,
-    node_local::{Claim, Quarantine, ROOT_ENTITY, Target, check_can_quarantine, target_kind},
+    node_local::{
+        Authority, Claim, Quarantine, ROOT_ENTITY, Target, check_can_quarantine, target_kind,
+    },
 };
 use tidegate_policy::{Action, Context, PrincipalKind, Request};
 
@@ -39,10 +41,6 @@ pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>
                 is_authoritative() || is_authorized_quarantine(view, account, quarantine)
             }
             Claim::SessionRevocation(_, revocation) => {
-                let is_permitted_account = |issuer_account: AccountId| {
-                    issuer_account == account.id()
-                        || issuer_account.as_u64() == operator_account(view)
-                };
                 account.has_role(&revocation.role)
                     && (is_authoritative()
                         || authorized_issuer_account(
@@ -50,7 +48,7 @@ pub fn claim_validator(view: &View, account: &AccountState) -> impl Fn(Claim<'_>
                             &revocation.issuer,
                             "tidegate:RevokeSessionsBefore",
                         )
-                        .is_some_and(is_permitted_account))
+                        .is_some_and(|issuer| claimed_authority(view, issuer, account).is_some()))
             }
         }
     }
@@ -64,16 +62,22 @@ fn is_authorized_quarantine(view: &View, account: &AccountState, quarantine: &Qu
         return false;
     }
     authorized_issuer_account(view, &quarantine.issuer_principal, "tidegate:Quarantine")
-        .is_some_and(|issuer| {
-            check_can_quarantine(
-                issuer.as_u64(),
-                quarantine.account,
-                target,
-                targets_root,
-                operator,
-            )
-            .is_ok()
+        .and_then(|issuer| claimed_authority(view, issuer, account))
+        .is_some_and(|authority| {
+            check_can_quarantine(authority, target, targets_root, quarantine.account == operator)
+                .is_ok()
         })
+}
+
+/// Returns the authority that `issuer` can have had over `account`. Any management account counts,
+/// so that a member cannot void a claim by leaving its organization. This gives the writer no more
+/// power than naming an operator as the issuer.
+fn claimed_authority(view: &View, issuer: AccountId, account: &AccountState) -> Option<Authority> {
+    Authority::of(&view.directory, issuer, account.id()).or_else(|| {
+        let is_manager = view.directory.organization_of(issuer)?.management_account() == issuer;
+        let is_operator_account = account.id().as_u64() == operator_account(view);
+        (is_manager && !is_operator_account).then_some(Authority::Organization)
+    })
 }
 
 /// Returns true if a target covers the root user or one of its keys, regardless of its declared

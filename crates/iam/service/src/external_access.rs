@@ -4,9 +4,10 @@
 use tidegate_base::{AccountId, shell};
 use tidegate_model::{
     Command, EntityKind,
+    command::Effect,
     node_local::QuarantineSubject,
     record::TrustedPrincipal,
-    registered_resource::{ChangeRegistration, RegistrationChange},
+    registered_resource::ResourcePolicy,
     trusted::{account_of, is_entity},
 };
 use tidegate_policy::{PolicyDocument, PolicyKind};
@@ -81,32 +82,29 @@ pub fn external_grant(view: &View, account: u64, command: &Command) -> Option<Ex
         let path = path.filter(|path| !path.is_empty()).unwrap_or("/");
         Some(ExternalGrant { owner, arn: state.arn(EntityKind::Role, path, name), grantees })
     };
-    match command {
-        Command::CreateRole(c) => of_role(&c.name, Some(&c.path), &c.trust_policy, &c.principals),
-        Command::UpdateRole(c) => of_role(&c.name, None, &c.trust_policy, &c.principals),
-        Command::ChangeRegistration(c) => of_resource(view, c),
+    command.effects().into_iter().find_map(|effect| match effect {
+        Effect::SetsTrustPolicy { role, path, document, principals } => {
+            of_role(role, path, document, principals)
+        }
+        Effect::ExposesResource { owner, arn, policy } => of_resource(view, owner, arn, policy),
         _ => None,
-    }
+    })
 }
 
-fn of_resource(view: &View, c: &ChangeRegistration) -> Option<ExternalGrant> {
-    let policy = match c.change.as_ref()? {
-        RegistrationChange::Policy(policy) => policy,
-        RegistrationChange::PublicAccessBlock(block) if block.restrict_public_buckets => {
-            return None;
-        }
-        // Without `RestrictPublicBuckets`, a public policy takes effect.
-        RegistrationChange::PublicAccessBlock(_)
-        | RegistrationChange::RemovePublicAccessBlock(_) => {
-            let record = view.directory.registered_resource(&c.arn)?.record();
-            record.policy.as_ref().filter(|policy| policy.is_public)?
-        }
-        _ => return None,
-    };
-    let owner = AccountId::from_u64(c.owner).ok()?;
+fn of_resource(
+    view: &View,
+    owner: u64,
+    arn: &str,
+    policy: Option<&ResourcePolicy>,
+) -> Option<ExternalGrant> {
+    let policy = policy.or_else(|| {
+        let record = view.directory.registered_resource(arn)?.record();
+        record.policy.as_ref().filter(|policy| policy.is_public)
+    })?;
+    let owner = AccountId::from_u64(owner).ok()?;
     // The principals were bound in a strong read, which `view` may not include yet.
     let grantees = external_grantees(view, (&policy.document, &[]), PolicyKind::Resource, owner)?;
-    Some(ExternalGrant { owner, arn: c.arn.clone(), grantees })
+    Some(ExternalGrant { owner, arn: arn.to_owned(), grantees })
 }
 
 /// Returns the authors to record for a policy that `caller` writes on a resource of `owner`.

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{
-    AccountState, EntityKind, Rejection,
+    AccountState, EntityKind,
     command::LiftQuarantine,
     node_local::{
-        Claim, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine, QuarantineSubject,
-        SessionRevocation, Target, active_quarantines, check_can_lift, check_can_quarantine,
-        check_quota, check_reason, revoked_before, target_kind,
+        Authority, Claim, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine,
+        QuarantineSubject, SessionRevocation, Target, active_quarantines, check_can_lift,
+        check_can_quarantine, check_quota, check_reason, quarantine_claims, revoked_before,
+        target_kind,
     },
 };
 use tidegate_policy::PrincipalKind;
@@ -22,6 +23,7 @@ use crate::{
     authenticate::{check_entity, check_in},
     claim_validator,
     error::invalid,
+    quarantine_status::{operator_state, tenant_quarantines},
 };
 
 /// The target of a quarantine, as the caller specified it.
@@ -33,6 +35,8 @@ pub enum QuarantineTarget {
     AccessKey(String),
     /// An entire account, by its 12-digit id.
     Account(String),
+    /// All present and future accounts of a tenant, by the id of any of them.
+    Tenant(String),
 }
 
 /// A request to create a quarantine.
@@ -66,8 +70,26 @@ pub fn is_operator(view: &View, caller: &Caller) -> bool {
     caller.account.as_u64() == operator_account(view)
 }
 
-/// Rejects a target in another account unless the caller is an operator. Runs before any lookup, so
-/// errors do not reveal what other accounts contain.
+/// Returns the caller's authority over `account`. Only an operator has any over `None`, which
+/// stands for an unknown account or for several.
+fn authority(
+    view: &View,
+    caller: &Caller,
+    account: Option<AccountId>,
+) -> Result<Authority, ServiceError> {
+    let found = match account {
+        Some(account) => Authority::of(&view.directory, caller.account, account),
+        None => is_operator(view, caller).then_some(Authority::Operator),
+    };
+    found.ok_or_else(|| {
+        let message = "Only a cluster operator can manage quarantines in another account or of a \
+                       tenant. A management account can manage those in its current members.";
+        ServiceError::new(Reason::AccessDenied, message)
+    })
+}
+
+/// Rejects a target that the caller has no authority over. Runs before any lookup, so errors do not
+/// reveal what other accounts contain.
 fn check_account(
     view: &View,
     caller: &Caller,
@@ -77,12 +99,9 @@ fn check_account(
         QuarantineTarget::Account(text) => text.parse().ok(),
         QuarantineTarget::Principal(text) => Arn::parse(text).ok().and_then(|arn| arn.account_id()),
         QuarantineTarget::AccessKey(id) => view.directory.account_of_key(id),
+        QuarantineTarget::Tenant(_) => None,
     };
-    if account == Some(caller.account) || is_operator(view, caller) {
-        return Ok(());
-    }
-    let message = "Only a cluster operator can quarantine a target in another account.";
-    Err(ServiceError::new(Reason::AccessDenied, message))
+    authority(view, caller, account).map(drop)
 }
 
 /// Resolves a target. A missing target is reported only if the caller is allowed to perform
@@ -97,7 +116,9 @@ fn find_target(
     resolve(view, requested).or_else(|error| {
         if error.reason == Reason::NoSuchEntity {
             let resource = match requested {
-                QuarantineTarget::Account(text) | QuarantineTarget::Principal(text) => text.clone(),
+                QuarantineTarget::Account(text)
+                | QuarantineTarget::Tenant(text)
+                | QuarantineTarget::Principal(text) => text.clone(),
                 QuarantineTarget::AccessKey(id) => access_key_arn(&caller.state, id),
             };
             check_entity(view, caller, action, &resource)?;
@@ -131,6 +152,27 @@ fn principal_target(state: &AccountState, arn: &Arn) -> Option<Target> {
     }
 }
 
+/// Returns the tenant that the account `text` belongs to. Its sponsor may have been deleted.
+fn tenant_target(view: &View, text: &str) -> Result<Target, ServiceError> {
+    let account = text.parse().map_err(|_| invalid("an account id must have 12 digits"))?;
+    let quota = view.directory.account_quota(account);
+    if quota.used == 0 {
+        view.group_of(account)?;
+    }
+    if quota.sponsor == operator_account(view) {
+        return Err(invalid(format!(
+            "the account {account} belongs to the operator's own tenant, which cannot be \
+             quarantined as a whole: quarantine single accounts instead"
+        )));
+    }
+    let sponsor = AccountId::from_u64(quota.sponsor).map_err(ServiceError::internal)?;
+    Ok(Target {
+        kind: target_kind::TENANT,
+        id: sponsor.to_string(),
+        arn: account_arn(view, sponsor),
+    })
+}
+
 /// Returns the target, its account, and whether it is an access key of the root user.
 fn resolve(
     view: &View,
@@ -142,6 +184,10 @@ fn resolve(
                 text.parse().map_err(|_| invalid("an account id must have 12 digits"))?;
             let arn = view.account(account)?.root_arn();
             Ok((Target { kind: target_kind::ACCOUNT, id: String::new(), arn }, account, false))
+        }
+        QuarantineTarget::Tenant(text) => {
+            let operator = AccountId::from_u64(operator_account(view));
+            Ok((tenant_target(view, text)?, operator.map_err(ServiceError::internal)?, false))
         }
         QuarantineTarget::Principal(text) => {
             let arn = Arn::parse(text).map_err(|e| invalid(e.to_string()))?;
@@ -197,14 +243,10 @@ pub fn quarantine(
 ) -> Result<Quarantine, ServiceError> {
     let action = "tidegate:Quarantine";
     let (target, account, is_root_key) = find_target(view, caller, action, &request.target)?;
-    check_entity(view, caller, action, &target.arn)?;
-    check_can_quarantine(
-        caller.account.as_u64(),
-        account.as_u64(),
-        &target,
-        is_root_key,
-        operator_account(view),
-    )?;
+    check_entity(view, &issuer_for(caller, &target), action, &target.arn)?;
+    let authority = authority(view, caller, Some(account))?;
+    let is_operator_account = account.as_u64() == operator_account(view);
+    check_can_quarantine(authority, &target, is_root_key, is_operator_account)?;
     check_reason(&request.reason)?;
     if !(QUARANTINE_MILLIS_MIN..=QUARANTINE_MILLIS_MAX).contains(&request.duration_ms) {
         return Err(invalid(format!(
@@ -237,11 +279,13 @@ pub fn quarantine(
         })
     };
     let is_root = caller.resolved.principal.kind == PrincipalKind::Root;
-    let quota_scope = (account.as_u64(), is_root, is_operator(view, caller));
-    check_quota(&view.region, &issuer_principal, quota_scope, node.0, now.0, is_exempt)?;
+    let may_quarantine_root = || {
+        check_can_quarantine(authority, &target, true, is_operator_account).is_ok()
+            && check_entity(view, caller, action, &state.root_arn()).is_ok()
+    };
     let is_non_root_key = target.kind == target_kind::ACCESS_KEY && !is_root_key;
     let record = Quarantine {
-        excludes_root: is_non_root_key && !may_quarantine_root(view, caller, account, &target),
+        excludes_root: is_non_root_key && !may_quarantine_root(),
         until: now.0.saturating_add(request.duration_ms),
         id: request.id.clone(),
         account: account.as_u64(),
@@ -252,6 +296,7 @@ pub fn quarantine(
         node: node.0,
         issuer_principal,
     };
+    check_quota(&view.region, &view.directory, &record, (authority, is_root), is_exempt)?;
     check_claim_accepted(view, state, Claim::Quarantine(&record))?;
     Ok(record)
 }
@@ -271,12 +316,17 @@ fn check_claim_accepted(
     ))
 }
 
-/// Returns true if the caller is allowed to quarantine the account's root user.
-fn may_quarantine_root(view: &View, caller: &Caller, account: AccountId, target: &Target) -> bool {
-    let Ok(state) = view.account(account) else { return false };
-    let (caller_account, account) = (caller.account.as_u64(), account.as_u64());
-    check_can_quarantine(caller_account, account, target, true, operator_account(view)).is_ok()
-        && check_entity(view, caller, "tidegate:Quarantine", &state.root_arn()).is_ok()
+/// Returns the caller to authorize for a quarantine of `target`. SCPs do not apply if the target is
+/// the access key or session that signed the request, so that its holder can always give it up.
+fn issuer_for(caller: &Caller, target: &Target) -> Caller {
+    let mut issuer = caller.clone();
+    if target.kind == target_kind::ACCESS_KEY
+        && target.id == caller.reference.access_key
+        && let Some(membership) = &mut issuer.membership
+    {
+        Arc::make_mut(membership).service_control.clear();
+    }
+    issuer
 }
 
 /// Returns `account`, or all accounts if it is `None`.
@@ -285,8 +335,8 @@ fn listed_accounts(view: &View, account: Option<AccountId>) -> Vec<AccountId> {
     account.map_or_else(|| all.collect(), |account| vec![account])
 }
 
-/// Returns the active quarantines of one account, or of all accounts if `account` is `None`. The
-/// flag is true if the account's Raft group has imported the quarantine.
+/// Returns the active quarantines of one account and its tenant, or of all accounts if `account` is
+/// `None`. The flag is true if the account's Raft group has imported the quarantine.
 pub fn list_quarantines(
     view: &View,
     account: Option<AccountId>,
@@ -300,7 +350,13 @@ pub fn list_quarantines(
             active.into_iter().map(|q| (Arc::clone(q), state.has_imported(&q.id)))
         })
         .collect();
-    all.sort_by(|(a, _), (b, _)| (a.account, &a.id).cmp(&(b.account, &b.id)));
+    let is_imported = |id: &str| operator_state(view).is_some_and(|state| state.has_imported(id));
+    let of_tenant = account.into_iter().flat_map(|id| tenant_quarantines(view, id, now));
+    all.extend(of_tenant.map(|q| (Arc::clone(q), is_imported(&q.id))));
+    all.sort_by(|(a, _), (b, _)| {
+        (a.account, &a.id, &a.target, b).cmp(&(b.account, &b.id, &b.target, a))
+    });
+    all.dedup_by(|(b, _), (a, _)| (a.account, &a.id, &a.target) == (b.account, &b.id, &b.target));
     all
 }
 
@@ -311,11 +367,7 @@ pub fn check_list(
     caller: &Caller,
     account: Option<AccountId>,
 ) -> Result<(), ServiceError> {
-    let is_own_account = account == Some(caller.account);
-    if !is_own_account && !is_operator(view, caller) {
-        let message = "only a cluster operator can list the quarantines of other accounts";
-        return Err(ServiceError::new(Reason::AccessDenied, message));
-    }
+    authority(view, caller, account)?;
     let resource = account.map_or_else(|| "*".to_owned(), |account| account_arn(view, account));
     check_in(view, caller, "tidegate:ListQuarantines", &resource)?;
     // A fenced account would appear to have no quarantines.
@@ -329,6 +381,7 @@ pub fn account_arn(view: &View, account: AccountId) -> String {
 }
 
 /// Builds the command that lifts the quarantines with the given ids, as they appear in `view`.
+/// Commit it to the account that stores them, which is the operator's for those of tenants.
 ///
 /// # Errors
 ///
@@ -339,11 +392,14 @@ pub fn lift(
     account: AccountId,
     ids: &[String],
 ) -> Result<LiftQuarantine, ServiceError> {
-    let by_operator = is_operator(view, caller);
-    if account != caller.account && !by_operator {
-        let message = "only a cluster operator can lift quarantines in other accounts";
-        return Err(ServiceError::new(Reason::AccessDenied, message));
-    }
+    let outranks_account = authority(view, caller, Some(account))? > Authority::Account;
+    let of_tenants = operator_state(view).filter(|state| {
+        let all = || quarantine_claims(Some(&view.region), state);
+        let sponsor = AccountId::from_u64(view.directory.account_quota(account).sponsor).ok();
+        ids.first().is_some_and(|id| all().any(|(q, _)| q.id == *id && q.tenant() == sponsor))
+    });
+    let account = of_tenants.map_or(account, |state| state.id());
+    authority(view, caller, Some(account))?;
     let state = view.account(account)?;
     let account_number = account.as_u64();
     let find_quarantine = |id: &String| {
@@ -357,41 +413,64 @@ pub fn lift(
             .collect();
         let longest = *copies.iter().max().ok_or_else(|| not_found("quarantine", id))?;
         // Lifts are keyed by id, so lifting a decoy would also release the real target.
-        let target_id = |q: &Quarantine| q.target.as_ref().map(|t| (t.kind, t.id.clone()));
-        match copies.iter().find(|copy| target_id(copy) != target_id(longest)) {
-            Some(other) => Err(invalid(format!(
+        // A member can get two targets with one ARN by recreating a role between two attempts,
+        // which must not block a lift from above.
+        let target_id = |q: &Quarantine| {
+            let Target { kind, id, arn } = q.target.clone()?;
+            let is_by_arn = kind == target_kind::PRINCIPAL && account != caller.account;
+            Some((kind, if is_by_arn { arn } else { id }))
+        };
+        if let Some(other) = copies.iter().find(|copy| target_id(copy) != target_id(longest)) {
+            return Err(invalid(format!(
                 "n{} and n{} report different targets for quarantine {id}: one of them may be \
                  compromised, see docs/concepts/threat-model.md",
                 longest.node, other.node
-            ))),
-            None => Ok(longest),
+            )));
         }
+        // Every copy is checked, so that a longer one cannot lower the issuer's rank.
+        check_lift(view, caller, longest, outranks_account)?;
+        for copy in &copies {
+            check_lift_authority(view, caller, copy, outranks_account)?;
+        }
+        Ok(longest)
     };
     let to_lift = ids
         .iter()
         .map(|id| find_quarantine(id).map(|q| Quarantine::clone(q)))
         .collect::<Result<Vec<_>, _>>()?;
-    let command = LiftQuarantine { quarantines: to_lift, by_operator };
-    check_lift(view, caller_subject(caller), caller, &command)?;
-    Ok(command)
-}
-
-fn caller_subject(caller: &Caller) -> QuarantineSubject<'_> {
-    QuarantineSubject::from_caller(&caller.reference, &caller.resolved)
+    Ok(LiftQuarantine { quarantines: to_lift, outranks_account })
 }
 
 fn check_lift(
     view: &View,
-    lifter: QuarantineSubject<'_>,
     caller: &Caller,
-    command: &LiftQuarantine,
+    quarantine: &Quarantine,
+    outranks_account: bool,
 ) -> Result<(), ServiceError> {
-    for quarantine in &command.quarantines {
-        let arn = quarantine.target.as_ref().map_or("", |t| &t.arn);
-        check_entity(view, caller, "tidegate:LiftQuarantine", arn)?;
-        check_can_lift(quarantine, &lifter, command.by_operator)?;
+    let arn = quarantine.target.as_ref().map_or("", |t| &t.arn);
+    check_entity(view, caller, "tidegate:LiftQuarantine", arn)?;
+    check_lift_authority(view, caller, quarantine, outranks_account)
+}
+
+/// Checks that the caller ranks at least as high as the issuer of `quarantine`.
+fn check_lift_authority(
+    view: &View,
+    caller: &Caller,
+    quarantine: &Quarantine,
+    outranks_account: bool,
+) -> Result<(), ServiceError> {
+    let authority = authority(view, caller, AccountId::from_u64(quarantine.account).ok())?;
+    if outranks_account && authority == Authority::Account {
+        let message = "The caller is neither a cluster operator nor in the management account.";
+        return Err(ServiceError::new(Reason::AccessDenied, message));
     }
-    Ok(())
+    if quarantine.issuer_account() == operator_account(view) && authority < Authority::Operator {
+        let id = &quarantine.id;
+        let message = format!("Only a cluster operator can lift {id}, because one issued it.");
+        return Err(ServiceError::new(Reason::AccessDenied, message));
+    }
+    let lifter = QuarantineSubject::from_caller(&caller.reference, &caller.resolved);
+    Ok(check_can_lift(quarantine, &lifter, outranks_account)?)
 }
 
 /// Re-checks a forwarded lift against the leader's own view. This covers the conditions that the
@@ -401,14 +480,10 @@ pub fn check_foreign_lift(
     caller: &Caller,
     command: &LiftQuarantine,
 ) -> Result<(), ServiceError> {
-    if command.by_operator && !is_operator(view, caller) {
-        let rejection = Rejection::new(
-            tidegate_model::RejectionKind::AccessDenied,
-            "The caller is not a cluster operator.",
-        );
-        return Err(rejection.into());
-    }
-    check_lift(view, caller_subject(caller), caller, command)
+    command
+        .quarantines
+        .iter()
+        .try_for_each(|q| check_lift(view, caller, q, command.outranks_account))
 }
 
 /// Returns the record that revokes a role's sessions issued before `before` (default: `now`).

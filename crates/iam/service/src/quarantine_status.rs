@@ -10,12 +10,16 @@ use tidegate_model::{
     AccountState, CallerRef, ResolvedCaller,
     command::caller_kind,
     compliance::{StatusDenial, lineage_user},
-    node_local::{self, Quarantine, QuarantineSubject, ROOT_ENTITY, is_session_revoked},
+    node_local::{
+        self, Quarantine, QuarantineSubject, ROOT_ENTITY, is_session_revoked, quarantine_claims,
+    },
     sign_in::sign_in_session_name,
 };
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
-use crate::{Reason, ServiceError, View, authenticate::issuer, claim_validator};
+use crate::{
+    Reason, ServiceError, View, authenticate::issuer, claim_validator, quarantine::operator_account,
+};
 
 /// Returns the error for a quarantined caller, with the quarantine's id, expiration and reason.
 pub fn quarantine_error(quarantine: &Quarantine) -> ServiceError {
@@ -26,8 +30,9 @@ pub fn quarantine_error(quarantine: &Quarantine) -> ServiceError {
 
 pub(crate) fn quarantine_message(quarantine: &Quarantine) -> String {
     let target = quarantine.target.as_ref().map_or("", |t| &t.arn);
+    let scope = if quarantine.tenant().is_some() { "the tenant of " } else { "" };
     format!(
-        "{target} is quarantined by {} until {}: {}",
+        "{scope}{target} is quarantined by {} until {}: {}",
         quarantine.id,
         UnixMillis(quarantine.until),
         quarantine.reason
@@ -62,7 +67,45 @@ pub(crate) fn find_quarantine<'a>(
             &claim_validator(view, state),
         )
     });
-    own.into_iter().chain(inherited).max()
+    let accounts = ancestors.keys().copied().flat_map(AccountId::from_u64).chain([account.id()]);
+    let of_tenants = accounts.filter_map(|id| tenant_quarantines(view, id, now).into_iter().max());
+    own.into_iter().chain(inherited).chain(of_tenants).max()
+}
+
+/// Returns this node's copy of the account that stores the quarantines of tenants, even if it is
+/// fenced. A fence on the operator's account must neither release tenants nor stop all of them.
+pub(crate) fn operator_state(view: &View) -> Option<&Arc<AccountState>> {
+    let operator = AccountId::from_u64(operator_account(view)).ok()?;
+    view.groups.get(&view.group_of(operator).ok()?.0)?.account(operator)
+}
+
+/// Returns all copies of the active quarantines of the tenant that `account` belongs to.
+pub(crate) fn tenant_quarantines(
+    view: &View,
+    account: AccountId,
+    now: UnixMillis,
+) -> Vec<&Arc<Quarantine>> {
+    let operator = operator_account(view);
+    if account.as_u64() == operator {
+        return Vec::new();
+    }
+    let applies = |q: &Quarantine| {
+        q.tenant().is_some_and(|id| id.as_u64() == view.directory.account_quota(account).sponsor)
+            && q.is_active(now.0)
+    };
+    let Some(state) = operator_state(view) else {
+        // Until the operator's account arrives, no lift is known and no issuer can be verified.
+        let written = view.region.quarantines_of(operator);
+        return written.filter(|q| applies(q) && !view.directory.is_revoked(q.node)).collect();
+    };
+    if !node_local::has_quarantines(Some(&view.region), state) {
+        return Vec::new();
+    }
+    let is_trusted = claim_validator(view, state);
+    quarantine_claims(Some(&view.region), state)
+        .filter(|(q, claim)| applies(q) && !state.has_lifted(&q.id) && is_trusted(*claim))
+        .map(|(q, _)| q)
+        .collect()
 }
 
 /// Returns the subject that has only a lineage, such as the creators of a credential.

@@ -331,8 +331,15 @@ pub fn residual_access(
     caller: &Caller,
     quarantine: &Quarantine,
 ) -> Vec<ResidualAccess> {
+    if quarantine.tenant().is_some() {
+        return Vec::new();
+    }
     let accounts = view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok());
-    let is_in_scope = |account: &AccountId| *account == caller.account || is_operator(view, caller);
+    let is_in_scope = |account: &AccountId| {
+        *account == caller.account
+            || account.as_u64() == quarantine.account
+            || is_operator(view, caller)
+    };
     let lookups: Vec<_> = accounts.filter(is_in_scope).map(|id| view.find_account(id)).collect();
     let states: Vec<_> = lookups.iter().flatten().flatten().copied().collect();
     let fenced = lookups.iter().filter(|lookup| lookup.is_err()).count();

@@ -177,7 +177,7 @@ fn opaque_denial(
     let request =
         Request { budget: limit.budget(), ..Request::new(principal, &action, role_arn, context) };
     let memberships = Memberships::new(view, Some(caller), AccountId::in_arn(role_arn));
-    let guardrails = memberships.guardrails(&action).without_foreign_rcps();
+    let guardrails = memberships.guardrails().without_foreign_rcps();
     let decision = guardrails.authorize(&caller.resolved.policies, &request);
     if limit.budget().is_exhausted() { error } else { denied_by(&request, &decision) }
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidegate_base::AccountId;
 use tidegate_model::{
     AccountState, Command, GroupState, Rejection,
+    command::Effect,
     record::{Role, TrustedPrincipal},
     registered_resource::{Registration, ResourcePolicy},
     trusted::{account_of, is_entity},
@@ -42,11 +43,10 @@ impl From<UnknownPrincipal> for Rejection {
 /// The serving node checks this and `apply` does not: a Raft group cannot read the directory, and
 /// the list of services differs between builds. Seeds are therefore exempt.
 pub fn find_unknown_principal(view: &View, command: &Command) -> Option<UnknownPrincipal> {
-    let text = match command {
-        Command::CreateRole(c) => &c.trust_policy,
-        Command::UpdateRole(c) => &c.trust_policy,
-        _ => return None,
-    };
+    let text = command.effects().into_iter().find_map(|effect| {
+        let Effect::SetsTrustPolicy { document, .. } = effect else { return None };
+        Some(document)
+    })?;
     let policy = PolicyDocument::parse(text, PolicyKind::Trust).ok()?;
     if let Some(name) = policy.service_principals().find(|name| services::is_unknown(name)) {
         return Some(UnknownPrincipal::Service(name.to_owned()));

@@ -86,6 +86,14 @@ impl View {
         self.directory.cluster().map_or("", |cluster| &cluster.id)
     }
 
+    /// Returns a Raft group's apply version.
+    pub fn apply_version(&self, group: GroupId) -> u32 {
+        if group == GroupId::DIRECTORY {
+            return self.directory.version();
+        }
+        self.groups.get(&group.0).map_or(1, GroupState::version)
+    }
+
     /// Returns the last position of each ended generation of a Raft group.
     pub fn generation_ends(&self, group: GroupId) -> &[u64] {
         self.directory.placement(group).map_or(&[], |placement| &placement.generation_ends)

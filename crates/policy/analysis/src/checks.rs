@@ -61,14 +61,16 @@ pub enum CheckError {
     InvalidParameter(String),
 }
 
-/// Checks that `existing` allows every request that `new` allows.
+/// Checks that `existing` allows every request that `new` allows. Like the other checks, it stops
+/// with an unknown result once `should_continue` returns `false`.
 pub fn no_new_access(
     existing: &str,
     new: &str,
     policy_type: PolicyType,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<CheckResult, CheckError> {
     let (existing, new) = (compile(existing, policy_type)?, compile(new, policy_type)?);
-    Ok(Check { existing: Some(&existing), ..Check::new(&new, policy_type) }.run())
+    Ok(Check { existing: Some(&existing), ..Check::new(&new, policy_type) }.run(should_continue))
 }
 
 /// Checks that `document` allows none of `actions` on any of `resources`. Both may contain
@@ -79,6 +81,7 @@ pub fn access_not_granted(
     actions: &[String],
     resources: &[String],
     catalog: &Catalog<'_>,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<CheckResult, CheckError> {
     let policy = compile(document, policy_type)?;
     if actions.is_empty() && resources.is_empty() {
@@ -90,7 +93,7 @@ pub fn access_not_granted(
     }
     let actions = actions.iter().map(|action| Glob::new(&action.to_ascii_lowercase())).collect();
     let resources = resources.iter().map(|resource| Glob::new(resource)).collect();
-    Ok(Check { actions, resources, ..Check::new(&policy, policy_type) }.run())
+    Ok(Check { actions, resources, ..Check::new(&policy, policy_type) }.run(should_continue))
 }
 
 /// Validates the action or action pattern that a query asks about. A misspelled name matches
@@ -119,13 +122,18 @@ pub fn validate_action(action: &str, catalog: &Catalog<'_>) -> Result<(), CheckE
 
 /// Checks that the resource-based policy `document` grants no public access. `resource_type` is a
 /// name such as `AWS::S3::Bucket`. Any action counts, whatever the type.
-pub fn no_public_access(document: &str, resource_type: &str) -> Result<CheckResult, CheckError> {
+pub fn no_public_access(
+    document: &str,
+    resource_type: &str,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<CheckResult, CheckError> {
     if !resource_type.starts_with("AWS::") || resource_type.split("::").count() != 3 {
         let message = format!("invalid resource type `{resource_type}`");
         return Err(CheckError::InvalidParameter(message));
     }
     let policy = compile(document, PolicyType::Resource)?;
-    Ok(Check { is_public_only: true, ..Check::new(&policy, PolicyType::Resource) }.run())
+    Ok(Check { is_public_only: true, ..Check::new(&policy, PolicyType::Resource) }
+        .run(should_continue))
 }
 
 fn kind(policy_type: PolicyType) -> PolicyKind {
@@ -167,7 +175,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn run(&self) -> CheckResult {
+    fn run(&self, should_continue: &dyn Fn() -> bool) -> CheckResult {
         let set = isolate_policy(self.policy, self.kind);
         let existing = self.existing.map(|policy| isolate_policy(policy, self.kind));
         let sets = [&set, existing.as_ref().unwrap_or(&set)];
@@ -191,7 +199,7 @@ impl<'a> Check<'a> {
             policy_must_allow: self.kind == PolicyKind::Resource,
             ..Query::new(&documents, &set)
         };
-        let budget = Budget::new(&|| true);
+        let budget = Budget::new(should_continue);
         match query.prove(&classes, &budget) {
             Proof::Proved => CheckResult::Pass,
             Proof::Unknown(limit) => CheckResult::Unknown(limit.description().to_owned()),

@@ -80,10 +80,10 @@ pub use response::{
     Position, ResourceSpecificResult, SimulationResponse,
 };
 
-use crate::{AccountId, Action, Budget, Guardrails};
+use crate::{AccountId, Budget, Guardrails};
 
-/// Returns the guardrails for an action on a resource of an account, or else of the caller's.
-pub type GuardrailLookup<'f, 'g> = &'f dyn Fn(&Action, Option<AccountId>) -> Guardrails<'g>;
+/// Returns the guardrails for a resource of an account, or else of the caller's.
+pub type GuardrailLookup<'f, 'g> = &'f dyn Fn(Option<AccountId>) -> Guardrails<'g>;
 
 /// Simulates the policies in the request (`SimulateCustomPolicy`).
 ///
@@ -101,8 +101,7 @@ pub fn custom_within(
 ) -> Result<SimulationResponse, SimulationError> {
     let policies = input::custom(request)?;
     let caller = caller::resolve(request, None)?;
-    simulation::Simulation::new(request, policies, &caller)?
-        .run(&|_, _| Guardrails::default(), budget)
+    simulation::Simulation::new(request, policies, &caller)?.run(&|_| Guardrails::default(), budget)
 }
 
 /// Simulates a principal's policies together with those in the request (`SimulatePrincipalPolicy`).
@@ -117,7 +116,7 @@ pub fn principal(
     request: &SimulationRequest,
     source: &SimulationSource,
 ) -> Result<SimulationResponse, SimulationError> {
-    principal_within(request, source, &|_, _| Guardrails::default(), Budget::UNLIMITED)
+    principal_within(request, source, &|_| Guardrails::default(), Budget::UNLIMITED)
 }
 
 /// Like [`principal`], but fails with [`SimulationError::Exhausted`] if `budget` runs out.

@@ -25,18 +25,10 @@ const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns a group's apply version.
-pub fn version_of(view: &View, group: GroupId) -> u32 {
-    if group == GroupId::DIRECTORY {
-        return view.directory.version();
-    }
-    view.groups.get(&group.0).map_or(1, tidegate_model::GroupState::version)
-}
-
 /// Returns a group whose apply version is above `max`, if any.
 pub fn find_unsupported_group(view: &View, max: u32) -> Option<(GroupId, u32)> {
     let groups = core::iter::once(0).chain(view.groups.keys().copied()).map(GroupId);
-    groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
+    groups.map(|group| (group, view.apply_version(group))).find(|(_, version)| *version > max)
 }
 
 /// Returns the highest version that a node announces and starts with. The test-only version needs
@@ -114,7 +106,7 @@ async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
         if !cluster.leads(group) {
             continue;
         }
-        let next = version_of(view, group) + 1;
+        let next = view.apply_version(group) + 1;
         if next <= max && voters_support(&view.directory, placement, next) {
             let raise = Command::RaiseVersion(RaiseVersion { version: next });
             propose(cluster, group, caller_kind::SYSTEM, raise).await?;

@@ -4,12 +4,9 @@
 //! first. The file is durable before any data is written: a directory with data but no such file
 //! is from an unreleased build, never from an interrupted first start.
 
-use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, Write as _},
-    os::unix::fs::DirBuilderExt as _,
-    path::Path,
-};
+use std::{fs, io, path::Path};
+
+use tidegate_files::{Access, InputDir, OutputDir};
 
 use crate::StoreError;
 
@@ -17,8 +14,6 @@ use crate::StoreError;
 pub(crate) const FORMAT: u32 = 3;
 /// Contains [`FORMAT`] in decimal.
 const FILE: &str = "FORMAT";
-/// [`FILE`] while it is being written.
-const TEMPORARY: &str = "FORMAT.tmp";
 
 /// Returns true for a file of sled, the journal or the audit log.
 fn is_data(name: &str) -> bool {
@@ -32,8 +27,8 @@ fn io_error(path: &Path, error: &io::Error) -> StoreError {
 /// Returns true if the directory has the current format, and false if it is missing or has no data.
 fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
     // List first: a concurrent first start creates the format file before its data.
-    let has_data = match fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => entries.iter().any(|entry| is_data(&entry.file_name().to_string_lossy())),
+    let has_data = match InputDir::open(directory).and_then(|input| input.entries(directory)) {
+        Ok(entries) => entries.iter().any(|entry| is_data(&entry.name)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(io_error(directory, &error)),
     };
@@ -70,15 +65,9 @@ pub fn init_data_directory(directory: &Path) -> Result<(), StoreError> {
     if is_initialized(directory)? {
         return Ok(());
     }
-    let create = || {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let mut file = File::create(directory.join(TEMPORARY))?;
-        writeln!(file, "{FORMAT}")?;
-        file.sync_all()?;
-        fs::rename(directory.join(TEMPORARY), directory.join(FILE))?;
-        File::open(directory)?.sync_all()
-    };
-    create().map_err(|error| io_error(directory, &error))
+    OutputDir::open(directory, Access::Private)
+        .and_then(|output| output.replace(FILE, format!("{FORMAT}\n").as_bytes()))
+        .map_err(|error| io_error(directory, &error))
 }
 
 #[cfg(test)]
@@ -139,8 +128,8 @@ mod tests {
         let format = format!("{FORMAT}\n");
         let steps: [&[(&str, &str)]; 5] = [
             &[],
-            &[(TEMPORARY, "")],
-            &[(TEMPORARY, &format)],
+            &[("FORMAT.part", "")],
+            &[("FORMAT.part", &format)],
             &[(FILE, &format)],
             &[(FILE, &format), ("db", "")],
         ];

@@ -102,8 +102,8 @@ fn number(path: &Path) -> Option<u64> {
 
 /// Returns the journal files in a directory, oldest first.
 fn files(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let paths = fs::read_dir(dir)?.map(|e| e.map(|e| e.path())).collect::<io::Result<Vec<_>>>()?;
-    let mut files: Vec<_> = paths.into_iter().filter_map(|p| Some((number(&p)?, p))).collect();
+    let paths = tidegate_files::InputDir::open(dir)?.entries(dir)?.into_iter().map(|e| e.path);
+    let mut files: Vec<_> = paths.filter_map(|p| Some((number(&p)?, p))).collect();
     files.sort();
     Ok(files)
 }
@@ -158,7 +158,7 @@ impl Journal {
     pub(crate) fn create(dir: &Path, number: u64) -> Result<Self, StoreError> {
         let path = dir.join(format!("journal-{number}"));
         let create_file = || {
-            let mut file = File::options().create_new(true).write(true).open(&path)?;
+            let mut file = tidegate_files::create(&path, tidegate_files::Access::Private)?;
             file.write_all(MAGIC)?;
             file.sync_all()?;
             sync_folder(dir)?;

@@ -234,8 +234,7 @@ impl SledEngine {
         restrict_permissions(dir);
         let db = open_locked(dir, options.cache_bytes)?;
         db.flush().map_err(|e| from_sled_error(&e))?;
-        let file =
-            File::options().read(true).open(dir.join("db")).map_err(|e| from_io_error(&e))?;
+        let file = File::open(dir.join("db")).map_err(|e| from_io_error(&e))?;
         // sled does not sync its own configuration file.
         File::open(dir.join("conf")).and_then(|f| f.sync_all()).map_err(|e| from_io_error(&e))?;
         // The directory entries must be durable too.

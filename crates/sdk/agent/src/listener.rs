@@ -2,13 +2,12 @@
 
 use std::{
     fs::{self, DirBuilder, File, Permissions, TryLockError},
-    io::{self, ErrorKind},
+    io::ErrorKind,
     net::{Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{Mode, OFlags};
 use tidegate_net::platform::{AcceptFuture, BoxedIo, Listener};
 use tokio::net::{TcpListener, UnixListener, UnixSocket, UnixStream};
 
@@ -100,9 +99,7 @@ fn lock(socket: &Path) -> Result<File, StartError> {
     let mut path = socket.as_os_str().to_owned();
     path.push(".lock");
     let path = Path::new(&path);
-    let flags = OFlags::CREATE | OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let opened = rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR).map_err(io::Error::from);
-    let file = File::from(opened.map_err(StartError::file("open", path))?);
+    let file = tidegate_files::open_lock(path).map_err(StartError::file("open", path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(in_use(socket)),

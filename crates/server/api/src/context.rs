@@ -22,7 +22,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_authn::{ClusterKey, Session};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, Tenancy, UnixMillis};
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
@@ -46,6 +46,8 @@ use crate::{
 
 /// The length of a secret access key.
 const SECRET_LENGTH: usize = 40;
+/// The timeout of an expensive operation whose client has specified none.
+const DEFAULT_WORK_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The options that a client can set on any request.
 #[derive(Clone, Debug, Default)]
@@ -145,13 +147,22 @@ impl Context {
         self.deadline.saturating_sub(self.api.cluster.platform.monotonic())
     }
 
+    /// Returns the time left for an expensive operation, including its wait in the queue. Unlike
+    /// [`Self::remaining`], it can exceed the node's limit on waiting.
+    pub(crate) fn remaining_for_work(&self) -> Duration {
+        let wait_max = self.api.cluster.wait_max();
+        let timeout = self.head.timeout.unwrap_or(DEFAULT_WORK_TIMEOUT);
+        let deadline = self.deadline.saturating_add(timeout.saturating_sub(wait_max));
+        deadline.saturating_sub(self.monotonic())
+    }
+
     /// Returns a function that is true until `limit` has passed. It can outlive the request.
     pub(crate) fn timer(&self, limit: Duration) -> impl Fn() -> bool + Send + use<> {
         let (platform, end) = (Arc::clone(&self.api.cluster.platform), self.monotonic() + limit);
         move || platform.monotonic() < end
     }
 
-    /// Returns true if the client of an expensive operation has disconnected.
+    /// Returns true if an expensive operation has timed out, or its client has disconnected.
     pub fn is_cancelled(&self) -> bool {
         self.cancellation.get().is_some_and(Cancellation::is_cancelled)
     }
@@ -213,6 +224,11 @@ impl Context {
     /// Returns the node's limits and work queues.
     pub fn limits(&self) -> &Limits {
         &self.api.limits
+    }
+
+    /// Returns the key under which limits count the work of `account`.
+    pub fn tenancy(&self, account: AccountId) -> Tenancy {
+        self.api.tenancy(account)
     }
 
     /// Returns the key that seals sessions and signs tokens.

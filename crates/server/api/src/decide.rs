@@ -219,7 +219,8 @@ impl Api {
         mut batch: Batch,
     ) -> Result<Batch, ServiceError> {
         let api = Arc::clone(self);
-        let job = self.limits.queues.run(Queue::Decisions, caller.account, |cancel| async move {
+        let tenancy = self.tenancy(caller.account);
+        let job = self.limits.queues.run(Queue::Decisions, tenancy, |cancel| async move {
             let is_cancelled = || cancel.is_cancelled();
             let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
             api.evaluate(&caller, &mut batch, limit.budget())?;

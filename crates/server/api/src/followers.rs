@@ -7,19 +7,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Tenancy};
 use tidegate_net::fair_limiter::{FairLimiter, Permit};
 use tidegate_replica::Clock;
 use tidegate_service::{Reason, ServiceError};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::Instant,
-};
+use tokio::time::Instant;
 
 /// Maximum number of followers that are connected to one node.
 pub const FOLLOWERS_MAX: usize = 1_024;
-/// Maximum number of one account's followers that are connected to one node.
-pub const ACCOUNT_FOLLOWERS_MAX: usize = 256;
+/// Maximum number of one tenant's followers that are connected to one node.
+pub const TENANT_FOLLOWERS_MAX: usize = 256;
 /// How long a closed stream is remembered, so that a wait does not miss a follower that is moving.
 const CLOSED_RETENTION: Duration = Duration::from_secs(3);
 
@@ -57,9 +54,9 @@ pub struct Followers {
     by_account: Mutex<BTreeMap<AccountId, BTreeMap<String, FollowerStatus>>>,
     /// Closed streams with the time that they closed, oldest first. The limits on open streams
     /// apply to them separately.
-    closed: Mutex<VecDeque<(Instant, FollowerStatus)>>,
-    account_slots: Arc<FairLimiter>,
-    slots: Arc<Semaphore>,
+    closed: Mutex<VecDeque<(Instant, FollowerStatus, Permit)>>,
+    closed_slots: FairLimiter,
+    slots: FairLimiter,
 }
 
 impl Default for Followers {
@@ -67,8 +64,8 @@ impl Default for Followers {
         Self {
             by_account: Mutex::default(),
             closed: Mutex::default(),
-            account_slots: FairLimiter::new(ACCOUNT_FOLLOWERS_MAX),
-            slots: Arc::new(Semaphore::new(FOLLOWERS_MAX)),
+            closed_slots: FairLimiter::with_total(TENANT_FOLLOWERS_MAX, FOLLOWERS_MAX),
+            slots: FairLimiter::with_total(TENANT_FOLLOWERS_MAX, FOLLOWERS_MAX),
         }
     }
 }
@@ -84,53 +81,46 @@ impl Followers {
     /// Returns the followers of the selected accounts whose streams closed a moment ago.
     pub fn recently_closed(&self, is_selected: impl Fn(AccountId) -> bool) -> Vec<FollowerStatus> {
         let closed = self.closed.lock();
-        let recent = closed.iter().filter(|(at, _)| at.elapsed() < CLOSED_RETENTION);
-        recent.map(|(_, status)| status).filter(|s| is_selected(s.account)).cloned().collect()
+        let recent = closed.iter().filter(|(at, ..)| at.elapsed() < CLOSED_RETENTION);
+        recent.map(|(_, status, _)| status).filter(|s| is_selected(s.account)).cloned().collect()
     }
 
-    fn remember_closed(&self, status: FollowerStatus) {
+    fn remember_closed(&self, tenancy: Tenancy, status: FollowerStatus) {
         let mut closed = self.closed.lock();
-        closed.retain(|(at, _)| at.elapsed() < CLOSED_RETENTION);
-        let own = closed.iter().filter(|(_, other)| other.account == status.account).count();
-        if own < ACCOUNT_FOLLOWERS_MAX && closed.len() < FOLLOWERS_MAX {
-            closed.push_back((Instant::now(), status));
+        closed.retain(|(at, ..)| at.elapsed() < CLOSED_RETENTION);
+        if let Some(permit) = self.closed_slots.try_acquire(tenancy) {
+            closed.push_back((Instant::now(), status, permit));
         }
     }
 
     /// Reserves capacity for a stream until the returned value is dropped.
     ///
     /// # Errors
-    /// `Overloaded` if the node or the account has too many streams.
-    pub(crate) fn admit(&self, account: AccountId) -> Result<Slot, ServiceError> {
-        let full = |scope: &str, limit: usize| {
-            let message = format!("this node already serves {limit} followers{scope}: use another");
+    /// `Overloaded` if the node or the tenant has too many streams.
+    pub(crate) fn admit(&self, tenancy: Tenancy) -> Result<Permit, ServiceError> {
+        self.slots.try_acquire(tenancy).ok_or_else(|| {
+            let message = "this node cannot serve more followers of the account: use another";
             ServiceError::new(Reason::Overloaded, message)
-        };
-        let own = self.account_slots.try_acquire(account.as_u64());
-        let own = own.ok_or_else(|| full(" of the account", ACCOUNT_FOLLOWERS_MAX))?;
-        let shared = Arc::clone(&self.slots).try_acquire_owned();
-        Ok(Slot { _own: own, _shared: shared.map_err(|_| full("", FOLLOWERS_MAX))? })
+        })
     }
 
     /// Lists a follower until the returned value is dropped.
-    pub(crate) fn register(self: &Arc<Self>, status: FollowerStatus) -> Registered {
+    pub(crate) fn register(
+        self: &Arc<Self>,
+        tenancy: Tenancy,
+        status: FollowerStatus,
+    ) -> Registered {
         let (account, id) = (status.account, status.id.clone());
         self.by_account.lock().entry(account).or_default().insert(id.clone(), status);
-        Registered { followers: Arc::clone(self), account, id }
+        Registered { followers: Arc::clone(self), tenancy, account, id }
     }
-}
-
-/// One stream's share of the limits on followers.
-#[derive(Debug)]
-pub(crate) struct Slot {
-    _own: Permit,
-    _shared: OwnedSemaphorePermit,
 }
 
 /// A follower's entry in the registry.
 #[derive(Debug)]
 pub(crate) struct Registered {
     followers: Arc<Followers>,
+    tenancy: Tenancy,
     account: AccountId,
     id: String,
 }
@@ -151,7 +141,7 @@ impl Drop for Registered {
         let mut by_account = self.followers.by_account.lock();
         let own = by_account.entry(self.account).or_default();
         if let Some(status) = own.remove(&self.id) {
-            self.followers.remember_closed(status);
+            self.followers.remember_closed(self.tenancy, status);
         }
         if own.is_empty() {
             by_account.remove(&self.account);
@@ -164,16 +154,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_followers_per_account_and_per_node() {
+    fn limits_followers_per_tenant_and_per_node() {
         let followers = Followers::default();
         let fill = |account| -> Vec<_> {
-            let account = AccountId::from_u64(account).unwrap();
-            (0..FOLLOWERS_MAX).filter_map(|_| followers.admit(account).ok()).collect()
+            let tenancy = Tenancy { account, sponsor: account, is_operator: false };
+            (0..FOLLOWERS_MAX).filter_map(|_| followers.admit(tenancy).ok()).collect()
         };
         let mut accounts: Vec<_> = (1..=5).map(fill).collect();
         let counts: Vec<_> = accounts.iter().map(Vec::len).collect();
-        assert_eq!(counts, [256, 256, 256, 256, 0]);
-        accounts[0].pop();
-        assert_eq!(fill(5).len(), 1);
+        assert_eq!(counts, [256, 256, 192, 96, 48]);
+        accounts.clear();
+        assert_eq!(fill(1).len(), 256);
     }
 }

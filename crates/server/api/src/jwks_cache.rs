@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tidegate_authn::{Discovery, JwkSet, JwksAction, JwksCacheEntry, JwksCachePolicy, Jws};
 use tokio::sync::Semaphore;
 
+use tidegate_base::Tenancy;
 use tidegate_cluster::config;
 use tidegate_net::{
     egress::{FetchError, Fetcher, Post, is_loopback},
@@ -17,16 +18,19 @@ use tidegate_net::{
     tls::{Reloader, TlsError},
 };
 
-/// Maximum cached issuers per node. Beyond it, the least recently used one is evicted.
+/// Maximum cached issuers per node. Beyond it, the tenant with the most loses its oldest one.
 const ISSUERS_MAX: usize = 4_096;
 
 /// Maximum requests waiting for keys, per issuer and in total. A slow provider must not use up the
 /// node's roughly 1,000 request slots.
 const WAITERS_MAX: (usize, usize) = (32, 256);
-/// Maximum requests of one account waiting for keys.
-const WAITERS_PER_ACCOUNT_MAX: usize = 64;
-/// Maximum concurrent fetches per account, so that its slow providers cannot block other accounts.
-const FETCHES_PER_ACCOUNT_MAX: usize = 4;
+/// Maximum requests of one tenant waiting for keys.
+const WAITERS_PER_TENANT_MAX: usize = 64;
+/// Maximum concurrent fetches per tenant, so that its slow providers cannot block other tenants.
+const FETCHES_PER_TENANT_MAX: usize = 4;
+/// Maximum concurrent fetches of keys, and of sign-in requests. Together they fit the limit of the
+/// [`Fetcher`], which has no reserve for the operator.
+const FETCHES_MAX: usize = 16;
 /// Maximum cached issuers per account.
 const ISSUERS_PER_ACCOUNT_MAX: usize = 128;
 
@@ -46,6 +50,8 @@ pub fn provider_name(issuer: &str, development: bool) -> Option<&str> {
 /// The cache entry for one provider of one account.
 #[derive(Debug)]
 struct IssuerEntry {
+    /// The sponsor of the account.
+    sponsor: u64,
     cache: Mutex<JwksCacheEntry>,
     /// The error of the last fetch, if it failed.
     last_error: Mutex<Option<FetchError>>,
@@ -54,9 +60,10 @@ struct IssuerEntry {
     waiters: Semaphore,
 }
 
-impl Default for IssuerEntry {
-    fn default() -> Self {
+impl IssuerEntry {
+    fn new(sponsor: u64) -> Self {
         Self {
+            sponsor,
             cache: Mutex::default(),
             last_error: Mutex::default(),
             fetch_lock: tokio::sync::Mutex::default(),
@@ -72,12 +79,10 @@ pub struct JwksCache {
     times: JwksCachePolicy,
     platform: Arc<dyn Platform>,
     entries: Mutex<BTreeMap<IssuerKey, Arc<IssuerEntry>>>,
-    waiters: Semaphore,
-    account_waiters: Arc<FairLimiter>,
-    account_fetches: Arc<FairLimiter>,
-    /// Per-account and total limits on sign-in requests. Unauthenticated clients can cause these,
-    /// so they must not delay key fetches.
-    sign_in_limits: (Arc<FairLimiter>, Semaphore),
+    waiters: FairLimiter,
+    fetches: FairLimiter,
+    /// Unauthenticated clients can cause sign-in requests, so those must not delay key fetches.
+    sign_in_requests: FairLimiter,
 }
 
 impl JwksCache {
@@ -92,7 +97,6 @@ impl JwksCache {
             max_age: Duration::from_millis(settings.keys_age_ms_max),
             retry_interval: Duration::from_millis(settings.keys_retry_ms),
         };
-        let waiters = Semaphore::new(WAITERS_MAX.1);
         let fetcher = Arc::new(Fetcher::new(
             settings.ca.as_deref(),
             settings.private_providers,
@@ -104,17 +108,13 @@ impl JwksCache {
             times,
             platform,
             entries: Mutex::default(),
-            waiters,
-            account_waiters: FairLimiter::new(WAITERS_PER_ACCOUNT_MAX),
-            account_fetches: FairLimiter::new(FETCHES_PER_ACCOUNT_MAX),
-            sign_in_limits: (
-                FairLimiter::new(FETCHES_PER_ACCOUNT_MAX),
-                Semaphore::new(4 * FETCHES_PER_ACCOUNT_MAX),
-            ),
+            waiters: FairLimiter::with_total(WAITERS_PER_TENANT_MAX, WAITERS_MAX.1),
+            fetches: FairLimiter::with_total(FETCHES_PER_TENANT_MAX, FETCHES_MAX),
+            sign_in_requests: FairLimiter::with_total(FETCHES_PER_TENANT_MAX, FETCHES_MAX),
         })
     }
 
-    fn entry(&self, name: &IssuerKey) -> Arc<IssuerEntry> {
+    fn entry(&self, name: &IssuerKey, sponsor: u64) -> Arc<IssuerEntry> {
         let mut entries = self.entries.lock();
         if let Some(issuer) = entries.get(name) {
             return Arc::clone(issuer);
@@ -127,13 +127,18 @@ impl JwksCache {
                 entries.remove(&oldest);
             }
         } else if entries.len() >= ISSUERS_MAX {
-            let oldest =
-                entries.iter().min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
+            let mut counts = BTreeMap::<u64, usize>::new();
+            for issuer in entries.values() {
+                *counts.entry(issuer.sponsor).or_default() += 1;
+            }
+            let most = counts.values().max();
+            let largest = entries.iter().filter(|(_, issuer)| counts.get(&issuer.sponsor) == most);
+            let oldest = largest.min_by_key(|(_, issuer)| issuer.cache.lock().last_updated());
             if let Some(oldest) = oldest.map(|(name, _)| name.clone()) {
                 entries.remove(&oldest);
             }
         }
-        Arc::clone(entries.entry(name.clone()).or_default())
+        Arc::clone(entries.entry(name.clone()).or_insert(Arc::new(IssuerEntry::new(sponsor))))
     }
 
     /// Returns the signing keys of `issuer` if verifying `jws` needs no fetch.
@@ -151,26 +156,22 @@ impl JwksCache {
     /// set, a loopback provider may be reached without TLS.
     pub async fn keys(
         &self,
-        account: u64,
+        tenancy: Tenancy,
         issuer: &str,
         thumbprints: Vec<String>,
         development: bool,
         jws: &Jws,
     ) -> Result<Arc<JwkSet>, FetchError> {
-        let entry = self.entry(&(account, issuer.to_owned()));
+        let entry = self.entry(&(tenancy.account, issuer.to_owned()), tenancy.sponsor);
         if let JwksAction::Use(keys) = self.step(&entry, jws) {
             return Ok(keys);
         }
-        let permits = (entry.waiters.try_acquire(), self.waiters.try_acquire());
-        let (Ok(_issuer_permit), Ok(_total_permit)) = permits else {
-            return Err(FetchError::Throttled);
-        };
-        let _account_permit =
-            self.account_waiters.try_acquire(account).ok_or(FetchError::Throttled)?;
+        let _issuer_permit = entry.waiters.try_acquire().map_err(|_| FetchError::Throttled)?;
+        let _permit = self.waiters.try_acquire(tenancy).ok_or(FetchError::Throttled)?;
         let (fetcher, entry) = (Arc::clone(&self.fetcher), Arc::clone(&entry));
         let (platform, times) = (Arc::clone(&self.platform), self.times);
         let (issuer, jws) = (issuer.to_owned(), jws.clone());
-        let account_fetches = Arc::clone(&self.account_fetches);
+        let fetches = self.fetches.clone();
         // Spawned so that one caller disconnecting does not cancel the fetch for the others.
         let task = tokio::spawn(async move {
             let _guard = entry.fetch_lock.lock().await;
@@ -185,7 +186,7 @@ impl JwksCache {
                 }
                 JwksAction::Fetch(stale) => stale,
             };
-            let _permit = account_fetches.try_acquire(account).ok_or(FetchError::Throttled)?;
+            let _permit = fetches.try_acquire(tenancy).ok_or(FetchError::Throttled)?;
             entry.cache.lock().record_fetch(platform.monotonic());
             match fetch_keys(&fetcher, &issuer, &thumbprints, development).await {
                 Ok(keys) => {
@@ -207,17 +208,13 @@ impl JwksCache {
     /// Sends one request to a provider for a sign-in.
     pub(crate) async fn sign_in_request(
         &self,
-        account: u64,
+        tenancy: Tenancy,
         url: &str,
         post: Option<Post>,
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        let (per_account, total) = &self.sign_in_limits;
-        let _permits = per_account
-            .try_acquire(account)
-            .zip(total.try_acquire().ok())
-            .ok_or(FetchError::Throttled)?;
+        let _permit = self.sign_in_requests.try_acquire(tenancy).ok_or(FetchError::Throttled)?;
         self.fetcher.request(url, post, thumbprints, development).await
     }
 

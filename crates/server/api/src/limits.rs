@@ -15,8 +15,9 @@ use tidegate_aws_protocol::Code;
 use tidegate_cluster::ClusterHandle;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
-    fair_limiter::{FairLimiter, FairQueue},
+    fair_limiter::{ClientLimiter, FairLimiter, FairQueue},
 };
+use tokio::sync::Semaphore;
 
 pub(crate) use self::searches::CachedSearch;
 pub use self::{
@@ -27,8 +28,10 @@ pub use self::{
 use self::{requests::RequestLimiter, searches::SearchCache, sign_in_queue::SignInQueue};
 use crate::error::ApiError;
 
-/// One account may use at most this fraction (1/n) of `limits.requests_max`.
-const ACCOUNT_FRACTION: usize = 4;
+/// One tenant may use at most this fraction (1/n) of `limits.requests_max`.
+const TENANT_FRACTION: usize = 4;
+/// Requests of the operator that a node admits beyond `limits.requests_max`.
+const OPERATOR_REQUESTS_MAX: usize = 64;
 /// How long the body of a signed request may take to arrive.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the body of an unsigned request may take to arrive.
@@ -39,16 +42,20 @@ pub const UNSIGNED_BODY_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Limits {
     /// Request bodies that are still arriving, by source address.
     bodies: Arc<ConnectionLimiter>,
-    /// Requests in progress, by account.
+    /// Requests in progress, by tenant.
     pub(crate) requests: RequestLimiter,
-    /// Relayed requests whose signature is not verified yet, by account and source network.
-    pub(crate) unverified_clients: Arc<FairLimiter>,
-    /// Verified requests that gateways and proxies relay, by the client's account.
-    pub(crate) signed_clients: Arc<FairLimiter>,
-    /// Calls to the registry of resources, by the account that owns the resource.
-    pub(crate) registry_calls: Arc<FairLimiter>,
-    /// Anonymous requests that gateways relay, by the account that owns the resource.
-    pub(crate) anonymous_clients: Arc<FairLimiter>,
+    /// The reserve of the listeners, which count requests before they are authenticated.
+    pub(crate) operator_requests: Arc<Semaphore>,
+    /// Relayed requests whose signature is not verified yet, by tenant and source network.
+    pub(crate) unverified_clients: ClientLimiter,
+    /// Verified requests that gateways and proxies relay, by the client's tenant.
+    pub(crate) signed_clients: FairLimiter,
+    /// Calls to the registry of resources, by the tenant that owns the resource.
+    pub(crate) registry_calls: FairLimiter,
+    /// Like `registry_calls`, for the look-ups that any client of a gateway can cause.
+    pub(crate) registry_lookups: FairLimiter,
+    /// Anonymous requests that gateways relay, by the tenant that owns the resource.
+    pub(crate) anonymous_clients: FairLimiter,
     /// CPU-bound work.
     pub queues: WorkQueues,
     /// Recent searches for administrators.
@@ -70,14 +77,16 @@ pub struct Limits {
 impl Limits {
     pub(crate) fn new(cluster: &ClusterHandle) -> Self {
         let requests_max = cluster.config.limits.requests_max;
-        let account_max = (requests_max / ACCOUNT_FRACTION).max(1);
+        let tenant_max = (requests_max / TENANT_FRACTION).max(1);
         Self {
             bodies: ConnectionLimiter::new(requests_max),
-            requests: RequestLimiter::new(account_max),
-            unverified_clients: FairLimiter::new(account_max),
-            signed_clients: FairLimiter::new(account_max),
-            registry_calls: FairLimiter::new(account_max),
-            anonymous_clients: FairLimiter::new(account_max),
+            requests: RequestLimiter::new(tenant_max),
+            operator_requests: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
+            unverified_clients: ClientLimiter::new(tenant_max),
+            signed_clients: FairLimiter::new(tenant_max),
+            registry_calls: FairLimiter::new(tenant_max),
+            registry_lookups: FairLimiter::new(tenant_max),
+            anonymous_clients: FairLimiter::new(tenant_max),
             queues: WorkQueues::new(Arc::clone(&cluster.platform)),
             searches: Arc::default(),
             backups: FairQueue::default(),

@@ -72,6 +72,8 @@ pub enum Queue {
     Simulations,
     /// Large authorization requests and batches.
     Decisions,
+    /// Large requests of a gateway's anonymous clients, which must not delay the resource's owner.
+    AnonymousDecisions,
     /// Policy analysis, for the console, the Access Analyzer API and reviews.
     Analysis,
     /// Escalation searches, which can take longer than other requests can wait.
@@ -85,8 +87,8 @@ pub enum Queue {
 /// A deviation from the default: a signed, cheap request that needs a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
-    /// CPU-bound. The handler runs on a blocking thread, one request per account at a time, and is
-    /// canceled when the client disconnects.
+    /// CPU-bound. The handler runs on a blocking thread, one request per tenant at a time, and is
+    /// canceled at its deadline or when the client disconnects.
     Expensive(Queue),
     /// Not signed. The handler authenticates the caller from a proof in the request, such as an
     /// identity token or a password.

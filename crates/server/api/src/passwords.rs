@@ -19,7 +19,7 @@ async fn run_queued<T: Send + 'static>(
     work: impl FnOnce(&Secret) -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
     let password = Secret::new(password.to_owned());
-    let permit = cx.limits().password_hashes.acquire(account.id().as_u64()).await;
+    let permit = cx.limits().password_hashes.acquire(cx.tenancy(account.id())).await;
     cx.run_blocking(move || {
         let _permit = permit;
         work(&password)

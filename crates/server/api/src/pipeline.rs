@@ -3,7 +3,7 @@
 //! ```text
 //! admit         the node is ready and has caught up with the request's consistency tokens
 //! authenticate  a signature, bearer token or console session; unsigned operations do their own
-//! limit         session restrictions and the account's share of concurrent requests
+//! limit         session restrictions and the tenant's share of concurrent requests
 //! validate      the codec decodes the input
 //! execute       the handler authorizes, then reads or commits; expensive ones run in a queue
 //! forward       only if the handler needs a voter of another Raft group
@@ -178,7 +178,7 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
     let identified = cx.audit().identify(&mut caller);
     identified.map_err(|error| ApiError::new(Code::Throttling, error.message))?;
     if let Some(connection) = &head.source.connection {
-        connection.assign_to_account(caller.account.as_u64());
+        connection.assign_to_tenant(api.tenancy(caller.account));
     }
     if head.protocol == Protocol::Grpc {
         let mut read = pin!(authenticate::read_grpc_body(api, head, signature.as_ref(), payload));
@@ -206,7 +206,7 @@ fn limit(api: &Api, cx: &Context) -> Result<Option<Permit>, ApiError> {
     api.usage.record_credentials(caller, operation.namespace, None, cx.now());
     let acquire = || {
         let is_administrator = || facts::is_administrator(&facts::identity(caller), &caller.state);
-        let permit = api.limits.requests.try_acquire(caller.account.as_u64(), is_administrator);
+        let permit = api.limits.requests.try_acquire(api.tenancy(caller.account), is_administrator);
         permit.ok_or_else(ApiError::throttled)
     };
     let permit = (!operation.has(Flag::Delegated)).then(acquire).transpose()?;
@@ -234,12 +234,15 @@ async fn execute<C: Codec>(
         Some(queue) => {
             // Waiting for consistency must not occupy the queue.
             Box::pin(cx.consistent_view()).await?;
-            let (account, cx) = (cx.caller()?.account, Arc::clone(cx));
-            let job = api.limits.queues.run(queue, account, |cancellation| async move {
+            let (tenancy, timeout) = (api.tenancy(cx.caller()?.account), cx.remaining_for_work());
+            let cx = Arc::clone(cx);
+            let job = api.limits.queues.run(queue, tenancy, |cancellation| async move {
                 cx.set_cancellation(cancellation);
                 codec.dispatch(&cx, input).await
             });
-            Box::pin(job).await??
+            let timed_out =
+                |_| ServiceError::new(Reason::Overloaded, "the request did not finish in time");
+            Box::pin(tokio::time::timeout(timeout, job)).await.map_err(timed_out)???
         }
     };
     cx.require_authorization()?;

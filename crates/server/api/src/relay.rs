@@ -62,7 +62,7 @@ async fn verify(api: &Api, parts: &Parts, source: &Source) -> Result<RelayHeader
     }
     check(&gateway, ACTION, "*")?;
     if let Some(connection) = &source.connection {
-        connection.assign_to_account(gateway.account.as_u64());
+        connection.assign_to_tenant(api.tenancy(gateway.account));
     }
     Ok(header)
 }

@@ -5,11 +5,12 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_authn::{SigningKeyCache, VerifiedSignatures};
+use tidegate_base::{AccountId, Tenancy};
 use tidegate_cluster::Cluster;
 use tidegate_controllers::Controllers;
 use tidegate_net::tls::TlsError;
 use tidegate_service::{Reason, ServiceError};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
     challenge::Challenge, condition_keys::GlobalKeys, followers::Followers, jwks_cache::JwksCache,
@@ -81,6 +82,19 @@ impl Api {
             controllers,
             audit_log,
         })
+    }
+
+    /// Returns the key under which limits count the work of `account`.
+    pub fn tenancy(&self, account: AccountId) -> Tenancy {
+        self.cluster.views.load().directory.tenancy(account.as_u64())
+    }
+
+    /// Admits a request to a full listener if it names an access key of the operator's account.
+    /// A forged request holds the permit only until its signature is checked.
+    pub fn operator_permit(&self, claimed_key: &str) -> Option<OwnedSemaphorePermit> {
+        let account = self.cluster.views.load().directory.account_of_key(claimed_key)?;
+        let reserve = Arc::clone(&self.limits.operator_requests);
+        self.tenancy(account).is_operator.then(|| reserve.try_acquire_owned().ok())?
     }
 
     /// Makes decision streams answer the messages that they have read, and then end.

@@ -26,7 +26,7 @@ use tidegate_api::{
     pipeline::{self, Codec, Outcome},
     registry::proxies::TOKEN_REVIEW,
     relay,
-    request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
+    request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER, claimed_access_key},
 };
 use tidegate_authn::{AuthnError, RELAY_HEADER};
 use tidegate_net::{
@@ -112,7 +112,9 @@ async fn receive(
         if relayed.is_some_and(|header| !header.matches_body(&body)) {
             return Err(ApiError::from(AuthnError::SignatureDoesNotMatch));
         }
-        Ok((body, permits.try_acquire_owned().map_err(|_| ApiError::throttled())?))
+        let reserved = || api.operator_permit(&claimed_access_key(&parts));
+        let permit = permits.try_acquire_owned().ok().or_else(reserved);
+        Ok((body, permit.ok_or_else(ApiError::throttled)?))
     };
     match body.and_then(admit) {
         Ok((body, permit)) => {

@@ -25,7 +25,7 @@ use tidegate_cluster::{Cluster, ClusterHandle, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
     connection::{Acceptor, Handshake, PeerIdentity},
-    fair_limiter::FairLimiter,
+    fair_limiter::{Client, ClientLimiter, FairLimiter},
     forwarded::HttpProxies,
     http_server::{Incoming, Server as HttpServer, Versions},
     tls::{NodeTls, TlsError},
@@ -43,8 +43,8 @@ use crate::{
 const FORM_BYTES_MAX: usize = 256 << 10;
 /// How long a form may take to arrive.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum concurrent page requests per account.
-const PAGES_PER_ACCOUNT_MAX: usize = 64;
+/// Maximum concurrent page requests per tenant.
+const PAGES_PER_TENANT_MAX: usize = 64;
 /// Maximum concurrent page requests per user or role, so that one principal cannot prevent others
 /// from setting a quarantine.
 const PAGES_PER_PRINCIPAL_MAX: usize = 24;
@@ -70,8 +70,8 @@ struct Server {
     api: Arc<Api>,
     proxies: HttpProxies,
     history: Arc<History>,
-    account_pages: Arc<FairLimiter>,
-    principal_pages: Arc<FairLimiter>,
+    tenant_pages: FairLimiter,
+    principal_pages: ClientLimiter,
 }
 
 /// Chooses the listener's handshake: plain, or TLS with the console's or the node's certificate.
@@ -102,8 +102,8 @@ pub fn serve(
             api,
             proxies,
             history: Arc::default(),
-            account_pages: FairLimiter::new(PAGES_PER_ACCOUNT_MAX),
-            principal_pages: FairLimiter::new(PAGES_PER_PRINCIPAL_MAX),
+            tenant_pages: FairLimiter::new(PAGES_PER_TENANT_MAX),
+            principal_pages: ClientLimiter::new(PAGES_PER_PRINCIPAL_MAX),
         });
         tokio::select! {
             biased;
@@ -178,16 +178,16 @@ impl Server {
                 );
             }
         };
-        let account = user.caller.account.as_u64();
+        let tenancy = self.api.tenancy(user.caller.account);
         if let Some(slot) = &peer.slot {
-            slot.assign_to_account(account);
+            slot.assign_to_tenant(tenancy);
         }
         let principal =
-            Attribute::Principal.term(account, &user.caller.reference.id).cast_unsigned();
+            Attribute::Principal.term(tenancy.account, &user.caller.reference.id).cast_unsigned();
         let Some(_permits) = self
             .principal_pages
-            .try_acquire(principal)
-            .and_then(|permit| Some((permit, self.account_pages.try_acquire(account)?)))
+            .try_acquire(Client::Principal(principal))
+            .and_then(|permit| Some((permit, self.tenant_pages.try_acquire(tenancy)?)))
         else {
             return text_response(
                 StatusCode::TOO_MANY_REQUESTS,

@@ -290,7 +290,7 @@ impl Admission {
         let (io, node) = match &self.shared.handshake {
             Handshake::Peers(tls) => {
                 let (io, node) = tls.accept_peer(io).await?;
-                slot.assign_to_account(node.0);
+                slot.assign_to_peer(node);
                 (io, Some(node))
             }
             Handshake::Clients(tls) => (accept_client_tls(tls, io, &mut details).await?, None),

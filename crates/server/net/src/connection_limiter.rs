@@ -1,8 +1,8 @@
 //! Limits concurrent connections or requests without letting unauthenticated clients starve others.
 //!
-//! When all slots are taken, a new client evicts an unauthenticated holder: the oldest one from the
-//! address that holds the most. A client that floods the listener therefore evicts itself, and a
-//! client that authenticates promptly always finds a slot.
+//! When all slots are taken, a new client evicts an unprotected holder: the oldest one of the
+//! address or tenant that holds the most. A client that floods the listener therefore evicts
+//! itself. Tenants cannot protect every slot, so a client that authenticates promptly finds one.
 
 use std::{
     collections::BTreeMap,
@@ -16,9 +16,16 @@ use std::{
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use tidegate_base::{Tenancy, TenantPart};
+use tidegate_replica::NodeId;
 
-/// An account may protect at most `capacity / ACCOUNT_SHARE_DIVISOR` slots from eviction.
-const ACCOUNT_SHARE_DIVISOR: usize = 4;
+use crate::fair_limiter::{Client, ClientLimiter, FairLimiter, Permit};
+
+/// A tenant or a peer may protect at most this fraction (1/n) of the slots from eviction.
+const SHARE_FRACTION: usize = 4;
+/// This fraction (1/n) of the slots is left unprotected, because a new connection needs one before
+/// it can show whose it is.
+const UNPROTECTED_FRACTION: usize = 8;
 
 /// Returns the key that groups clients by origin: the IPv4 address, or the IPv6 /64 prefix.
 pub fn source_key(address: IpAddr) -> u128 {
@@ -42,49 +49,57 @@ impl EvictionSignal {
     }
 }
 
+/// The group that an unprotected slot counts against. Of equal groups, the last loses a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    /// The unauthenticated clients with one [`source_key`].
+    Source(u128),
+    /// The authenticated clients that exceed their tenant's share.
+    Tenant(TenantPart),
+}
+
 #[derive(Debug, Default)]
 struct LimiterState {
     count: usize,
     next_id: u64,
-    /// Evictable slots by source, oldest first.
-    unauthenticated: BTreeMap<u128, BTreeMap<u64, Arc<EvictionSignal>>>,
-    /// Number of protected slots per account.
-    authenticated: BTreeMap<u64, usize>,
+    /// Evictable slots by group, oldest first.
+    unprotected: BTreeMap<Group, BTreeMap<u64, Arc<EvictionSignal>>>,
 }
 
 impl LimiterState {
-    fn remove(&mut self, source_key: u128, id: u64) -> Option<Arc<EvictionSignal>> {
-        let slots = self.unauthenticated.get_mut(&source_key)?;
+    fn remove(&mut self, group: Group, id: u64) -> Option<Arc<EvictionSignal>> {
+        let slots = self.unprotected.get_mut(&group)?;
         let eviction = slots.remove(&id);
         if slots.is_empty() {
-            self.unauthenticated.remove(&source_key);
+            self.unprotected.remove(&group);
         }
         eviction
     }
 
-    /// Evicts an unauthenticated holder. Returns `None` if there is none.
+    /// Evicts an unprotected holder. Returns `None` if there is none.
     fn evict_one(&mut self) -> Option<()> {
-        let (source_key, slots) =
-            self.unauthenticated.iter().max_by_key(|(_, slots)| slots.len())?;
-        let (source_key, oldest) = (*source_key, *slots.first_key_value()?.0);
-        let eviction = self.remove(source_key, oldest)?;
+        let (group, slots) = self.unprotected.iter().max_by_key(|(_, slots)| slots.len())?;
+        let (group, oldest) = (*group, *slots.first_key_value()?.0);
+        let eviction = self.remove(group, oldest)?;
         self.count -= 1;
         eviction.raise();
         Some(())
     }
 }
 
-/// A fixed pool of slots that evicts unauthenticated holders when it is full.
+/// A fixed pool of slots that evicts unprotected holders when it is full.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     capacity: usize,
     state: Mutex<LimiterState>,
+    tenants: FairLimiter,
+    peers: ClientLimiter,
 }
 
 #[derive(Debug)]
 enum Holder {
-    Unauthenticated(u128, u64),
-    Authenticated(u64),
+    Unprotected(Group, u64),
+    Protected { _share: Option<Permit> },
 }
 
 /// A slot in a [`ConnectionLimiter`], held until it is dropped or evicted.
@@ -100,13 +115,20 @@ pub struct Slot {
 impl ConnectionLimiter {
     /// Creates a limiter with `capacity` slots.
     pub fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { capacity, state: Mutex::default() })
+        let share = (capacity / SHARE_FRACTION).max(1);
+        let protected = capacity - capacity.div_ceil(UNPROTECTED_FRACTION);
+        Arc::new(Self {
+            capacity,
+            state: Mutex::default(),
+            tenants: FairLimiter::with_total(share, protected),
+            peers: ClientLimiter::new(share),
+        })
     }
 
     /// Acquires a slot for an unauthenticated client. Returns `None` if all slots are protected
     /// from eviction.
     pub fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
-        let source_key = source_key(address);
+        let group = Group::Source(source_key(address));
         let mut state = self.state.lock();
         if state.count >= self.capacity {
             state.evict_one()?;
@@ -114,11 +136,11 @@ impl ConnectionLimiter {
         let (id, eviction) = (state.next_id, Arc::new(EvictionSignal::default()));
         state.next_id += 1;
         state.count += 1;
-        state.unauthenticated.entry(source_key).or_default().insert(id, Arc::clone(&eviction));
+        state.unprotected.entry(group).or_default().insert(id, Arc::clone(&eviction));
         drop(state);
         Some(Slot {
             limiter: Arc::clone(self),
-            holder: Mutex::new(Holder::Unauthenticated(source_key, id)),
+            holder: Mutex::new(Holder::Unprotected(group, id)),
             eviction,
             is_shared: AtomicBool::new(false),
         })
@@ -136,44 +158,55 @@ impl ConnectionLimiter {
 }
 
 impl Slot {
-    /// Records that the holder has authenticated as `account`. This protects the slot from
-    /// eviction, unless the account has already reached its share.
-    pub fn assign_to_account(&self, account: u64) {
-        self.protect_within(account, (self.limiter.capacity / ACCOUNT_SHARE_DIVISOR).max(1));
+    /// Records that the holder has authenticated. This protects the slot from eviction, unless the
+    /// tenant has already reached its share.
+    pub fn assign_to_tenant(&self, tenancy: Tenancy) {
+        if self.is_protected() {
+            return;
+        }
+        match self.limiter.tenants.try_acquire(tenancy) {
+            Some(share) => self.protect_with(Some(share)),
+            None => self.regroup(Group::Tenant(tenancy.part())),
+        }
+    }
+
+    /// Protects the slot of another node from eviction, unless that node has reached its share.
+    pub(crate) fn assign_to_peer(&self, node: NodeId) {
+        if let Some(share) = self.limiter.peers.try_acquire(Client::Peer(node)) {
+            self.protect_with(Some(share));
+        }
     }
 
     /// Protects the slot from eviction, even if that leaves no slot for unauthenticated clients.
     pub fn protect(&self) {
-        self.protect_within(0, usize::MAX);
+        self.protect_with(None);
     }
 
     /// Returns whether the slot is protected from eviction.
     pub(crate) fn is_protected(&self) -> bool {
-        matches!(*self.holder.lock(), Holder::Authenticated(_))
+        matches!(*self.holder.lock(), Holder::Protected { .. })
     }
 
-    fn protect_within(&self, account: u64, max_per_account: usize) {
+    fn protect_with(&self, share: Option<Permit>) {
         let mut holder = self.holder.lock();
-        let Holder::Unauthenticated(source_key, id) = *holder else { return };
-        let mut state = self.limiter.state.lock();
-        if state.authenticated.get(&account).is_some_and(|count| *count >= max_per_account) {
-            return;
-        }
-        if state.remove(source_key, id).is_some() {
-            *state.authenticated.entry(account).or_default() += 1;
-            *holder = Holder::Authenticated(account);
+        let Holder::Unprotected(group, id) = *holder else { return };
+        if self.limiter.state.lock().remove(group, id).is_some() {
+            *holder = Holder::Protected { _share: share };
         }
     }
 
     /// Reassigns the slot to the client address that a proxy reported.
     pub fn set_source(&self, address: IpAddr) {
+        self.regroup(Group::Source(source_key(address)));
+    }
+
+    fn regroup(&self, group: Group) {
         let mut holder = self.holder.lock();
-        let Holder::Unauthenticated(old, id) = *holder else { return };
+        let Holder::Unprotected(old, id) = *holder else { return };
         let mut state = self.limiter.state.lock();
         if let Some(eviction) = state.remove(old, id) {
-            let source_key = source_key(address);
-            state.unauthenticated.entry(source_key).or_default().insert(id, eviction);
-            *holder = Holder::Unauthenticated(source_key, id);
+            state.unprotected.entry(group).or_default().insert(id, eviction);
+            *holder = Holder::Unprotected(group, id);
         }
     }
 
@@ -214,19 +247,11 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.limiter.state.lock();
         match *self.holder.get_mut() {
-            Holder::Unauthenticated(source_key, id) => {
-                let was_present = state.remove(source_key, id).is_some();
+            Holder::Unprotected(group, id) => {
+                let was_present = state.remove(group, id).is_some();
                 state.count -= usize::from(was_present);
             }
-            Holder::Authenticated(account) => {
-                state.count -= 1;
-                if let Some(count) = state.authenticated.get_mut(&account) {
-                    *count -= 1;
-                    if *count == 0 {
-                        state.authenticated.remove(&account);
-                    }
-                }
-            }
+            Holder::Protected { .. } => state.count -= 1,
         }
     }
 }
@@ -239,6 +264,10 @@ mod tests {
 
     fn from(n: u8) -> IpAddr {
         IpAddr::from([127, 0, 0, n])
+    }
+
+    fn tenant(account: u64) -> Tenancy {
+        Tenancy { account, sponsor: account, is_operator: account == 0 }
     }
 
     fn is_evicted(slot: &Slot) -> bool {
@@ -274,22 +303,38 @@ mod tests {
     }
 
     #[test]
-    fn protects_authenticated_slots_up_to_account_share() {
+    fn protects_authenticated_slots_up_to_tenant_share() {
         let limiter = ConnectionLimiter::new(8);
         let authenticated: Vec<Slot> =
             (0..8).map(|_| limiter.try_acquire(from(1)).unwrap()).collect();
         for slot in &authenticated {
-            slot.assign_to_account(7);
+            slot.assign_to_tenant(tenant(7));
         }
         let others: Vec<Slot> = (0..20).map(|_| limiter.try_acquire(from(2)).unwrap()).collect();
         let authenticated_count = authenticated.iter().filter(|slot| !is_evicted(slot)).count();
         let other_count = others.iter().filter(|slot| !is_evicted(slot)).count();
         // A quarter of the slots is protected, and the rest is shared.
-        assert_eq!((authenticated_count, other_count, limiter.count()), (2 + 3, 3, 8));
+        assert_eq!((authenticated_count, other_count, limiter.count()), (2 + 2, 4, 8));
         let all = ConnectionLimiter::new(1);
         let one = all.try_acquire(from(1)).unwrap();
-        one.assign_to_account(1);
+        one.protect();
         assert!(all.try_acquire(from(2)).is_none());
+    }
+
+    #[test]
+    fn the_operator_connects_however_many_tenants_are_full() {
+        let limiter = ConnectionLimiter::new(64);
+        let connect = |account| {
+            let slot = limiter.try_acquire(from(1)).unwrap();
+            slot.assign_to_tenant(tenant(account));
+            slot
+        };
+        let _full: Vec<Slot> = (16..400).map(|n| connect(n / 16)).collect();
+        let operator = limiter.try_acquire(from(1)).unwrap();
+        // Tenants at the same address keep connecting during the operator's handshake.
+        let _more: Vec<Slot> = (16..400).map(|n| connect(n / 16)).collect();
+        operator.assign_to_tenant(tenant(0));
+        assert!(operator.is_protected() && !is_evicted(&operator));
     }
 
     proptest! {
@@ -302,7 +347,7 @@ mod tests {
                     0 | 1 => slots.extend(limiter.try_acquire(from(n))),
                     2 => slots.get(usize::from(n))
                         .into_iter()
-                        .for_each(|p| p.assign_to_account(u64::from(n))),
+                        .for_each(|p| p.assign_to_tenant(tenant(n.into()))),
                     _ if usize::from(n) < slots.len() => drop(slots.remove(usize::from(n))),
                     _ => {}
                 }

@@ -1,137 +1,227 @@
-//! Per-account limits and queues for resources that all accounts share.
+//! Limits and queues for the resources that all tenants share.
+//!
+//! None of them accepts a bare account ID, because a tenant can create more accounts. See
+//! `docs/adr/0043-charge-limits-to-the-tenant.md`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
+use tidegate_base::{Tenancy, TenantPart};
+use tidegate_replica::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A per-account limit on concurrent use of a resource.
-#[derive(Debug)]
-pub struct FairLimiter {
-    max_per_account: usize,
-    in_use: Mutex<BTreeMap<u64, usize>>,
+/// This fraction (1/n) of a limiter's total is reserved for the operator.
+const OPERATOR_FRACTION: usize = 8;
+/// Number of semaphores in a queue at which idle ones are pruned.
+const SEMAPHORES_MAX: usize = 1_024;
+/// Default number of concurrent jobs that tenants compete for, which leaves CPU and memory for
+/// other work.
+const CONCURRENCY_MAX: usize = 4;
+
+/// The key of a limit that does not divide a resource between tenants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Client {
+    /// Another node.
+    Peer(NodeId),
+    /// The network of an unauthenticated client.
+    Network(u128),
+    /// The tenant that an unverified request claims, and the network that it came from.
+    Claim(Option<TenantPart>, Option<u128>),
+    /// The hash of a user or role. Its tenant needs a limit too.
+    Principal(u64),
 }
 
-/// A permit from a [`FairLimiter`], released on drop.
+/// The holders whose permits are counted together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    All,
+    Tenant(u64),
+    Part(TenantPart),
+    Account(u64),
+    Client(Client),
+}
+
+type Counts = Arc<Mutex<BTreeMap<Scope, usize>>>;
+
+/// A permit from a [`FairLimiter`] or a [`ClientLimiter`], released on drop.
 #[derive(Debug)]
 pub struct Permit {
-    limiter: Arc<FairLimiter>,
-    account: u64,
+    counts: Counts,
+    holder: Holder,
 }
 
-impl FairLimiter {
-    /// Creates a limiter that grants each account up to `max_per_account` permits.
-    pub fn new(max_per_account: usize) -> Arc<Self> {
-        Arc::new(Self { max_per_account, in_use: Mutex::default() })
+#[derive(Clone, Copy, Debug)]
+enum Holder {
+    Tenant(Tenancy),
+    Client(Client),
+}
+
+impl Holder {
+    fn for_each_scope(self, mut visit: impl FnMut(Scope)) {
+        match self {
+            Self::Tenant(tenancy) => {
+                visit(Scope::All);
+                visit(Scope::Tenant(tenancy.sponsor));
+                visit(Scope::Part(tenancy.part()));
+                visit(Scope::Account(tenancy.account));
+            }
+            Self::Client(client) => visit(Scope::Client(client)),
+        }
     }
 
-    /// Acquires a permit, or returns `None` if the account is at its limit.
-    pub fn try_acquire(self: &Arc<Self>, account: u64) -> Option<Permit> {
-        let mut in_use = self.in_use.lock();
-        let count = in_use.entry(account).or_default();
-        if *count >= self.max_per_account {
+    /// Takes a permit if `has_room` accepts the current counts.
+    fn acquire_if(
+        self,
+        counts: &Counts,
+        has_room: impl FnOnce(&dyn Fn(Scope) -> usize) -> bool,
+    ) -> Option<Permit> {
+        let mut held = counts.lock();
+        if !has_room(&|scope| held.get(&scope).copied().unwrap_or(0)) {
             return None;
         }
-        *count += 1;
-        drop(in_use);
-        Some(Permit { limiter: Arc::clone(self), account })
+        self.for_each_scope(|scope| *held.entry(scope).or_default() += 1);
+        Some(Permit { counts: Arc::clone(counts), holder: self })
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut in_use = self.limiter.in_use.lock();
-        if let Some(count) = in_use.get_mut(&self.account) {
-            *count -= 1;
-            if *count == 0 {
-                in_use.remove(&self.account);
-            }
-        }
+        let mut held = self.counts.lock();
+        self.holder.for_each_scope(|scope| match held.get_mut(&scope) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(held.remove(&scope)),
+        });
     }
 }
 
-/// Number of tracked accounts at which idle ones are pruned.
-const ACCOUNTS_MAX: usize = 1_024;
+/// A limit on each tenant's concurrent use of a resource. Members get only the part of it that
+/// [`Tenancy::member_limits`] returns. Clones share their permits.
+#[derive(Clone, Debug)]
+pub struct FairLimiter {
+    per_tenant: usize,
+    total: usize,
+    counts: Counts,
+}
 
-/// Maximum concurrent jobs per queue across all accounts, which leaves CPU and memory for other
-/// work.
-const CONCURRENCY_MAX: usize = 4;
+impl FairLimiter {
+    /// Creates a limiter that grants each tenant up to `per_tenant` permits.
+    pub fn new(per_tenant: usize) -> Self {
+        Self::with_total(per_tenant, usize::MAX)
+    }
 
-/// A queue for CPU-bound work that runs one job per account and a few jobs in total.
+    /// Creates a limiter that also grants at most `total` permits. Some are reserved for the
+    /// operator. Of the rest, neither part of a tenant can hold more than remain free.
+    pub fn with_total(per_tenant: usize, total: usize) -> Self {
+        // A single permit could not be divided between a sponsor and its members.
+        Self { per_tenant: per_tenant.max(2), total, counts: Counts::default() }
+    }
+
+    /// Acquires a permit, or returns `None` if a limit is reached.
+    pub fn try_acquire(&self, tenancy: Tenancy) -> Option<Permit> {
+        Holder::Tenant(tenancy).acquire_if(&self.counts, |held| {
+            let part = held(Scope::Part(tenancy.part()));
+            let must_stay_free =
+                if tenancy.is_operator { 0 } else { self.total.div_ceil(OPERATOR_FRACTION) + part };
+            let member_has_room = || {
+                let (together, each) = Tenancy::member_limits(self.per_tenant as u64);
+                (part as u64) < together && (held(Scope::Account(tenancy.account)) as u64) < each
+            };
+            held(Scope::All) + must_stay_free < self.total
+                && held(Scope::Tenant(tenancy.sponsor)) < self.per_tenant
+                && (!tenancy.is_member() || member_has_room())
+        })
+    }
+}
+
+/// A limit on each [`Client`]'s concurrent use of a resource.
+#[derive(Debug)]
+pub struct ClientLimiter {
+    per_client: usize,
+    counts: Counts,
+}
+
+impl ClientLimiter {
+    /// Creates a limiter that grants each client up to `per_client` permits.
+    pub fn new(per_client: usize) -> Self {
+        Self { per_client, counts: Counts::default() }
+    }
+
+    /// Acquires a permit, or returns `None` if the client is at its limit.
+    pub fn try_acquire(&self, client: Client) -> Option<Permit> {
+        Holder::Client(client)
+            .acquire_if(&self.counts, |held| held(Scope::Client(client)) < self.per_client)
+    }
+}
+
+/// A queue for long jobs. By default, it runs one job per tenant and a few jobs in total.
+///
+/// Two kinds of jobs run beyond that total: the operator's, and a few of sponsors that would
+/// otherwise wait for their own members.
 #[derive(Debug)]
 pub struct FairQueue {
-    accounts: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
-    global: Arc<Semaphore>,
+    per_tenant: usize,
+    turns: Mutex<BTreeMap<Scope, Arc<Semaphore>>>,
+    shared: Arc<Semaphore>,
+    sponsor_reserve: Arc<Semaphore>,
 }
 
 /// A permit from a [`FairQueue`], released on drop.
 #[derive(Debug)]
 pub struct QueuePermit {
-    _global: OwnedSemaphorePermit,
-    _account: OwnedSemaphorePermit,
+    _held: Vec<OwnedSemaphorePermit>,
 }
 
 impl Default for FairQueue {
     fn default() -> Self {
-        Self { accounts: Mutex::default(), global: Arc::new(Semaphore::new(CONCURRENCY_MAX)) }
+        Self::new(1, CONCURRENCY_MAX)
     }
 }
 
 impl FairQueue {
-    /// Waits for a permit. An account's requests queue behind each other, and accounts are served
-    /// in arrival order.
-    pub async fn acquire(&self, account: u64) -> Option<QueuePermit> {
-        let semaphore = {
-            let mut all = self.accounts.lock();
-            if all.len() >= ACCOUNTS_MAX {
-                all.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
+    /// Creates a queue that runs `per_tenant` jobs of each tenant, and `total` of all tenants.
+    pub fn new(per_tenant: usize, total: usize) -> Self {
+        Self {
+            per_tenant,
+            turns: Mutex::default(),
+            shared: Arc::new(Semaphore::new(total)),
+            sponsor_reserve: Arc::new(Semaphore::new(total.div_ceil(2))),
+        }
+    }
+
+    fn turn(&self, scope: Scope) -> Arc<Semaphore> {
+        let mut turns = self.turns.lock();
+        if turns.len() >= SEMAPHORES_MAX {
+            turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        }
+        Arc::clone(turns.entry(scope).or_insert_with(|| Arc::new(Semaphore::new(self.per_tenant))))
+    }
+
+    /// Waits for a permit. Tenants take turns, and so do the members of one tenant.
+    pub async fn acquire(&self, tenancy: Tenancy) -> Option<QueuePermit> {
+        let take = |semaphore: Arc<Semaphore>| async { semaphore.acquire_owned().await.ok() };
+        let mut held = vec![take(self.turn(Scope::Account(tenancy.account))).await?];
+        if tenancy.is_operator {
+            return Some(QueuePermit { _held: held });
+        }
+        if tenancy.is_member() {
+            // Members wait here, so that their sponsor is always next for the tenant's turn.
+            held.push(take(self.turn(Scope::Part(tenancy.part()))).await?);
+        }
+        tokio::select! {
+            biased;
+            turn = take(self.turn(Scope::Tenant(tenancy.sponsor))) => {
+                held.push(turn?);
+                held.push(take(Arc::clone(&self.shared)).await?);
             }
-            Arc::clone(all.entry(account).or_insert_with(|| Arc::new(Semaphore::new(1))))
-        };
-        let account = semaphore.acquire_owned().await.ok()?;
-        let global = Arc::clone(&self.global).acquire_owned().await.ok()?;
-        Some(QueuePermit { _global: global, _account: account })
+            reserved = take(Arc::clone(&self.sponsor_reserve)), if !tenancy.is_member() => {
+                held.push(reserved?);
+            }
+        }
+        // Released last to first, so that the account's next job finds the tenant's turn free.
+        held.reverse();
+        Some(QueuePermit { _held: held })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn limits_each_account_separately() {
-        let limiter = FairLimiter::new(2);
-        let permits = [limiter.try_acquire(1), limiter.try_acquire(1)];
-        assert!(permits.iter().all(Option::is_some) && limiter.try_acquire(1).is_none());
-        assert!(limiter.try_acquire(2).is_some());
-        drop(permits);
-        assert!(limiter.try_acquire(1).is_some());
-        assert!(limiter.in_use.lock().is_empty());
-    }
-
-    #[tokio::test]
-    async fn busy_account_does_not_block_others() {
-        let queue = FairQueue::default();
-        let first = queue.acquire(1).await.unwrap();
-        assert!(queue.acquire(2).await.is_some());
-        let second = queue.acquire(1);
-        tokio::pin!(second);
-        assert!(futures::poll!(&mut second).is_pending());
-        drop(first);
-        assert!(second.await.is_some());
-    }
-
-    #[tokio::test]
-    async fn bounds_total_concurrency() {
-        let queue = FairQueue::default();
-        let mut permits = Vec::new();
-        for account in 0..CONCURRENCY_MAX as u64 {
-            permits.push(queue.acquire(account).await.unwrap());
-        }
-        let next = queue.acquire(99);
-        tokio::pin!(next);
-        assert!(futures::poll!(&mut next).is_pending());
-        permits.pop();
-        assert!(next.await.is_some());
-    }
-}
+mod tests;

@@ -1,6 +1,7 @@
 //! `tidegate gateway`: enforces policies in front of an S3 store or an AWS mock.
 
 mod adopt;
+mod delete;
 mod import;
 
 use std::{
@@ -187,6 +188,8 @@ enum GatewayCommand {
     },
     /// Assign buckets that already exist in the upstream to an account
     Adopt(Box<adopt::AdoptArgs>),
+    /// Delete buckets of closed accounts from the upstream
+    Delete(Box<delete::DeleteArgs>),
     /// Import the users, keys, policies and buckets of MinIO or Garage into an account
     #[expect(clippy::doc_markdown, reason = "doc comments are help text")]
     Import(Box<import::ImportArgs>),
@@ -201,6 +204,7 @@ pub(crate) async fn run(args: GatewayArgs, globals: &GlobalOptions) -> Result<Ex
             Ok(ExitCode::SUCCESS)
         }
         Some(GatewayCommand::Adopt(ref args)) => Box::pin(adopt::run(args, globals)).await,
+        Some(GatewayCommand::Delete(ref args)) => Box::pin(delete::run(args, globals)).await,
         Some(GatewayCommand::Import(ref args)) => Box::pin(import::run(args, globals)).await,
         None => Box::pin(serve(&args, globals)).await,
     }

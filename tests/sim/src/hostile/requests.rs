@@ -339,7 +339,7 @@ impl Adversary {
             8 => {
                 let positions = vec![pb::OriginPosition::default(); groups.len()];
                 let request =
-                    pb::ReadFollowersRequest { account: other, positions, includes_members: false };
+                    pb::ReadFollowersRequest { account: other, positions, ..Default::default() };
                 ("ReadFollowers", peer.read_followers(request).await.is_ok() && groups.len() > 1)
             }
             _ => {

@@ -86,8 +86,9 @@ fn flooded(daily_bytes: u64, principals: u32) -> Backlog {
     for role in 0..principals {
         let identity = event(1, &format!("r{role}"), 0).identity;
         let payer = Payer::new(1, &identity, 0).unprivileged();
-        while backlog.unprivileged.has_room(payer) {
-            backlog.unprivileged.spend(payer, bytes);
+        let tenancy = backlog.shares.tenancy(payer.account);
+        while backlog.unprivileged.has_room(tenancy, payer) {
+            backlog.unprivileged.spend(tenancy, payer, bytes);
         }
     }
     backlog
@@ -135,7 +136,7 @@ fn anonymous_sign_ins_do_not_hide_asserted_identities() {
 #[test]
 fn floods_on_many_accounts_leave_room_for_failed_sign_ins() {
     let mut backlog = Backlog::new(1 << 40);
-    let capacity = Capacity { limit: 100_000_000, size: 0, accounts: 9, is_binding: true };
+    let capacity = Capacity { limit: 100_000_000, size: 0, tenants: 9, is_binding: true };
     backlog.shares.update(capacity, &[], |_| true);
     for pool in [Pool::Anonymous, Pool::Public, Pool::SignIn, Pool::Lockout] {
         let attempt = |account| Event { pool: pool.into(), ..event(account, "Unknown", 0) };
@@ -175,7 +176,7 @@ fn a_flood_of_gateway_denials_hides_nothing_else() {
 #[test]
 fn flood_is_rationed_before_it_exhausts_the_pool() {
     let mut backlog = Backlog::new(100 * DAILY_BYTES);
-    let capacity = Capacity { limit: 20_000_000, size: 0, accounts: 9, is_binding: true };
+    let capacity = Capacity { limit: 20_000_000, size: 0, tenants: 9, is_binding: true };
     backlog.shares.update(capacity, &[], |_| true);
     let mut flood = |caller, count| {
         send(&mut backlog, &denied(event(1, caller, 0)), count);
@@ -200,4 +201,15 @@ fn events_queued_during_a_write_still_count_toward_the_share() {
     backlog.take();
     backlog.shares.finish_flush();
     assert_eq!(queued(&backlog), 0);
+}
+
+#[test]
+fn new_accounts_do_not_multiply_the_budget() {
+    let (mut backlog, mut admitted) = (Backlog::new(DAILY_BYTES), 0);
+    for account in 2..50 {
+        backlog.shares.assign(Tenancy { account, sponsor: 1, is_operator: false });
+        admitted += send(&mut backlog, &event(account, "ada", 0), 1_000);
+    }
+    assert!(admitted < 1_400, "{admitted}");
+    assert_eq!(send(&mut backlog, &event(1, "ada", 0), 200), 200);
 }

@@ -8,7 +8,7 @@ const EVENT_BYTES: usize = 1_000;
 
 fn empty() -> Shares {
     let mut shares = Shares::default();
-    let capacity = Capacity { limit: LIMIT, size: 0, accounts: ACCOUNTS, is_binding: true };
+    let capacity = Capacity { limit: LIMIT, size: 0, tenants: ACCOUNTS, is_binding: true };
     shares.update(capacity, &[], |_| true);
     shares
 }
@@ -97,4 +97,34 @@ fn window_follows_a_voter() {
     assert_eq!([2, 3].map(|id| window.room(Pool::Share, id)), [Room::Exhausted, Room::Ample]);
     window.follow_voter(core::iter::empty());
     assert_eq!(window.room(Pool::Share, 2), Room::Ample);
+}
+
+fn member(account: u64) -> Tenancy {
+    Tenancy { account, sponsor: 1, is_operator: false }
+}
+
+#[test]
+fn members_share_one_allowance_and_leave_room_for_their_sponsor() {
+    for (pool, ..) in POOLS {
+        let alone = flood(&mut empty(), pool, 1, Room::Exhausted);
+        let (mut shares, mut members) = (empty(), 0);
+        for account in 100..400 {
+            shares.assign(member(account));
+            members += flood(&mut shares, pool, account, Room::Exhausted);
+        }
+        let sponsor = flood(&mut shares, pool, 1, Room::Exhausted);
+        assert!(sponsor > alone / 5, "{pool:?}");
+        assert!(members + sponsor <= alone + 2 * EVENT_BYTES as u64, "{pool:?}");
+    }
+}
+
+#[test]
+fn usage_moves_with_an_account() {
+    let mut shares = empty();
+    flood(&mut shares, Pool::Share, 2, Room::Exhausted);
+    shares.assign(member(2));
+    shares.assign(member(3));
+    assert_eq!([1, 3].map(|id| shares.room(Pool::Share, id)), [Room::Ample, Room::Exhausted]);
+    shares.assign(Tenancy { sponsor: 2, ..member(2) });
+    assert_eq!(shares.room(Pool::Share, 3), Room::Ample);
 }

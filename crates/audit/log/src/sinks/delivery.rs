@@ -18,9 +18,9 @@ use tidegate_audit::{
 };
 use tidegate_authn::{JwsAlgorithm, TokenKey, cluster_key_id, payload_hash};
 use tidegate_model::resource::{SinkDeletion, deleted_sink_name};
-use tidegate_net::{egress::Fetcher, telemetry::metrics::SinkLabel};
+use tidegate_net::{egress::Fetcher, fair_limiter::FairQueue, telemetry::metrics::SinkLabel};
 use tidegate_replica::GroupId;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 
 use super::{
     REPORT_MILLIS, Sink,
@@ -41,6 +41,8 @@ const FILE_BYTES_MAX: usize = 4 << 20;
 const BATCH_BYTES_MAX: usize = 128 << 10;
 /// Concurrent deliveries to accounts' sinks. Healthy and failing sinks each have this limit.
 const CONCURRENCY_MAX: usize = 8;
+/// The part of [`CONCURRENCY_MAX`] that one tenant can use.
+const TENANT_CONCURRENCY_MAX: usize = 2;
 /// A digest this far in the future was created with a wrong clock; the next one does not wait for
 /// it.
 const CLOCK_SKEW_MAX_MILLIS: u64 = DAY_MILLIS;
@@ -57,16 +59,16 @@ type DeliveryError = Box<dyn core::error::Error + Send + Sync>;
 /// State shared by all of a node's delivery tasks.
 pub(super) struct DeliveryShared {
     key: OnceCell<TokenKey>,
-    healthy: Semaphore,
-    failing: Semaphore,
+    healthy: FairQueue,
+    failing: FairQueue,
 }
 
 impl Default for DeliveryShared {
     fn default() -> Self {
         Self {
             key: OnceCell::new(),
-            healthy: Semaphore::new(CONCURRENCY_MAX),
-            failing: Semaphore::new(CONCURRENCY_MAX),
+            healthy: FairQueue::new(TENANT_CONCURRENCY_MAX, CONCURRENCY_MAX),
+            failing: FairQueue::new(TENANT_CONCURRENCY_MAX, CONCURRENCY_MAX),
         }
     }
 }
@@ -468,7 +470,7 @@ impl Delivery<'_> {
             None
         } else {
             check_allowed(self.log, &self.sink.target)?;
-            Some(limiter.acquire().await?)
+            limiter.acquire(self.log.tenancy(self.sink.account)).await
         };
         // The operator can change the secret without a restart.
         if let Some(path) = &self.sink.secret_file {

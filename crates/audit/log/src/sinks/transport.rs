@@ -1,12 +1,6 @@
 //! Sends bytes to each kind of sink: a directory, S3, syslog or a webhook.
 
-use std::{
-    fs::{self, DirBuilder},
-    io::{self, Write as _},
-    os::unix::fs::DirBuilderExt as _,
-    path::Path,
-    time::Duration,
-};
+use std::{io, path::Path, time::Duration};
 
 use http::Request;
 use tidegate_audit::{
@@ -18,6 +12,7 @@ use tidegate_aws_protocol::GLOBAL_REGION;
 use tidegate_base::UnixMillis;
 use tidegate_base::text::escape;
 use tidegate_cluster::config::audit::SinkTarget;
+use tidegate_files::{Access, OutputDir};
 use tidegate_net::egress::Fetcher;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -26,17 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Writes a file atomically and durably.
 fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
-    let path = root.join(key);
-    let temporary = path.with_extension("part");
-    DirBuilder::new().recursive(true).mode(0o750).create(path.parent().unwrap_or(root))?;
-    // An attacker may have placed a symlink to one of the node's own files there.
-    let _result = fs::remove_file(&temporary);
-    let mut file = fs::File::create_new(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(temporary, &path)?;
-    let mut dirs = path.ancestors().skip(1).take_while(|dir| dir.starts_with(root));
-    dirs.try_for_each(|dir| fs::File::open(dir)?.sync_all())
+    OutputDir::open(root, Access::Shared)?.replace(key, bytes)
 }
 
 /// Formats an event as an RFC 5424 message with RFC 5425 length framing.

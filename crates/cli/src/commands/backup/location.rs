@@ -18,6 +18,7 @@ use object_store::{
 };
 use tempfile::NamedTempFile;
 use tidegate_audit::files::FILE_BYTES_MAX;
+use tidegate_files::{InputDir, Limits};
 
 use super::{BoxError, SUFFIX, io_error};
 
@@ -29,24 +30,21 @@ const PARTS_MAX: u64 = 10_000;
 const MAX_CONCURRENT_PARTS: usize = 2;
 const INVALID_ENDPOINT: &str = "invalid S3 endpoint: expected a URL such as https://s3.example.com";
 
-/// Reads an untrusted file. Pipes, devices and oversized files read as empty.
-fn read_regular_file(path: &Path) -> Result<Vec<u8>, BoxError> {
-    let is_absent = |error: &std::io::Error| {
-        matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename)
-    };
-    let read = match fs::metadata(path) {
-        Ok(metadata) if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX => fs::read(path),
-        // Report I/O errors as errors, not as tampering.
-        Err(error) if !is_absent(&error) && !path.is_symlink() => Err(error),
-        _ => Ok(Vec::new()),
-    };
-    read.map_err(read_error(path))
+/// An audit log can span years, and its files are read one at a time.
+const LIMITS: Limits =
+    Limits { file_bytes: FILE_BYTES_MAX, total_bytes: u64::MAX, entries: 100_000_000 };
+
+fn open_dir(path: &Path) -> Result<InputDir, BoxError> {
+    InputDir::with_limits(path, LIMITS).map_err(io_error("read", path))
 }
 
-/// Builds a read error. The untrusted path is escaped to prevent terminal injection.
-fn read_error(path: &Path) -> impl Fn(std::io::Error) -> BoxError + use<> {
-    let name = path.to_string_lossy().escape_debug().to_string();
-    move |error| format!("failed to read `{name}`: {error}").into()
+/// Reads an untrusted file. It reads as empty if it is missing, or if `input` refuses it.
+fn read_regular_file(input: &InputDir, path: &Path) -> Result<Vec<u8>, BoxError> {
+    input.read(path).or_else(|error| match error.kind() {
+        ErrorKind::NotFound | ErrorKind::InvalidFilename | ErrorKind::InvalidData => Ok(Vec::new()),
+        // Report I/O errors as errors, not as tampering.
+        _ => Err(io_error("read", path)(error)),
+    })
 }
 
 /// A stored backup.
@@ -194,11 +192,10 @@ impl StorageLocation {
         let mut found = Vec::new();
         match self {
             Self::Directory(dir) => {
-                for entry in fs::read_dir(dir).map_err(io_error("read", dir))? {
-                    let entry = entry?;
-                    let name = entry.file_name().to_string_lossy().into_owned();
+                for entry in open_dir(dir)?.entries(dir).map_err(io_error("read", dir))? {
+                    let name = entry.name;
                     if !name.starts_with('.') && name.ends_with(SUFFIX) {
-                        let metadata = entry.metadata()?;
+                        let metadata = entry.path.symlink_metadata()?;
                         found.push(BackupEntry {
                             written: metadata.modified()?,
                             name,
@@ -231,21 +228,21 @@ impl StorageLocation {
         let mut found = Vec::new();
         match self {
             Self::Directory(root) => {
-                fs::read_dir(root).map_err(io_error("read", root))?;
+                let input = open_dir(root)?;
+                input.entries(root).map_err(io_error("read", root))?;
                 let mut pending = Vec::from_iter(root.join(path).is_dir().then(|| path.to_owned()));
                 while let Some(path) = pending.pop() {
                     let full_path = root.join(&path);
-                    for entry in fs::read_dir(&full_path).map_err(read_error(&full_path))? {
-                        let (is_dir, name) =
-                            entry.and_then(|e| Ok((e.file_type()?.is_dir(), e.file_name())))?;
+                    for entry in input.entries(&full_path).map_err(io_error("read", &full_path))? {
                         // Report symlinks and non-UTF-8 names as files, so that they cannot hide
                         // anything.
-                        let list = if is_dir && name.to_str().is_some() {
+                        let list = if entry.file_type.is_dir() && entry.path.ends_with(&entry.name)
+                        {
                             &mut pending
                         } else {
                             &mut found
                         };
-                        list.push(format!("{path}/{}", name.to_string_lossy()));
+                        list.push(format!("{path}/{}", entry.name));
                     }
                 }
             }
@@ -273,9 +270,10 @@ impl StorageLocation {
     pub(crate) async fn read(&self, path: &str) -> Result<(Vec<u8>, String), BoxError> {
         match self {
             Self::Directory(root) => {
-                let signature = read_regular_file(&root.join(format!("{path}.signature")))?;
+                let input = open_dir(root)?;
+                let signature = read_regular_file(&input, &root.join(format!("{path}.signature")))?;
                 Ok((
-                    read_regular_file(&root.join(path))?,
+                    read_regular_file(&input, &root.join(path))?,
                     String::from_utf8(signature).unwrap_or_default(),
                 ))
             }

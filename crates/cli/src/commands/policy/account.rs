@@ -8,6 +8,7 @@ use std::{
 };
 
 use tidegate_base::AccountId;
+use tidegate_files::InputDir;
 use tidegate_policy::{CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource};
 use tidegate_policy_analysis::reachability::{
     Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy,
@@ -20,7 +21,10 @@ use super::{
     organization::LoadedExport,
     scenario::parse_pair,
 };
-use crate::{export::is_export, files::sorted_entries};
+use crate::{
+    export::is_export,
+    files::{read_error, sorted_entries},
+};
 
 /// An account and its organization context.
 #[derive(Debug, clap::Args)]
@@ -184,15 +188,15 @@ struct EntityDir {
 }
 
 impl EntityDir {
-    fn read(path: &Path) -> Result<Self, BoxError> {
+    fn read(input: &InputDir, path: &Path) -> Result<Self, BoxError> {
+        let read = |path: &Path| input.read_text(path).map_err(read_error(path));
         let mut entity = Self::default();
-        for (name, path) in sorted_entries(path)? {
+        for (name, path) in sorted_entries(input, path)? {
             if matches!(name.as_str(), "members" | "members.txt") {
-                entity.members =
-                    files::read(&path)?.split_whitespace().map(str::to_owned).collect();
+                entity.members = read(&path)?.split_whitespace().map(str::to_owned).collect();
             } else if is_policy_file(&path) {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-                let document = Document(files::read_policy(&path)?);
+                let document = Document(files::to_policy(&path, &read(&path)?)?);
                 match name.as_str() {
                     "boundary" => entity.boundary = Some(document),
                     "trust" => entity.trust = Some(document),
@@ -208,11 +212,11 @@ impl EntityDir {
     }
 
     /// Reads each subdirectory of `dir`, keyed by its name.
-    fn read_all(dir: &Path) -> Result<BTreeMap<String, Self>, BoxError> {
+    fn read_all(input: &InputDir, dir: &Path) -> Result<BTreeMap<String, Self>, BoxError> {
         let mut entities = BTreeMap::new();
-        for (name, path) in sorted_entries(dir)? {
+        for (name, path) in sorted_entries(input, dir)? {
             if path.is_dir() {
-                entities.insert(name, Self::read(&path)?);
+                entities.insert(name, Self::read(input, &path)?);
             } else {
                 skip_entry(&path)?;
             }
@@ -224,7 +228,8 @@ impl EntityDir {
 /// Reads an account from a directory with policies in `users/NAME`, `groups/NAME` and `roles/NAME`.
 fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails, BoxError> {
     let id = id.ok_or_else(|| UsageError("a policy directory requires --account-id".to_owned()))?;
-    for (name, path) in sorted_entries(path)? {
+    let input = &InputDir::open(path).map_err(read_error(path))?;
+    for (name, path) in sorted_entries(input, path)? {
         if !matches!(name.as_str(), "users" | "groups" | "roles") {
             skip_entry(&path)?;
         }
@@ -243,8 +248,8 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
     };
     let mut groups: Vec<(String, Vec<String>)> = Vec::new();
     let mut group_list = Vec::new();
-    let mut user_dirs = EntityDir::read_all(&path.join("users"))?;
-    for (name, entity) in EntityDir::read_all(&path.join("groups"))? {
+    let mut user_dirs = EntityDir::read_all(input, &path.join("users"))?;
+    for (name, entity) in EntityDir::read_all(input, &path.join("groups"))? {
         // A user without policies of its own needs no directory.
         for member in &entity.members {
             user_dirs.entry(member.clone()).or_default();
@@ -267,7 +272,7 @@ fn read_account_dir(path: &Path, id: Option<AccountId>) -> Result<AccountDetails
             ..UserDetail::default()
         });
     }
-    for (name, entity) in EntityDir::read_all(&path.join("roles"))? {
+    for (name, entity) in EntityDir::read_all(input, &path.join("roles"))? {
         roles.push(RoleDetail {
             arn: format!("arn:aws:iam::{id}:role/{name}"),
             assume_role_policy_document: entity.trust,

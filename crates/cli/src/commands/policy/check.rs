@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, path::PathBuf, process::ExitCode};
 
 use serde_json::json;
+use tidegate_base::text::escape;
 use tidegate_policy::PolicyError;
 use tidegate_policy_analysis::cases;
 
@@ -39,8 +40,9 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
                 let statement_count = files::pluralize(statements, "statement", "statements");
                 writeln!(
                     text,
-                    "{name}: well formed, {statement_count}, {characters} characters excluding \
-                     whitespace"
+                    "{}: well formed, {statement_count}, {characters} characters excluding \
+                     whitespace",
+                    escape(&name)
                 )?;
                 results.push(json!({
                     "file": name,
@@ -51,7 +53,7 @@ pub(crate) fn run(args: &PolicyCheckArgs, format: OutputFormat) -> Result<ExitCo
             }
             Err(error) => {
                 all_valid = false;
-                text += &render_error(&name, &policy, &error);
+                text += &render_error(&escape(&name), &policy, &error);
                 results.push(json!({
                     "file": name,
                     "well_formed": false,
@@ -88,8 +90,8 @@ fn render_error(name: &str, text: &str, error: &PolicyError) -> String {
     format!(
         "{name}:{line}:{column}: expected {}, found {}\n{margin} |\n{number} | {snippet}\n\
          {margin} | {indent}^\n",
-        error.expected(),
-        error.found()
+        escape(error.expected()),
+        escape(error.found())
     )
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn run(
     } else {
         let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
         let scenario = args.scenario.to_scenario(&actions, &resources)?;
-        (scenario.resolve(&files::loader(PathBuf::new()))?, Gaps::default())
+        (scenario.resolve(&files::load_named)?, Gaps::default())
     };
     let request = situation.requests().next().ok_or("no request to evaluate")?;
     let request = Request { services: Some(services), ..request };

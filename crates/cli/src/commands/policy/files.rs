@@ -1,15 +1,17 @@
 //! Reading and discovering policy and test case files, and inferring a policy's type.
 
 use std::{
-    fs, io,
+    collections::BTreeSet,
+    io,
     path::{Path, PathBuf},
 };
 
 use serde_json::Value;
+use tidegate_files::{Entry, InputDir};
 use tidegate_policy::{PolicyDocument, PolicyError, PolicyKind};
 use tidegate_policy_analysis::cases;
 
-/// Maximum directory depth. Also bounds symlink cycles.
+/// Maximum directory depth.
 const DEPTH_MAX: usize = 32;
 
 /// Failure to read a file.
@@ -33,7 +35,7 @@ pub(crate) fn read(path: &Path) -> Result<String, ReadFileError> {
     let text = if path == Path::new("-") {
         io::read_to_string(io::stdin())
     } else {
-        fs::read_to_string(path)
+        tidegate_files::read_text(path)
     };
     text.map_err(|source| ReadFileError { path: path.to_owned(), source })
 }
@@ -51,34 +53,32 @@ pub(crate) fn pluralize(number: usize, singular: &str, plural: &str) -> String {
 /// Reads a JSON or YAML policy file and returns the policy as JSON text.
 pub(crate) fn read_policy(path: &Path) -> Result<String, String> {
     let text = read(path).map_err(|e| format!("{e}: {}", e.source))?;
-    cases::policy_text(&text)
+    to_policy(path, &text)
+}
+
+/// Converts the contents of a policy file to JSON text.
+pub(super) fn to_policy(path: &Path, text: &str) -> Result<String, String> {
+    cases::policy_text(text)
         .map_err(|e| format!("`{}` does not contain a policy: {e}", path.display()))
 }
 
-/// Returns a function that loads policy files relative to a directory.
-pub(crate) fn loader(dir: PathBuf) -> impl Fn(&str) -> Result<String, String> {
-    move |display_name| match display_name {
-        "-" => read_policy(Path::new(display_name)),
-        display_name => read_policy(&dir.join(display_name)),
-    }
+/// Loads a policy file that is named on the command line.
+pub(crate) fn load_named(name: &str) -> Result<String, String> {
+    read_policy(Path::new(name))
 }
 
-/// A path and the result of reading it.
-pub(crate) type FoundFile = (PathBuf, Result<String, ReadFileError>);
+/// A file and the result of reading it.
+pub(crate) struct FoundFile {
+    pub(crate) path: PathBuf,
+    /// The path without links, unless the user named the file.
+    pub(crate) resolved: PathBuf,
+    /// The directory that was searched, or the one that contains a file that the user named.
+    pub(crate) root: PathBuf,
+    pub(crate) text: Result<String, ReadFileError>,
+}
 
 /// Reads the given files, and the matching files under the given directories in sorted order. Files
-/// that are named explicitly are not filtered.
-pub(crate) fn find(
-    paths: &[PathBuf],
-    kind: &'static str,
-    is_match: impl Fn(&Path, &str) -> bool,
-) -> Result<Vec<(PathBuf, String)>, super::BoxError> {
-    let found = find_each(paths, kind, is_match)?;
-    found.into_iter().map(|(path, text)| Ok((path, text?))).collect()
-}
-
-/// Like [`find`], but returns read errors per file instead of failing. An unreadable file counts as
-/// a match.
+/// that are named explicitly are not filtered. An unreadable file counts as a match.
 pub(crate) fn find_each(
     paths: &[PathBuf],
     kind: &'static str,
@@ -87,22 +87,24 @@ pub(crate) fn find_each(
     let mut found = Vec::new();
     for path in paths {
         if !path.is_dir() {
-            found.push((path.clone(), read(path)));
+            let root = path.parent().map(Path::to_owned).unwrap_or_default();
+            found.push(FoundFile {
+                path: path.clone(),
+                resolved: path.clone(),
+                root,
+                text: read(path),
+            });
             continue;
         }
-        let before = found.len();
-        let mut files = Vec::new();
-        walk(path, 0, &mut files);
-        files.sort_by(|(one, _), (other, _)| one.cmp(other));
-        for (file, walked) in files {
-            match walked.and_then(|()| read(&file)) {
-                Ok(text) if !is_match(&file, &text) => {}
-                text => found.push((file, text)),
-            }
+        let mut search =
+            Search { root: path, is_match: &is_match, seen: BTreeSet::new(), found: Vec::new() };
+        if let Err(error) = InputDir::open(path).and_then(|input| search.visit(&input, path, 0)) {
+            search.add(path, path.clone(), Err(error));
         }
-        if found.len() == before {
+        if search.found.is_empty() {
             return Err(NoFilesFound { kind, path: path.clone() });
         }
+        found.append(&mut search.found);
     }
     Ok(found)
 }
@@ -113,25 +115,46 @@ pub(super) fn is_policy_file(path: &Path) -> bool {
     ["json", "yaml", "yml"].iter().any(|known| extension.eq_ignore_ascii_case(known))
 }
 
-/// Recursively collects JSON and YAML files, along with any errors from traversal.
-fn walk(dir: &Path, depth: usize, files: &mut Vec<(PathBuf, Result<(), ReadFileError>)>) {
-    let mut push_error = |path: &Path, source| {
-        let path = path.to_owned();
-        files.push((path.clone(), Err(ReadFileError { path, source })));
-    };
-    if depth > DEPTH_MAX {
-        return push_error(dir, io::Error::other("the directory is nested too deeply"));
+/// A recursive search for JSON and YAML files.
+struct Search<'a> {
+    root: &'a Path,
+    is_match: &'a dyn Fn(&Path, &str) -> bool,
+    /// The resolved paths of the directories and matches so far.
+    seen: BTreeSet<PathBuf>,
+    found: Vec<FoundFile>,
+}
+
+impl Search<'_> {
+    fn add(&mut self, path: &Path, resolved: PathBuf, text: io::Result<String>) {
+        let text = text.map_err(|source| ReadFileError { path: path.to_owned(), source });
+        self.found.push(FoundFile { path: path.into(), resolved, root: self.root.into(), text });
     }
-    let entries = match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => entries,
-        Err(source) => return push_error(dir, source),
-    };
-    for path in entries.into_iter().map(|entry| entry.path()) {
-        if path.is_dir() {
-            walk(&path, depth + 1, files);
-        } else if is_policy_file(&path) {
-            files.push((path, Ok(())));
+
+    fn visit(&mut self, input: &InputDir, path: &Path, depth: usize) -> io::Result<()> {
+        let resolved = input.resolve(path)?;
+        if !resolved.is_dir() {
+            let text = input.read_text(path)?;
+            let mut names = path.iter().skip(self.root.iter().count());
+            let is_volume_data = names.any(|name| name.as_encoded_bytes().starts_with(b".."));
+            if (self.is_match)(path, &text)
+                && (self.seen.insert(resolved.clone()) || !is_volume_data)
+            {
+                self.add(path, resolved, Ok(text));
+            }
+        } else if depth > DEPTH_MAX {
+            return Err(io::Error::other("the directory is nested too deeply"));
+        } else if self.seen.insert(resolved) {
+            let mut entries = input.entries(path)?;
+            entries.retain(|entry| is_policy_file(&entry.path) || entry.path.is_dir());
+            // A Kubernetes volume has each file in `..data` too. Report only its visible name.
+            entries.sort_by_key(|entry| entry.name.starts_with(".."));
+            for Entry { path, .. } in entries {
+                if let Err(error) = self.visit(input, &path, depth + 1) {
+                    self.add(&path, path.clone(), Err(error));
+                }
+            }
         }
+        Ok(())
     }
 }
 

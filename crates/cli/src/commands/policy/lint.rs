@@ -6,7 +6,6 @@ mod diff;
 mod report;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -111,7 +110,9 @@ pub(crate) fn run(
         |_: &Path, text: &str| text.contains("Statement") || account::looks_like_export(text);
     let catalog = &Catalog::new(services);
     let mut results = Vec::new();
-    for (path, text) in files::find_each(&args.paths, "policy", contains_policies)? {
+    for files::FoundFile { path, resolved, text, .. } in
+        files::find_each(&args.paths, "policy", contains_policies)?
+    {
         let file = files::display_name(&path);
         let text = match text {
             Ok(text) => text,
@@ -134,7 +135,7 @@ pub(crate) fn run(
                 results.push(LintResult { file, error: message, ..LintResult::default() });
             }
             None => results.push(lint_file(
-                &path,
+                &resolved,
                 file,
                 &text,
                 kind,
@@ -195,9 +196,17 @@ fn lint_file(
     }
     if dry_run {
         result.diff = diff::unified(&result.file, text, &fixed.text);
-    } else if let Err(cause) = fs::write(path, &fixed.text) {
-        let message = Some(format!("failed to write `{}`: {cause}", result.file));
+    } else if let Err(cause) = save_fixed(path, &fixed.text) {
+        let message = Some(cause);
         return LintResult { file: result.file, error: message, ..LintResult::default() };
     }
     result
+}
+
+fn save_fixed(path: &Path, text: &str) -> Result<(), String> {
+    // Replacing the link would copy its target into the directory, and leave the target unfixed.
+    if path.is_symlink() {
+        return Err(format!("`{}` is a symbolic link: run --fix on its target", path.display()));
+    }
+    crate::files::write(path, text)
 }

@@ -106,7 +106,7 @@ fn read_request(path: &Path) -> Result<SimulationRequest, BoxError> {
 /// Simulates the request given by the arguments and merges all result pages.
 fn simulate_args(args: &SimulateArgs) -> Result<SimulationResponse, BoxError> {
     let scenario = args.scenario.to_scenario(&args.action, &args.resource)?;
-    let situation = scenario.resolve(&files::loader(PathBuf::new()))?;
+    let situation = scenario.resolve(&files::load_named)?;
     let tags = situation.resource_facts.iter().flat_map(|facts| &facts.tags);
     let tags = tags.map(|(key, value)| (format!("aws:ResourceTag/{key}"), Value::from(&**value)));
     let context_keys = situation.context.iter().map(|(key, value)| (key.to_owned(), value.clone()));

@@ -5,6 +5,8 @@ use std::{
     process::ExitCode,
 };
 
+use tidegate_base::text::escape;
+use tidegate_files::InputDir;
 use tidegate_policy_analysis::cases::{self, Report};
 
 use super::{
@@ -14,6 +16,7 @@ use super::{
     },
     files,
 };
+use crate::files::read_in;
 
 /// Arguments of `tidegate policy test`.
 #[derive(Debug, clap::Args)]
@@ -35,12 +38,34 @@ fn is_case_file(path: &Path, text: &str) -> bool {
     yaml && text.lines().any(|line| line.starts_with("cases:"))
 }
 
+/// Loads the policy that `case_file`, which was found in `root`, refers to as `name`.
+fn load_policy(root: &Path, case_file: &Path, name: &Path) -> Result<String, String> {
+    if name.iter().any(InputDir::is_hidden) {
+        return Err(format!("a test cannot refer to the hidden file `{}`", name.display()));
+    }
+    let path = case_file.with_file_name(name);
+    let read = |dir| files::to_policy(&path, &read_in(dir, &path)?);
+    let is_policy = |text: &String| {
+        serde_json::from_str(text)
+            .is_ok_and(|json: serde_json::Value| json.get("Statement").is_some())
+    };
+    match read(root) {
+        // Policies are often next to the directory of tests. Other files must not be quoted.
+        Err(error) if name.starts_with("..") => {
+            read(Path::new(".")).ok().filter(is_policy).ok_or(error)
+        }
+        result => result,
+    }
+}
+
 /// Runs all cases. Exits with 1 if any fails.
 pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCode, BoxError> {
     let mut reports = Vec::new();
-    for (path, text) in files::find(&args.paths, "test case", is_case_file)? {
-        let dir = path.parent().map(Path::to_owned).unwrap_or_default();
-        reports.push(cases::run(&path.display().to_string(), &text, &files::loader(dir))?);
+    for files::FoundFile { path, root, text, .. } in
+        files::find_each(&args.paths, "test case", is_case_file)?
+    {
+        let loader = |name: &str| load_policy(&root, &path, Path::new(name));
+        reports.push(cases::run(&path.display().to_string(), &text?, &loader)?);
     }
     if let Some(path) = &args.junit {
         crate::files::write(path, &cases::junit(&reports))?;
@@ -63,7 +88,7 @@ fn to_text(reports: &[Report], all: bool) -> String {
             }
         }
         if text.len() > before {
-            text.insert_str(before, &format!("{}\n", report.file));
+            text.insert_str(before, &format!("{}\n", escape(&report.file)));
         }
         ran += report.results.len();
         failed += report.failed().count();

@@ -67,7 +67,7 @@ verbs! {
             f("partition", "partition", ArgKind::Option,
                 "aws, aws-cn or aws-us-gov [default: aws]"),
         ] NO_LIST;
-    "account" "delete" "Delete an account and everything in it (operators only)"
+    "account" "delete" "Delete an account and everything in it but its buckets (operators only)"
         Account/DeleteAccount [ACCOUNT] NO_LIST;
     "account" "get" "Show an account"
         Account/GetAccount [ACCOUNT] NO_LIST;
@@ -95,6 +95,7 @@ verbs! {
         Resource/ListResources [
             f("account_id", "account-id", ArgKind::Option, "List only this account's resources"),
             f("service", "service", ArgKind::Option, "List only this service, such as s3"),
+            f("orphaned", "orphaned", ArgKind::Flag, "List only the buckets of closed accounts"),
         ] ("resources", &["arn", "account_id", "state", "claim_id"]);
     "resource" "put-policy" "Replace the policy of a registered resource (operators only)"
         Resource/PutResourcePolicy [

@@ -81,7 +81,8 @@ impl LocalCluster {
                     Ok(_) => break,
                     Err(error) if start.elapsed() > READY_TIMEOUT => {
                         let (node, log) = (&endpoint.node, local.log_tail(&endpoint.node));
-                        return Err(format!("{node} did not become ready: {error}\n{log}").into());
+                        tidegate_cli::commands::output::eprint(&format!("{log}\n"));
+                        return Err(format!("{node} did not become ready: {error}").into());
                     }
                     Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 }
@@ -145,8 +146,7 @@ impl LocalCluster {
 
     /// Starts a node.
     pub(crate) fn start(&mut self, node: u64) -> Result<(), BoxError> {
-        let log =
-            fs::File::options().create(true).append(true).open(self.log(&format!("n{node}")))?;
+        let log = tidegate_files::open_log(&self.log(&format!("n{node}")))?;
         let child = Command::new(std::env::current_exe()?)
             .args(["node", "--config"])
             .arg(self.config(node))

@@ -8,7 +8,7 @@ mod access_log;
 mod own_requests;
 mod stacks;
 
-use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -26,7 +26,12 @@ use tidegate_gateway_protocol::{s3::Profile as UpstreamKind, services::Services}
 use tidegate_node::Node;
 
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};
-use super::{READY_TIMEOUT, findings::Finding, layout::DevLayout, pki::DevCa};
+use super::{
+    READY_TIMEOUT, data_dir,
+    findings::Finding,
+    layout::DevLayout,
+    pki::{DevCa, PermittedNames},
+};
 
 /// The name of the federated user that the gateways sign as.
 const IDENTITY: &str = "tidegate-gateway";
@@ -80,7 +85,9 @@ impl DevGateways {
         options.domains.push("localhost".to_owned());
         let mut names = vec!["127.0.0.1".to_owned(), host.trim_matches(['[', ']']).to_owned()];
         names.extend(options.domains.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));
-        let (certificate, key) = DevCa::open(layout.dir(), "dev")?.issue_gateway(names)?;
+        let ca = DevCa::open(layout.dir())?;
+        ca.permit(&PermittedNames::new(&host, &options.domains)?)?;
+        let (certificate, key) = ca.issue_gateway(names)?;
         let log = AccessLog::open(layout.access_log_path(), DEV_ACCESS_LOG_BYTES_MAX)?;
         Ok(Self {
             options,
@@ -248,10 +255,11 @@ fn sites(layout: &DevLayout, endpoints: &[Endpoint], host: &str) -> Result<Vec<S
 
 /// Returns the ports of a cluster without a base port, and allocates them on first use.
 fn allocated_ports(layout: &DevLayout, node: &str) -> Result<[u16; 2], BoxError> {
-    let path = layout.dir().join(node).join("gateway-ports.json");
+    let name = format!("{node}/gateway-ports.json");
+    let path = layout.dir().join(&name);
     if !path.exists() {
-        fs::write(&path, serde_json::to_string(&free_ports(2)?)?)?;
+        data_dir::write(layout.dir(), &name, &serde_json::to_string(&free_ports(2)?)?)?;
     }
-    serde_json::from_slice(&fs::read(&path)?)
+    serde_json::from_str(&data_dir::read(layout.dir(), &name)?)
         .map_err(|error| format!("invalid `{}`: {error}", path.display()).into())
 }

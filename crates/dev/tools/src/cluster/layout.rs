@@ -2,7 +2,7 @@
 //! three regions.
 
 use std::{
-    fs, io,
+    io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -11,17 +11,19 @@ use rand::Rng;
 use rcgen::KeyPair;
 use tidegate_cli::{
     BoxError,
-    files::{WriteFileError, write_private},
     ports::free_ports,
     profile::{ACCESS_LOG_FILE, AdminEndpoint, Endpoint, Profile},
     redact,
 };
 use tidegate_cluster::config::{
-    BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig, NodeConfig,
-    PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls, console::ConsoleConfig,
+    BOOTSTRAP_PERMIT, BootstrapConfig, FederationConfig, GossipConfig, LimitsConfig, ListenConfig,
+    NodeConfig, PeerConfig, RaftConfig, StoreConfig, TelemetryConfig, Tls, console::ConsoleConfig,
 };
 
-use super::pki::{DevCa, PkiError};
+use super::{
+    data_dir::{self, Claim, DataDirError, io_error, read, write},
+    pki::{CLUSTER, DevCa, PermittedNames, PkiError},
+};
 
 /// The regions and their nodes. The first region hosts the directory and all account Raft groups.
 pub(crate) const REGIONS: [(&str, &[u64]); 3] =
@@ -41,9 +43,7 @@ pub(crate) enum LayoutError {
     #[error(transparent)]
     Pki(#[from] PkiError),
     #[error(transparent)]
-    Write(#[from] WriteFileError),
-    #[error("failed to access `{path}`")]
-    Io { path: String, source: io::Error },
+    DataDir(#[from] DataDirError),
     #[error("failed to serialize a config")]
     Toml(#[from] toml::ser::Error),
     #[error("invalid config `{path}`")]
@@ -111,21 +111,21 @@ pub(crate) struct DevLayout {
     dir: PathBuf,
 }
 
-fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
-    let path = path.display().to_string();
-    move |source| LayoutError::Io { path, source }
-}
-
+/// File name of the client profile.
+const PROFILE_FILE: &str = "profile.toml";
 /// File name of the public recovery key, which every node reads.
 const RECOVERY_PUBLIC_KEY_FILE: &str = "recovery.pub.pem";
 
 /// Generates the key pair that signs recovery plans, and returns the private key's path.
 fn create_recovery_key(dir: &Path) -> Result<PathBuf, LayoutError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).map_err(PkiError::from)?;
-    let private = dir.join("recovery.pem");
-    write_private(&private, &key.serialize_pem())?;
-    write_private(&dir.join(RECOVERY_PUBLIC_KEY_FILE), &key.public_key_pem())?;
-    Ok(private)
+    write(dir, "recovery.pem", &key.serialize_pem())?;
+    write(dir, RECOVERY_PUBLIC_KEY_FILE, &key.public_key_pem())?;
+    Ok(dir.join("recovery.pem"))
+}
+
+fn config_name(node: u64) -> String {
+    format!("n{node}.toml")
 }
 
 fn random_access_key_id() -> String {
@@ -158,20 +158,25 @@ impl DevLayout {
         self.profile_path().exists()
     }
 
-    /// Rejects a cluster that an incompatible build created here. Writes nothing.
-    pub(crate) fn check_format(&self) -> Result<(), LayoutError> {
+    /// Rejects a cluster that contains links, or that an incompatible build created, without
+    /// changing it. Gives any other cluster a `.gitignore` if it has none.
+    pub(crate) fn prepare(&self) -> Result<(), LayoutError> {
+        if self.exists() {
+            data_dir::reject_links(&self.dir)?;
+        }
         for node in Self::nodes() {
             tidegate_store::check_data_directory(&self.dir.join(format!("n{node}/store")))?;
         }
         if self.exists() {
             self.config(1)?;
+            data_dir::ignore_in_git(&self.dir)?;
         }
         Ok(())
     }
 
     /// Returns the path of the client profile.
     pub(crate) fn profile_path(&self) -> PathBuf {
-        self.dir.join("profile.toml")
+        self.dir.join(PROFILE_FILE)
     }
 
     /// Returns the data directory.
@@ -198,21 +203,18 @@ impl DevLayout {
         }
         let after = toml::to_string(profile)?;
         if after != before {
-            // The profile marks the layout as complete, so it must never be half written.
-            let (path, temporary) = (self.profile_path(), self.dir.join("profile.tmp"));
-            write_private(&temporary, &after)?;
-            fs::rename(&temporary, &path).map_err(io_error(&path))?;
+            write(&self.dir, PROFILE_FILE, &after)?;
         }
         Ok(())
     }
 
     /// Returns the initial password of the operator's root user, generating it on first use.
     pub(crate) fn root_password(&self) -> Result<String, LayoutError> {
-        let path = self.dir.join("root.password");
-        if !path.exists() {
-            write_private(&path, &format!("{:.20}", random_secret()))?;
+        let name = "root.password";
+        if !self.dir.join(name).exists() {
+            write(&self.dir, name, &format!("{:.20}", random_secret()))?;
         }
-        fs::read_to_string(&path).map_err(io_error(&path))
+        Ok(read(&self.dir, name)?)
     }
 
     /// Returns the IDs of all nodes.
@@ -222,13 +224,13 @@ impl DevLayout {
 
     /// Returns the config path of node `number`.
     pub(crate) fn config_path(&self, number: u64) -> PathBuf {
-        self.dir.join(format!("n{number}.toml"))
+        self.dir.join(config_name(number))
     }
 
     /// Reads the configuration of node `number`.
     pub(crate) fn config(&self, number: u64) -> Result<NodeConfig, LayoutError> {
         let path = self.config_path(number);
-        let text = fs::read_to_string(&path).map_err(io_error(&path))?;
+        let text = read(&self.dir, &config_name(number))?;
         let parse = || -> Result<NodeConfig, BoxError> {
             let config: NodeConfig = redact::parse_toml(&text)?;
             config.check()?;
@@ -266,21 +268,20 @@ impl DevLayout {
         regions: &[(String, Vec<u64>)],
         network: &NetworkOptions,
     ) -> Result<(), LayoutError> {
-        fs::create_dir_all(&self.dir).map_err(io_error(&self.dir))?;
+        let names = PermittedNames::new(&network.host(), &[])?;
+        let claim = Claim::new(&self.dir)?;
         let dir = self.dir.canonicalize().map_err(io_error(&self.dir))?;
-        let ca = DevCa::create(&dir, "dev")?;
+        let ca = DevCa::create(&dir, &names)?;
         self.rotate_cluster_key()?;
         let recovery = create_recovery_key(&dir)?;
         let (key_id, random_secret) = (random_access_key_id(), random_secret());
-        write_private(&dir.join("operator.secret"), &random_secret)?;
+        write(&dir, "operator.secret", &random_secret)?;
         let nodes = regions.iter().map(|(_, nodes)| nodes.len()).sum();
         let ports = Self::ports(nodes, network.base_port()).map_err(io_error(&dir))?;
         let peers = peers(regions, &ports);
         let voters = regions.first().map_or(&[][..], |(_, nodes)| nodes.as_slice());
         for (peer, ports) in peers.iter().zip(&ports) {
-            let home = dir.join(format!("n{}", peer.node));
-            fs::create_dir_all(&home).map_err(io_error(&home))?;
-            ca.issue(&home, peer.node, &peer.region, network.certificate_name().as_deref())?;
+            ca.issue(peer.node, &peer.region, network.certificate_name().as_deref())?;
             let mut config = node_config(&dir, peer, *ports, &peers, (&key_id, voters));
             if let Some(address) = network.listen {
                 let [grpc, _, _, aws, console] = ports;
@@ -289,11 +290,10 @@ impl DevLayout {
                 config.listen.aws = SocketAddr::new(address, *aws).to_string();
                 config.listen.console = SocketAddr::new(address, *console).to_string();
             }
-            write_private(&self.config_path(peer.node), &config.to_toml()?)?;
+            write(&dir, &config_name(peer.node), &config.to_toml()?)?;
             // The nodes may be run as separate processes, which need a permit.
             if voters.iter().min() == Some(&peer.node) {
-                fs::create_dir_all(&config.data).map_err(io_error(&config.data))?;
-                write_private(&config.bootstrap_permit(), "")?;
+                write(&dir, &format!("n{}/store/{BOOTSTRAP_PERMIT}", peer.node), "")?;
             }
         }
         let host = network.host();
@@ -322,17 +322,15 @@ impl DevLayout {
             admin: Some(new_admin_endpoint(network).map_err(io_error(&dir))?),
             delayed,
         };
-        write_private(&self.profile_path(), &toml::to_string(&profile)?)?;
-        Ok(())
+        write(&dir, PROFILE_FILE, &toml::to_string(&profile)?)?;
+        Ok(claim.finish()?)
     }
 
     /// Adds a node's certificate and config to an existing layout.
     pub(crate) fn add_node(&self, number: u64, region: &str) -> Result<(), LayoutError> {
         let dir = self.dir.canonicalize().map_err(io_error(&self.dir))?;
         let first = self.config(1)?;
-        let node_dir = dir.join(format!("n{number}"));
-        fs::create_dir_all(&node_dir).map_err(io_error(&node_dir))?;
-        DevCa::open(&dir, "dev")?.issue(&node_dir, number, region, None)?;
+        DevCa::open(&dir)?.issue(number, region, None)?;
         let mut ports = free_ports(5).map_err(io_error(&dir))?.into_iter();
         let mut port = || ports.next().unwrap_or_default();
         let ports = [port(), port(), port(), port(), port()];
@@ -352,14 +350,14 @@ impl DevLayout {
             untrusted: false,
         });
         let config = node_config(&dir, &peer, ports, &peers, ("", &[]));
-        write_private(&self.config_path(number), &config.to_toml()?)?;
+        write(&dir, &config_name(number), &config.to_toml()?)?;
         Ok(())
     }
 
     /// Generates a new cluster key, which invalidates everything sealed or signed with the old one.
     pub(crate) fn rotate_cluster_key(&self) -> Result<(), LayoutError> {
         let key: [u8; 32] = rand::rng().random();
-        Ok(write_private(&self.dir.join("cluster.key"), &hex::encode(key))?)
+        Ok(write(&self.dir, "cluster.key", &hex::encode(key))?)
     }
 
     fn ports(nodes: usize, base_port: u16) -> io::Result<Vec<[u16; 5]>> {
@@ -407,7 +405,7 @@ fn node_config(
         is_permitted: false,
     });
     NodeConfig {
-        cluster: "dev".to_owned(),
+        cluster: CLUSTER.to_owned(),
         node: this_node.node,
         region: this_node.region.clone(),
         data: node_dir.join("store"),
@@ -453,17 +451,19 @@ fn node_config(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
     fn rejects_cluster_with_any_obsolete_store() {
         let dir = tempfile::tempdir().unwrap();
         let layout = DevLayout::new(dir.path());
-        layout.check_format().unwrap();
+        layout.prepare().unwrap();
         let store = layout.dir.join("n5/store");
         fs::create_dir_all(&store).unwrap();
         fs::write(store.join("db"), "data").unwrap();
-        let error = layout.check_format().unwrap_err().to_string();
+        let error = layout.prepare().unwrap_err().to_string();
         assert!(error.contains("n5/store") && error.contains("no longer supported"), "{error}");
     }
 }

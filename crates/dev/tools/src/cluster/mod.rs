@@ -11,6 +11,7 @@ use tidegate_node::{Node, NodeFailure, SeedAccount, StartError};
 use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
+mod data_dir;
 pub(crate) mod findings;
 pub(crate) mod gateway;
 pub(crate) mod import;

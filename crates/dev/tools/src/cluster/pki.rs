@@ -1,75 +1,136 @@
 //! A development cluster's certificate authority (CA) and node certificates.
 
-use std::{fs, io, path::Path};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType, string::Ia5String,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, NameConstraints, SanType, string::Ia5String,
 };
 use tidegate_authn::Secret;
-use tidegate_cli::files::{WriteFileError, write_private};
+
+use super::data_dir::{DataDirError, read, write};
+
+/// The name of every development cluster.
+pub(super) const CLUSTER: &str = "dev";
 
 /// Failure to create a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PkiError {
     #[error("failed to generate a certificate")]
     Certificate(#[from] rcgen::Error),
-    #[error("failed to read `{path}`")]
-    Read { path: String, source: io::Error },
+    #[error("invalid domain or host `{0}`: expected a DNS name or an IP address")]
+    InvalidName(String),
     #[error(transparent)]
-    Write(#[from] WriteFileError),
+    DataDir(#[from] DataDirError),
+}
+
+/// The domains for which clients accept the CA's certificates (RFC 5280, section 4.2.1.10). A
+/// developer who trusts the CA thus does not let its key impersonate other sites.
+///
+/// IP addresses are not constrained. The TLS library of gRPC for Python and C++ does not implement
+/// such constraints, and would reject every certificate that contains `127.0.0.1`.
+pub(crate) struct PermittedNames(Vec<GeneralSubtree>);
+
+impl PermittedNames {
+    /// Permits `localhost`, the nodes' names, `host` and `domains`.
+    pub(crate) fn new(host: &str, domains: &[String]) -> Result<Self, PkiError> {
+        let nodes = format!("{CLUSTER}.tidegate");
+        let names = ["localhost", &nodes, host.trim_matches(['[', ']'])];
+        let names = names.into_iter().chain(domains.iter().map(String::as_str));
+        let names = names.filter(|name| name.parse::<IpAddr>().is_err());
+        let names: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
+        // An empty name would permit every host.
+        let is_label = |label: &str| {
+            !label.is_empty()
+                && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+        };
+        let subtree = |name: String| {
+            if name.split('.').all(is_label) {
+                Ok(GeneralSubtree::DnsName(name))
+            } else {
+                Err(PkiError::InvalidName(name))
+            }
+        };
+        names.into_iter().map(subtree).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+/// Returns a CA certificate in PEM format.
+fn ca_certificate(key: &KeyPair, names: &PermittedNames) -> Result<String, PkiError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, format!("Tidegate CA for {CLUSTER}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: names.0.clone(),
+        excluded_subtrees: Vec::new(),
+    });
+    Ok(params.self_signed(key)?.pem())
+}
+
+/// Returns a certificate's subject, and everything that its signature covers.
+fn subject_and_contents(certificate: &str) -> Option<(String, Vec<u8>)> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    let parsed = pem.parse_x509().ok()?;
+    Some((parsed.subject().to_string(), parsed.tbs_certificate.as_ref().to_vec()))
 }
 
 /// A CA that signs node certificates.
 pub(crate) struct DevCa {
     issuer: Issuer<'static, KeyPair>,
-    cluster: String,
+    dir: PathBuf,
 }
 
 impl DevCa {
     /// Creates a CA and writes `ca.pem` and `ca.key` to `dir`.
-    pub(crate) fn create(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
+    pub(crate) fn create(dir: &Path, names: &PermittedNames) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, format!("Tidegate CA for {cluster}"));
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&key)?;
-        write_private(&dir.join("ca.pem"), &certificate.pem())?;
-        write_private(&dir.join("ca.key"), &key.serialize_pem())?;
-        Ok(Self { issuer: Issuer::new(params, key), cluster: cluster.to_owned() })
+        write(dir, "ca.pem", &ca_certificate(&key, names)?)?;
+        write(dir, "ca.key", &key.serialize_pem())?;
+        Self::open(dir)
     }
 
     /// Loads the CA that [`Self::create`] wrote to `dir`.
-    pub(crate) fn open(dir: &Path, cluster: &str) -> Result<Self, PkiError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            fs::read_to_string(&path)
-                .map_err(|source| PkiError::Read { path: path.display().to_string(), source })
-        };
-        let key = KeyPair::from_pem(&read("ca.key")?)?;
-        let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, key)?;
-        Ok(Self { issuer, cluster: cluster.to_owned() })
+    pub(crate) fn open(dir: &Path) -> Result<Self, PkiError> {
+        let key = KeyPair::from_pem(&read(dir, "ca.key")?)?;
+        let issuer = Issuer::from_ca_cert_pem(&read(dir, "ca.pem")?, key)?;
+        Ok(Self { issuer, dir: dir.to_owned() })
     }
 
-    /// Writes `node.pem` and `node.key` to `dir`. The certificate covers the node's name, its
-    /// SPIFFE ID, the loopback names and `host`.
+    /// Reissues `ca.pem` if it permits other names. The key stays the same, so the nodes'
+    /// certificates remain valid. A CA that the user supplied is left alone.
+    pub(crate) fn permit(&self, names: &PermittedNames) -> Result<(), PkiError> {
+        let certificate = ca_certificate(self.issuer.key(), names)?;
+        if let Some((old_subject, old)) = subject_and_contents(&read(&self.dir, "ca.pem")?)
+            && let Some((subject, new)) = subject_and_contents(&certificate)
+            && old_subject == subject
+            && old != new
+        {
+            write(&self.dir, "ca.pem", &certificate)?;
+        }
+        Ok(())
+    }
+
+    /// Writes `node.pem` and `node.key` to a node's directory. The certificate covers the node's
+    /// name, its SPIFFE ID, the loopback names and `host`.
     pub(crate) fn issue(
         &self,
-        dir: &Path,
         number: u64,
         region: &str,
         host: Option<&str>,
     ) -> Result<(), PkiError> {
-        let cluster = &self.cluster;
         let mut names = vec![
-            format!("n{number}.{cluster}.tidegate"),
+            format!("n{number}.{CLUSTER}.tidegate"),
             "localhost".to_owned(),
             "127.0.0.1".to_owned(),
         ];
-        names.extend(host.map(str::to_owned));
+        names.extend(host.map(|host| host.trim_matches(['[', ']']).to_owned()));
         let mut params = CertificateParams::new(names)?;
-        let spiffe = format!("spiffe://{cluster}/tidegate/node/{region}/{number}");
+        let spiffe = format!("spiffe://{CLUSTER}/tidegate/node/{region}/{number}");
         params.subject_alt_names.push(SanType::URI(Ia5String::try_from(spiffe)?));
         params.distinguished_name.push(DnType::CommonName, format!("n{number}"));
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -79,8 +140,8 @@ impl DevCa {
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
-        write_private(&dir.join("node.pem"), &certificate.pem())?;
-        Ok(write_private(&dir.join("node.key"), &key.serialize_pem())?)
+        write(&self.dir, &format!("n{number}/node.pem"), &certificate.pem())?;
+        Ok(write(&self.dir, &format!("n{number}/node.key"), &key.serialize_pem())?)
     }
 
     /// Returns a server certificate for `names` and its private key, in PEM format. It has no node

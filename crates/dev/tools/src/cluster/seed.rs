@@ -5,7 +5,7 @@
 
 mod entities;
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use serde::Deserialize;
 use tidegate_base::AccountId;
@@ -147,7 +147,7 @@ impl Seed {
     /// Fails if the file is unreadable or invalid. Validation errors include the line number.
     pub(crate) fn read(path: &Path) -> Result<Self, SeedError> {
         let file = path.display().to_string();
-        let text = fs::read_to_string(path)
+        let text = tidegate_files::read_text(path)
             .map_err(|source| SeedError::Read { path: file.clone(), source })?;
         Self::parse(&file, &text)
     }

@@ -5,12 +5,17 @@ mod control;
 mod detached;
 mod gateway;
 
-use std::{net::IpAddr, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+};
 
 use rustix::fs::Mode;
 use tidegate_cli::{
     BoxError,
-    commands::{CommandFuture, GlobalOptions, shutdown_signal},
+    commands::{CommandFuture, GlobalOptions, output, shutdown_signal},
     profile,
 };
 use tidegate_cluster::propagation_delay::PropagationModel;
@@ -24,12 +29,14 @@ use crate::cluster::{
     seed::Seed,
 };
 
+const DEFAULT_DATA: &str = "data";
+
 /// Arguments of `tidegate dev`.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct DevArgs {
     /// Data directory; an existing cluster in it is resumed
-    #[arg(long, default_value = "data")]
+    #[arg(long, default_value = DEFAULT_DATA)]
     data: PathBuf,
     /// First port to use, or 0 for any free ports [default: 7400]
     ///
@@ -127,8 +134,12 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             Some(DevCommand::Stop) => return control::stop(globals).await,
             None => {}
         }
+        // The user did not choose this name, so a repository could have supplied the link.
+        if args.data == Path::new(DEFAULT_DATA) && args.data.is_symlink() {
+            return Err("`data` is a symbolic link: to use its target, pass that as --data".into());
+        }
         let layout = DevLayout::new(&args.data);
-        layout.check_format()?;
+        layout.prepare()?;
         if let Some(node) = &args.add_node {
             let (number, region) = node
                 .split_once(':')
@@ -150,6 +161,10 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
         }
         eprint!("{}", banner::warning(args.listen));
         if args.detach {
+            // The log is in the data directory, which must belong to a cluster first.
+            if !layout.exists() {
+                layout.create(&network)?;
+            }
             detached::start(&args.data)?;
         } else {
             Box::pin(serve(&args, &network)).await?;
@@ -196,9 +211,9 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
     // Bind before printing `ready`, because a client may connect immediately.
     let admin_server = admin::serve(admin::bind(&admin).await?, state, &admin);
     tokio::pin!(admin_server);
-    eprint!("{text}{import_summary}");
+    output::eprint(&format!("{text}{import_summary}"));
     if args.print_summary {
-        print!("{summary}{import_summary}");
+        output::print(&format!("{summary}{import_summary}"))?;
     }
     if args.print_ready {
         println!("ready");

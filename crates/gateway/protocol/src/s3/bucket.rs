@@ -56,6 +56,18 @@ pub fn merge_listings(first: &Response<Bytes>, second: &Response<Bytes>) -> Resu
     Ok(listing.to_document())
 }
 
+/// Returns a `ListBuckets` response with these names and creation dates.
+pub fn listing(buckets: &[(&str, &str)]) -> Response<Bytes> {
+    let children = buckets
+        .iter()
+        .map(|&(name, date)| {
+            Element::with_fields("Bucket", [("Name", name), ("CreationDate", date)])
+        })
+        .collect();
+    let children = vec![Element { children, ..Element::new("Buckets", "") }];
+    Element { children, ..Element::new("ListAllMyBucketsResult", "") }.to_response()
+}
+
 /// Returns the sorted names in a `ListBuckets` response.
 pub fn names(response: &Response<Bytes>) -> Result<Vec<String>, Error> {
     let listing = document(response, "ListAllMyBucketsResult").ok_or_else(unexpected_response)?;

@@ -31,7 +31,12 @@ pub struct Object<'a> {
     version: Option<&'a str>,
 }
 
-impl Object<'_> {
+impl<'a> Object<'a> {
+    /// Returns the current version of an object.
+    pub fn new(bucket: &'a str, key: &'a str) -> Self {
+        Self { bucket, key, version: None }
+    }
+
     /// Returns a `HEAD` or `GET` request for [`Encryption::of_object`].
     pub fn request(&self, method: Method) -> Result<Request<Bytes>, Error> {
         let query = Vec::from_iter(self.version.map(|version| ("versionId", version)));

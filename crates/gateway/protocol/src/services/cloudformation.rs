@@ -1,23 +1,22 @@
 //! CloudFormation's requests: the objects and topics that they name, and what moto gets wrong.
 
 use bytes::Bytes;
-use percent_encoding::percent_decode_str;
 
 use super::{
     convert::Evaluator,
     form::{self, Pairs},
     invalid, names, quote,
-    request::{Encoding, Request, finish, form_request},
+    request::{Encoding, Request, form_request},
     value::Value,
 };
-use crate::{Error, ErrorKind, Permission};
+use crate::{Error, Permission};
 
 /// The members that name an object in S3, and those that take its content instead.
 const DOCUMENTS: [(&str, &str); 2] =
     [("TemplateURL", "TemplateBody"), ("StackPolicyURL", "StackPolicyBody")];
 
 /// Returns `BUCKET/KEY` for a path-style or virtual-hosted URL.
-fn object_of(url: &str) -> Result<String, Error> {
+pub(crate) fn object_of(url: &str) -> Result<String, Error> {
     let not_s3 = || invalid(format!("{} is not the URL of an S3 object", quote(url)));
     let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let (authority, path) = rest.and_then(|rest| rest.split_once('/')).ok_or_else(not_s3)?;
@@ -30,16 +29,6 @@ fn object_of(url: &str) -> Result<String, Error> {
     let object = format!("{}/{key}", names::check(bucket, "-.")?);
     names::check(&object, "-_./+=@,")?;
     Ok(object)
-}
-
-/// Rejects the YAML tags with which moto would call any Python function.
-fn check_template(text: &str) -> Result<(), Error> {
-    let decoded = percent_decode_str(text).decode_utf8_lossy();
-    if text.contains("%TAG") || ["!!python/", "2002:python/"].iter().any(|t| decoded.contains(t)) {
-        let message = "Template format error: YAML tags for Python are not allowed";
-        return Err(Error::new(ErrorKind::Service(400, "ValidationError"), message));
-    }
-    Ok(())
 }
 
 impl Evaluator<'_> {
@@ -59,12 +48,11 @@ impl Evaluator<'_> {
         for topic in request.member("NotificationARNs")?.map_or(Ok(&[][..]), Value::list)? {
             names::check_arn(self.scope, "sns", topic.text()?)?;
         }
-        if let Some(template) = request.text("TemplateBody")?.filter(|_| request.is_for_moto) {
-            check_template(template)?;
-        }
         for (member, body) in DOCUMENTS {
-            let Some(url) = request.text(member)? else { continue };
-            if request.member(body)?.is_some() {
+            let (Some(url), content) = (request.text(member)?, request.text(body)?) else {
+                continue;
+            };
+            if content.is_some() {
                 return Err(invalid(format!("Specify either {body} or {member}")));
             }
             let resource = format!("arn:{}:s3:::{}", self.scope.partition, object_of(url)?);
@@ -113,8 +101,35 @@ impl StackRequest {
 
     /// Sets a top-level parameter.
     pub fn set(&mut self, name: &str, value: &str) {
-        self.0.retain(|pair| pair.0 != name);
+        self.remove(name);
         self.0.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Removes a top-level parameter.
+    pub fn remove(&mut self, name: &str) {
+        self.0.retain(|pair| pair.0 != name);
+    }
+
+    /// Returns whether the request deploys the template that its stack already has.
+    pub fn uses_previous_template(&self) -> bool {
+        ["CreateChangeSet", "UpdateStack"].contains(&self.operation())
+            && self.get("UsePreviousTemplate").is_some_and(|v| v.eq_ignore_ascii_case("true"))
+            && self.get("TemplateBody").is_none()
+    }
+
+    /// Returns whether moto only parses the request's template, and follows no URL in it.
+    pub fn only_parses_template(&self) -> bool {
+        ["GetTemplateSummary", "ValidateTemplate"].contains(&self.operation())
+    }
+
+    /// Returns the values for the template's parameters. `None` stands for the previous value.
+    pub fn template_parameters(&self) -> impl Iterator<Item = (String, Option<String>)> {
+        (1..=self.0.len()).map_while(|index| {
+            let field = |name: &str| self.get(&format!("Parameters.member.{index}.{name}"));
+            let is_new = field("UsePreviousValue") != Some("true");
+            let value = field("ParameterValue").filter(|_| is_new);
+            Some((field("ParameterKey")?.to_owned(), value.map(str::to_owned)))
+        })
     }
 
     /// Returns the operation's name.
@@ -147,25 +162,12 @@ impl StackRequest {
         urls.map(|(member, url)| Ok((member, object_of(url)?))).collect()
     }
 
-    /// Returns the S3 request that reads one of the [`Self::objects`].
-    pub fn object_request(object: &str) -> Result<http::Request<Bytes>, Error> {
-        let path: Vec<String> = object.split('/').map(form::escape).collect();
-        finish(http::Request::get(format!("/{}", path.join("/"))), Bytes::new())
-    }
-
     /// Replaces a URL with the content of its object. moto guesses the bucket from the host name.
-    pub fn inline(&mut self, member: &str, object: &http::Response<Bytes>) -> Result<(), Error> {
-        let text = str::from_utf8(object.body()).ok().filter(|_| object.status().is_success());
-        let text = text.ok_or_else(|| {
-            let message = format!("S3 error: the object of {member} is missing or is not text");
-            Error::new(ErrorKind::Service(400, "ValidationError"), message)
-        })?;
-        check_template(text)?;
+    pub fn inline(&mut self, member: &str, text: &str) {
         for (url, body) in DOCUMENTS.into_iter().filter(|row| row.0 == member) {
-            self.0.retain(|pair| pair.0 != url);
+            self.remove(url);
             self.set(body, text);
         }
-        Ok(())
     }
 
     /// Removes the uses of previous values that make moto fail: it takes the value of an SSM

@@ -378,7 +378,7 @@ pub(super) fn form_request(pairs: &Pairs) -> Result<http::Request<Bytes>, Error>
     finish(http::Request::post("/").header(CONTENT_TYPE, content_type), form::encode(pairs).into())
 }
 
-pub(super) fn finish(
+pub(crate) fn finish(
     head: http::request::Builder,
     body: Bytes,
 ) -> Result<http::Request<Bytes>, Error> {

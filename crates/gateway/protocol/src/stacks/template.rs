@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use serde_yaml_ng::Value as Yaml;
 
-use super::Member;
+use super::{Member, nested::template_source, yaml};
 
 /// The types that have no effect on a running application.
 const INERT: [&str; 3] = [
@@ -103,7 +103,6 @@ fn words(table: &[(&str, &'static str)], kind: &str) -> impl Iterator<Item = &'s
     table.iter().find(|row| row.0 == kind).map_or("", |row| row.1).split_whitespace()
 }
 
-/// Converts YAML to JSON, with the long form of each function.
 fn to_json(yaml: Yaml) -> Value {
     match yaml {
         Yaml::Sequence(items) => items.into_iter().map(to_json).collect(),
@@ -113,11 +112,6 @@ fn to_json(yaml: Yaml) -> Value {
                 other => other.to_string(),
             };
             map.into_iter().map(|(key, value)| (name(key), to_json(value))).collect()
-        }
-        Yaml::Tagged(tagged) => {
-            let tag = tagged.tag.to_string().replace('!', "");
-            let name = if tag == "Ref" { tag } else { format!("Fn::{tag}") };
-            json!({ name: to_json(tagged.value) })
         }
         scalar => serde_json::to_value(scalar).unwrap_or_default(),
     }
@@ -134,8 +128,8 @@ impl Stack {
         listed: &[Member],
         parameters: &[Member],
     ) -> Self {
-        let yaml = || serde_yaml_ng::from_str(template).ok().map(to_json);
-        let template: Value = serde_json::from_str(template).ok().or_else(yaml).unwrap_or_default();
+        let tree = yaml::parse(template_source(template).as_deref().unwrap_or(template));
+        let template = tree.map(to_json).unwrap_or_default();
         let mut stack = Self::default();
         for member in listed.iter().filter(|member| !member.get("ResourceType").is_empty()) {
             let (kind, id) = (member.get("ResourceType"), member.get("PhysicalResourceId"));

@@ -13,7 +13,7 @@ use tidegate_proto::{
     resource::v1::{AdoptResourceRequest, GetResourceRequest, Resource},
 };
 
-use super::registry::{self, is_active};
+use super::registry::{self, is_active, is_orphaned};
 use crate::{
     ClusterConfig, StartError, UpstreamConfig,
     config::s3_arn,
@@ -33,6 +33,10 @@ pub(crate) const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(tru
 pub enum AdoptOutcome {
     /// The bucket now belongs to the account or, in a dry run, would.
     Adopted,
+    /// Like [`Self::Adopted`], for a bucket of the closed account with this ID.
+    Reassigned(String),
+    /// The closed account with this ID owned the bucket, and reassignment was not requested.
+    Orphaned(String),
     /// The account already owns the bucket.
     AlreadyOwned,
     /// The account owns a bucket with this name in another store.
@@ -66,12 +70,13 @@ pub enum AdoptError {
     Cluster(#[from] CallError),
 }
 
-/// Assigns the upstream's existing buckets to accounts.
+/// Assigns the upstream's existing buckets to accounts, and deletes those of closed accounts.
 pub struct Adopter {
     pub(crate) nodes: Nodes,
     pub(crate) upstream: Upstream,
-    store: Store,
+    pub(super) store: Store,
     is_confirming: bool,
+    is_reassigning: bool,
 }
 
 impl fmt::Debug for Adopter {
@@ -91,7 +96,13 @@ impl Adopter {
         let reloader = Reloader::default();
         let nodes = Nodes::new(cluster, Arc::clone(&metrics), &reloader)?;
         let upstream = Upstream::connect(upstream, metrics, &reloader).await?;
-        Ok(Self { nodes, upstream, store: Store::default(), is_confirming: false })
+        Ok(Self {
+            nodes,
+            upstream,
+            store: Store::default(),
+            is_confirming: false,
+            is_reassigning: false,
+        })
     }
 
     /// Sets whether to adopt a bucket that is otherwise reported as [`AdoptOutcome::InOtherStore`]
@@ -99,6 +110,21 @@ impl Adopter {
     #[must_use]
     pub fn confirming(self, is_confirming: bool) -> Self {
         Self { is_confirming, ..self }
+    }
+
+    /// Sets whether to adopt a bucket that is otherwise reported as [`AdoptOutcome::Orphaned`].
+    #[must_use]
+    pub fn reassigning(self, is_reassigning: bool) -> Self {
+        Self { is_reassigning, ..self }
+    }
+
+    /// Returns the registration of the bucket `name`, with a strong read.
+    pub(super) async fn registration(&self, name: &str) -> Result<Option<Resource>, CallError> {
+        let request = GetResourceRequest { arn: s3_arn(name), consistency: Some(STRONG) };
+        match self.nodes.read(&request).await {
+            Err(error) if error.kind() == ErrorReason::NoSuchEntity => Ok(None),
+            response => Ok(response?.resource),
+        }
     }
 
     /// Returns the sorted names of all buckets in the upstream. In moto, these are the buckets of
@@ -124,16 +150,20 @@ impl Adopter {
         if !bucket::exists(response.status())? {
             return Ok(AdoptOutcome::NotFound);
         }
-        let request = GetResourceRequest { arn: s3_arn(name), consistency: Some(STRONG) };
-        let current = match nodes.read(&request).await {
-            Err(error) if error.kind() == ErrorReason::NoSuchEntity => None,
-            response => response?.resource,
-        };
+        let current = self.registration(name).await?;
         let mut outcome = AdoptOutcome::Adopted;
         if let Some(resource) = &current {
-            match (resource.account_id == account, is_active(resource)) {
+            let is_orphan = is_orphaned(resource);
+            if is_orphan {
+                if !self.is_reassigning {
+                    return Ok(AdoptOutcome::Orphaned(resource.account_id.clone()));
+                }
+                outcome = AdoptOutcome::Reassigned(resource.account_id.clone());
+            }
+            match (is_orphan || resource.account_id == account, is_orphan || is_active(resource)) {
                 (true, true) => match store.status(upstream, &binding_of(resource)).await? {
-                    Status::Bound => outcome = AdoptOutcome::AlreadyOwned,
+                    Status::Bound if !is_orphan => outcome = AdoptOutcome::AlreadyOwned,
+                    Status::Bound => {}
                     _ if self.is_confirming => {}
                     Status::OtherStore => return Ok(AdoptOutcome::InOtherStore),
                     Status::Unconfirmed | Status::Unlisted => return Ok(AdoptOutcome::Unconfirmed),
@@ -144,15 +174,13 @@ impl Adopter {
             }
         }
         if !is_dry_run {
+            // moto lists a bucket only in the account that created it.
+            let holder = current.as_ref().map_or(account, |found| &found.account_id);
             let request = AdoptResourceRequest {
-                arn: request.arn,
+                arn: s3_arn(name),
                 account_id: account.to_owned(),
                 store_id: store.identify(upstream).await?,
-                store_creation_date: store
-                    .list(upstream, account)
-                    .await?
-                    .creation_date(name)
-                    .into(),
+                store_creation_date: store.list(upstream, holder).await?.creation_date(name).into(),
                 request_id: String::new(),
             };
             let is_recorded = current.filter(is_active).is_some_and(|found| {
@@ -173,7 +201,8 @@ impl Adopter {
 pub(crate) async fn describe_unregistered(gateway: &Gateway) -> Option<String> {
     let Gateway { nodes, store, upstream, config, .. } = gateway;
     let counts = async {
-        let registered = registry::list(nodes, "", None).await.ok()?;
+        let has_owner = |found: &Resource| is_active(found) || is_orphaned(found);
+        let registered = registry::list_matching(nodes, "", None, has_owner).await.ok()?;
         let inventory = store.list(upstream, "").await.ok()?;
         let found = || inventory.names().map(|name| registered.get(name));
         let is_rejected = |found: &&Resource| status_in(&inventory, found) != Status::Bound;

@@ -31,6 +31,10 @@ pub(super) fn is_deleted(resource: &Resource) -> bool {
     resource.state == "DELETED"
 }
 
+pub(super) fn is_orphaned(resource: &Resource) -> bool {
+    resource.state == "ORPHANED"
+}
+
 /// Returns the active buckets of `account`, or of all accounts if it is empty, by name.
 pub(super) async fn list(
     nodes: &Nodes,
@@ -53,6 +57,7 @@ pub(super) async fn list_matching(
         page_size: PAGE_SIZE,
         page_token: String::new(),
         consistency,
+        orphaned: false,
     };
     let mut names = BTreeMap::new();
     loop {

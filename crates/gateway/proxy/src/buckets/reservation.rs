@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::Tenancy;
 use tidegate_gateway_protocol::{Error, s3::bucket};
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
@@ -12,7 +13,11 @@ use tidegate_proto::{
 };
 
 use super::registry::{self, Claim, is_deleted};
-use crate::{authorize::Signer, config::s3_arn, state::Gateway};
+use crate::{
+    authorize::Signer,
+    config::s3_arn,
+    state::{Gateway, tenancy_of, tenant_lock},
+};
 
 /// Time that `CreateBucket` waits for a deletion to reach every node.
 const CREATE_WAIT: Duration = Duration::from_secs(2);
@@ -31,9 +36,9 @@ pub(super) enum Name {
 }
 
 /// Tries to free the name of a bucket that was just deleted, without delaying the response.
-pub(super) fn release_later(gateway: &Arc<Gateway>, account: &str, arn: &str) {
+pub(super) fn release_later(gateway: &Arc<Gateway>, tenancy: Option<Tenancy>, arn: &str) {
     let (gateway, arn) = (Arc::clone(gateway), arn.to_owned());
-    let lock = format!("deleted bucket {account}");
+    let lock = tenant_lock("deleted bucket", tenancy);
     tokio::spawn(async move {
         // After a failure, the name stays reserved until a `CreateBucket` request needs it.
         let attempt = release(&gateway, &arn, BACKGROUND_WAIT);
@@ -41,13 +46,13 @@ pub(super) fn release_later(gateway: &Arc<Gateway>, account: &str, arn: &str) {
     });
 }
 
-/// Tries to free a name for `CreateBucket`. Each account makes one attempt at a time.
+/// Tries to free a name for `CreateBucket`. The attempts of a tenant take turns.
 pub(super) async fn release_now(
     gateway: &Gateway,
     arn: &str,
     signer: &Signer,
 ) -> Result<Name, Error> {
-    let lock = format!("reserved name {}", signer.account_id);
+    let lock = tenant_lock("reserved name", tenancy_of(signer));
     let attempt = release(gateway, arn, CREATE_WAIT);
     gateway.locks.run(&lock, CREATE_WAIT, attempt).await.ok_or_else(bucket::conflict)?
 }

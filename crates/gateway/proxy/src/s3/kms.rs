@@ -32,10 +32,8 @@ pub(super) async fn check(
 ) -> Result<(), Error> {
     let gateway = Arc::clone(&cx.gateway);
     let (upstream, client) = (&gateway.upstream, signature.zip(decisions.signer.as_ref()));
-    if let Some(object) = forward.decrypted_object()
-        && let Some(mut encryption) = of_object(upstream, object).await?
-    {
-        authorize(cx, client, object, &mut encryption, DECRYPT).await?;
+    if let Some(object) = forward.decrypted_object() {
+        check_read(cx, client, object).await?;
     }
     let Some((object, actions)) = forward.encrypted_object() else { return Ok(()) };
     let remembered = gateway.upload_keys.lock().get(forward).cloned();
@@ -48,6 +46,18 @@ pub(super) async fn check(
         forward.pin_encryption(encryption);
     }
     Ok(())
+}
+
+/// Fails unless a client that may read an object may also use its key.
+pub(crate) async fn check_read(
+    cx: &mut RequestContext,
+    client: Option<(&Signature, &Signer)>,
+    object: Object<'_>,
+) -> Result<(), Error> {
+    let Some(mut encryption) = of_object(&cx.gateway.upstream, object).await? else {
+        return Ok(());
+    };
+    authorize(cx, client, object, &mut encryption, DECRYPT).await
 }
 
 async fn of_bucket(upstream: &Upstream, name: &str) -> Result<Option<Encryption>, Error> {

@@ -262,7 +262,7 @@ impl Call<'_> {
 
 /// Returns whether a policy is proved to grant no public access.
 async fn is_private(policy: String) -> bool {
-    let check = move || checks::no_public_access(&policy, "AWS::SecretsManager::Secret");
+    let check = move || checks::no_public_access(&policy, "AWS::SecretsManager::Secret", &|| true);
     let result = tokio::task::spawn_blocking(check).await;
     matches!(result, Ok(Ok(CheckResult::Pass) | Err(CheckError::NoAllowStatement)))
 }

@@ -1,14 +1,19 @@
 //! Requests for stacks and their change sets.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Scope,
     s3::Profile,
     services::{Request, StackRequest},
-    stacks::Member,
+    stacks::{Member, Reply},
 };
 
-use super::{Call, replace_body};
+use super::{
+    Call, replace_body,
+    templates::{self, Templates},
+};
 use crate::{config::PARTITION, stacks::Place};
 
 type Response = http::Response<Bytes>;
@@ -22,7 +27,7 @@ fn is_moto(call: &Call<'_>) -> bool {
 }
 
 impl Call<'_> {
-    fn place(&self) -> Place<'_> {
+    pub(super) fn place(&self) -> Place<'_> {
         Place { gateway: self.gateway, account: &self.account, region: self.region }
     }
 
@@ -49,19 +54,20 @@ impl Call<'_> {
     /// resources are copied.
     pub(super) async fn execute_for_stack(
         &self,
+        templates: Templates<'_>,
         mut request: StackRequest,
     ) -> Result<Response, Error> {
-        let upstream = &self.gateway.upstream;
-        for (member, object) in request.objects()? {
-            if is_moto(self) {
-                let read = upstream.fetch(StackRequest::object_request(&object)?, upstream.s3());
-                request.inline(member, &read.await?)?;
-            } else {
+        let copies = if is_moto(self) {
+            templates.check(&mut request).await?
+        } else {
+            for (member, object) in request.objects()? {
                 request.set(member, &format!("https://s3.amazonaws.com/{object}"));
             }
-        }
+            BTreeSet::new()
+        };
         let execution = async {
             if is_moto(self) {
+                templates::store(&self.gateway.upstream, copies).await?;
                 self.execute_in_moto(request.clone()).await
             } else {
                 self.fetch(request.build()?).await
@@ -81,6 +87,10 @@ impl Call<'_> {
         request.drop_previous_values();
         let response = if request.operation() == "ListChangeSets" {
             self.list_change_sets(&request).await?
+        } else if request.operation() == "GetTemplate" {
+            let response = self.fetch(request.build()?).await?;
+            let reply = Reply::read("GetTemplate", &response).ok().flatten();
+            reply.map_or(response, |reply| xml(reply.with_template_source()))
         } else if let Some(name) = request.change_set().map(str::to_owned) {
             self.use_change_set(request, &name).await?
         } else {
@@ -94,7 +104,7 @@ impl Call<'_> {
     }
 
     /// Returns the ID of the request's stack, if it names one.
-    async fn stack_id(&self, request: &StackRequest) -> Result<Option<String>, Error> {
+    pub(super) async fn stack_id(&self, request: &StackRequest) -> Result<Option<String>, Error> {
         let Some(name) = request.get("StackName") else { return Ok(None) };
         let is_named =
             |stack: &&Member| [stack.get("StackName"), stack.get("StackId")].contains(&name);

@@ -183,10 +183,14 @@ impl<'a> Writer<'a> {
         change.await.or_else(|failure| if failure.is_missing { Ok(()) } else { Err(failure) })
     }
 
-    /// The registry rejects this if another account has the name.
+    /// Fails if another account has the name. The registry alone would reassign an orphaned bucket.
     async fn adopt_bucket(&mut self, name: &str) -> Result<(), Failure> {
         let Place { gateway, account, .. } = self.place;
         bucket::check_name(Profile::Moto, name)?;
+        let current = self.registry.resource(&s3_arn(name), true).await?;
+        if current.is_some_and(|found| found.account_id != account) {
+            return Err(bucket::already_exists().into());
+        }
         let inventory = gateway.store.list(&gateway.upstream, account).await?;
         let request = registry::AdoptResourceRequest {
             arn: s3_arn(name),

@@ -1,9 +1,7 @@
 //! Writes the access log on its own thread, so that a slow disk or pipe never delays a request.
 
 use std::{
-    fs::OpenOptions,
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -113,7 +111,7 @@ impl AccessLog {
 
 fn open(target: &AccessLogTarget) -> Result<Output, StartError> {
     let AccessLogTarget::File(path) = target else { return Ok(Box::new(io::stdout())) };
-    match OpenOptions::new().append(true).create(true).mode(0o600).open(path) {
+    match tidegate_files::open_log(path) {
         Ok(file) => Ok(Box::new(file)),
         Err(source) => Err(StartError::Io { action: format!("open `{}`", path.display()), source }),
     }

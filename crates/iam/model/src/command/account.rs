@@ -25,7 +25,7 @@ pub(crate) mod tags;
 pub(crate) mod user_status;
 pub(crate) mod users;
 
-use super::{content::Content, group::Changes};
+use super::{content::Content, declaration::Declare, group::Changes};
 use crate::{
     AccountState, CallerRef, EntityKind, Key, Rejection, RejectionKind, Reply, RequiredPermission,
     ResourceKind, TargetResource,
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// A command that changes one account.
-pub(crate) trait Apply {
+pub(crate) trait Apply: Declare {
     /// Returns the permissions that the caller needs. The serving node checks them, and each voter
     /// checks them again. An empty list means that only the cluster itself can run the command.
     fn permissions(&self, account: &AccountState) -> Vec<RequiredPermission>;

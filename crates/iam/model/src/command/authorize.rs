@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tidegate_policy::{Context, PrincipalKind};
 
 use super::{
-    ChangePassword, ChangeSignIn, ImportAccessKey, LiftQuarantine, ResourceChange, SetQuota,
-    SignInChange, UseMfaCode,
+    ChangeSignIn, CredentialChange, CredentialKind, Effect, ImportAccessKey, LiftQuarantine,
+    SetQuota, SignInChange, effect::credential_changes,
 };
 use crate::{
     AccountState, CallerRef, Command, Envelope, Rejection, RejectionKind, RequiredPermission,
@@ -14,7 +14,7 @@ use crate::{
     permissions::{guardrail_digest, reauthorize},
     record::{
         caller::caller_kind, mfa::as_mfa_device, node_local::target_kind,
-        resource::credentials::split_owned_name, sign_in::sign_in_session_name,
+        sign_in::sign_in_session_name,
     },
     state::caller::origins::Origins,
     state::node_local::{
@@ -58,31 +58,18 @@ fn check_session_can_call_iam(caller: &CallerRef, command: &Command) -> Result<(
     ))
 }
 
-/// Allows only the root user to change the root user's access keys and MFA devices. Otherwise a
-/// caller could become the root user by creating a key for it.
+/// Allows only the root user to change the root user's credentials. Otherwise a caller could become
+/// the root user by creating a key for it, or get unlimited password guesses by unlocking it.
 fn check_root_credentials_access(
-    command: &Command,
+    change: CredentialChange,
+    kind: CredentialKind,
+    caller: &CallerRef,
     resolved: &ResolvedCaller,
 ) -> Result<(), Rejection> {
-    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, Unlock};
-    let user = match command {
-        Command::CreateAccessKey(c) => &c.user,
-        Command::UpdateAccessKey(c) => &c.user,
-        Command::EnableMfaDevice(c) => &c.user,
-        Command::ResyncMfaDevice(c) => &c.user,
-        Command::DeactivateMfaDevice(c) => &c.user,
-        // A caller that could unlock the root user would have unlimited password guesses.
-        Command::ChangeSignIn(ChangeSignIn {
-            user,
-            change:
-                Some(
-                    AddDevice(_) | AddPasskey(_) | RemovePasskey(_) | SetRecoveryCodes(_)
-                    | Unlock(_),
-                ),
-        }) => user,
-        _ => return Ok(()),
-    };
-    if !user.is_empty() || resolved.principal.kind == PrincipalKind::Root {
+    if kind == CredentialKind::Password && change.gives_caller_a_secret() {
+        return check_caller_is_root(caller);
+    }
+    if resolved.principal.kind == PrincipalKind::Root {
         return Ok(());
     }
     Err(Rejection::invalid("Must specify userName when calling with non-User credentials"))
@@ -100,13 +87,22 @@ pub fn check_command(
     command: &Command,
 ) -> Result<(), Rejection> {
     check_session_can_call_iam(caller, command)?;
-    check_root_credentials_access(command, resolved)?;
-    match command {
-        Command::UseMfaCode(c) => check_device_owner(account, c, caller, resolved),
-        Command::ChangePassword(c) => check_own_password(c, resolved),
-        Command::ChangeSignIn(c) => check_caller_is_root(c, caller),
-        _ => Ok(()),
+    for effect in command.effects() {
+        if let Effect::Credential(change, kind, owner) = effect {
+            let user = owner.user(account);
+            if change == CredentialChange::Rotate {
+                check_own_password(user, resolved)?;
+            }
+            if user == Some("") {
+                check_root_credentials_access(change, kind, caller, resolved)?;
+            }
+        } else if let Effect::UsesMfaCode(device) = effect {
+            check_device_owner(account, device, caller, resolved)?;
+        } else if let Effect::RootRecovery = effect {
+            check_caller_is_root(caller)?;
+        }
     }
+    Ok(())
 }
 
 /// Authorizes the command against the state at this log index.
@@ -124,10 +120,10 @@ pub(super) fn check_caller(
     if caller.kind == caller_kind::SYSTEM || is_sign_in_endpoint {
         return Ok(());
     }
-    // For an operator in another account, no Raft group has both accounts, so the proposing leader
+    // For a caller in another account, no Raft group has both accounts, so the proposing leader
     // has already authorized the command.
     if caller.account != envelope.account
-        && !matches!(command, Command::LiftQuarantine(c) if c.by_operator)
+        && !matches!(command, Command::LiftQuarantine(c) if c.outranks_account)
         && command.operator_action().is_none()
     {
         let message = format!(
@@ -148,8 +144,9 @@ pub(super) fn check_caller(
         check_lift(account, lift, caller, &resolved)?;
     }
     check_command(account, caller, &resolved, command)?;
-    check_recent_sign_in(account, caller, command, time)?;
-    check_keeps_required_mfa(account, caller, &resolved, command, time)?;
+    let effects = command.effects();
+    check_recent_sign_in(account, caller, &effects, time)?;
+    check_keeps_required_mfa(account, caller, &resolved, &effects, time)?;
     if matches!(command, Command::UseMfaCode(_)) || ends_own_sessions(command) {
         return Ok(());
     }
@@ -189,7 +186,7 @@ pub(super) fn cluster_only() -> Rejection {
 /// Checks that the caller owns the MFA device and is using long-term credentials or a user session.
 fn check_device_owner(
     account: &AccountState,
-    command: &UseMfaCode,
+    device: &str,
     caller: &CallerRef,
     resolved: &ResolvedCaller,
 ) -> Result<(), Rejection> {
@@ -199,7 +196,7 @@ fn check_device_owner(
         (PrincipalKind::Root, _) => Some(String::new()),
         (_, name) => name.map(str::to_ascii_lowercase),
     };
-    let device = account.resource(ResourceKind::MfaDevice, &command.name);
+    let device = account.resource(ResourceKind::MfaDevice, device);
     let user = device.and_then(|d| as_mfa_device(&d.value)).and_then(|d| d.user.clone());
     if uses_own_identity && caller_name.is_some() && caller_name == user {
         return Ok(());
@@ -211,12 +208,9 @@ fn check_device_owner(
 }
 
 /// Rejects an attempt to change another user's password.
-fn check_own_password(
-    command: &ChangePassword,
-    resolved: &ResolvedCaller,
-) -> Result<(), Rejection> {
+fn check_own_password(user: Option<&str>, resolved: &ResolvedCaller) -> Result<(), Rejection> {
     let caller_name = resolved.principal.username.as_deref();
-    if caller_name.is_some_and(|name| name.eq_ignore_ascii_case(&command.user)) {
+    if caller_name.zip(user).is_some_and(|(name, user)| name.eq_ignore_ascii_case(user)) {
         return Ok(());
     }
     Err(Rejection::new(RejectionKind::AccessDenied, "Users can change only their own password."))
@@ -265,7 +259,7 @@ fn check_lift(
     let lifter = QuarantineSubject::from_caller(caller, resolved);
     let origins = Origins::trace(account, lifter.child_lineage());
     for quarantine in &command.quarantines {
-        check_can_lift(quarantine, &lifter, command.by_operator)?;
+        check_can_lift(quarantine, &lifter, command.outranks_account)?;
         if let Some(target) = &quarantine.target
             && target.kind == target_kind::PRINCIPAL
         {
@@ -278,15 +272,10 @@ fn check_lift(
 /// Restricts root password and recovery changes to the root user's own keys and sign-in sessions.
 ///
 /// This excludes `AssumeRoot` sessions, which count as the root user elsewhere.
-fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
+fn check_caller_is_root(caller: &CallerRef) -> Result<(), Rejection> {
     let is_root = caller.kind == caller_kind::ROOT
         || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
-    if !is_root
-        && matches!(
-            c.change,
-            Some(SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_))
-        )
-    {
+    if !is_root {
         return Err(Rejection::new(
             RejectionKind::AccessDenied,
             "Only the root user can perform this operation.",
@@ -300,42 +289,25 @@ fn check_caller_is_root(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Reje
 fn check_recent_sign_in(
     account: &AccountState,
     caller: &CallerRef,
-    command: &Command,
+    effects: &[Effect<'_>],
     now: u64,
 ) -> Result<(), Rejection> {
-    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
+    use CredentialChange::{Create, Enroll, Remove, Repair, Rotate, Update};
+    use CredentialKind::{Key, Mfa, Password, RecoveryCode, RoleAccess};
     let Some(session) =
         sign_in_session_name(&caller.lineage).and_then(|name| account.sign_in_session(&name, now))
     else {
         return Ok(());
     };
-    let is_own = |user| account.user_id(user) == Some(&session.entity);
-    let changes_factor = match command {
-        // Otherwise a stolen session could bypass the check by creating its own key or password.
-        Command::CreateAccessKey(c) => is_own(&c.user),
-        Command::ImportAccessKey(c) => is_own(&c.user),
-        Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
-        Command::ChangeResource(c) => match c.kind() {
-            Some(ResourceKind::LoginProfile) => is_own(&c.name),
-            Some(kind) if kind.is_user_owned() => {
-                !matches!(c.change, Some(ResourceChange::Delete(_)))
-                    && is_own(split_owned_name(&c.name).0)
+    let changes_factor =
+        credential_changes(effects).any(|(change, kind, owner)| match (change, kind) {
+            (Rotate | Repair, _) | (Remove, Key | RoleAccess) => false,
+            (Create | Enroll | Update | Remove, Mfa | RecoveryCode) => true,
+            // Otherwise a stolen session could bypass the check by creating its own credential.
+            (Create | Enroll | Update | Remove, Key | Password | RoleAccess) => {
+                owner.entity_id(account) == Some(&session.entity)
             }
-            _ => false,
-        },
-        Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
-        Command::ChangeSignIn(c) => matches!(
-            c.change,
-            Some(
-                AddDevice(_)
-                    | AddPasskey(_)
-                    | RemovePasskey(_)
-                    | SetRecoveryCodes(_)
-                    | SetRootPassword(_)
-            )
-        ),
-        _ => false,
-    };
+        });
     if changes_factor && !session.is_fresh(now) {
         let message = "This change requires a sign-in within the last five minutes. Sign in again.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
@@ -350,31 +322,34 @@ fn check_keeps_required_mfa(
     account: &AccountState,
     caller: &CallerRef,
     resolved: &ResolvedCaller,
-    command: &Command,
+    effects: &[Effect<'_>],
     now: u64,
 ) -> Result<(), Rejection> {
-    let user = match command {
-        Command::DeactivateMfaDevice(c) => &c.user,
-        Command::ChangeSignIn(c) if matches!(c.change, Some(SignInChange::RemovePasskey(_))) => {
-            &c.user
+    let removals: Vec<&str> = credential_changes(effects)
+        .filter(|(change, kind, _)| {
+            (*change, *kind) == (CredentialChange::Remove, CredentialKind::Mfa)
+        })
+        .filter_map(|(.., owner)| owner.user(account))
+        .collect();
+    for user in &removals {
+        let Some(entity) = account.user_id(user) else { continue };
+        let removed = removals.iter().filter(|other| other.eq_ignore_ascii_case(user)).count();
+        let is_last_required = account.requires_mfa(entity, now)
+            && account.password(user).is_some()
+            && (1..=removed).contains(&account.factor_count(user));
+        let is_root_key = user.is_empty() && sign_in_session_name(&caller.lineage).is_none();
+        if !is_last_required || is_root_key {
+            continue;
         }
-        _ => return Ok(()),
-    };
-    let Some(entity) = account.user_id(user) else { return Ok(()) };
-    let is_last_required = account.requires_mfa(entity, now)
-        && account.password(user).is_some()
-        && account.factor_count(user) == 1;
-    let is_root_key = user.is_empty() && sign_in_session_name(&caller.lineage).is_none();
-    if !is_last_required || is_root_key {
-        return Ok(());
+        let lineage = QuarantineSubject::from_caller(caller, resolved).child_lineage();
+        if let Some(conflict) = Origins::trace(account, lineage).conflict(entity) {
+            return Err(Rejection::invalid(format!(
+                "You cannot remove the last device of a user whose sign-in requires MFA: \
+                 {conflict}. Add another MFA device first, or ask an independent administrator."
+            )));
+        }
     }
-    let lineage = QuarantineSubject::from_caller(caller, resolved).child_lineage();
-    Origins::trace(account, lineage).conflict(entity).map_or(Ok(()), |conflict| {
-        Err(Rejection::invalid(format!(
-            "You cannot remove the last device of a user whose sign-in requires MFA: {conflict}. \
-             Add another MFA device first, or ask an independent administrator."
-        )))
-    })
+    Ok(())
 }
 
 fn ends_own_sessions(command: &Command) -> bool {

@@ -16,6 +16,7 @@ use tidegate_replica::GroupId;
 use super::{
     VersionedReply,
     account::ApplyResult,
+    declaration::Declare,
     group::{Changes, GroupResult, LogEntry, check_request_id, check_sizes, origin, records},
     retry::{store_outcome, stored_outcome},
 };
@@ -27,7 +28,7 @@ const VALID_VOTER_COUNTS: [usize; 4] = [1, 3, 5, 7];
 
 /// A command that changes the directory. It has no permissions of its own, because the directory
 /// has no policies: the proposer authorizes it.
-pub(crate) trait ApplyToDirectory {
+pub(crate) trait ApplyToDirectory: Declare {
     /// See [`Apply::apply`](super::account::Apply::apply).
     fn apply(&self, cx: &mut DirectoryContext<'_>) -> ApplyResult;
 
@@ -51,7 +52,7 @@ pub(super) fn not_for_directory() -> Rejection {
 impl DirectoryState {
     /// Returns the records that a command writes.
     pub(super) fn execute(&self, entry: LogEntry<'_>) -> GroupResult {
-        let command = entry.envelope.command.as_ref().ok_or_else(not_for_directory)?;
+        let command = entry.envelope.supported_command(self.version())?;
         command.apply_to_directory(self, entry)
     }
 

@@ -13,10 +13,12 @@ use tidegate_base::AccountId;
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use super::{
-    VersionedReply,
+    Effect, VersionedReply,
     account::ApplyContext,
     authorize::check_caller,
+    declaration::Declare,
     retry::{store_outcome, stored_outcome},
+    undeclared::check_writes,
 };
 use crate::{
     AccountState, ApplyOutput, Command, DirectoryState, ENTITY_BYTES_MAX, Envelope, GroupState,
@@ -39,10 +41,16 @@ impl Changes {
     pub(super) fn delete(&mut self, key: Key) {
         self.writes.push((key, None));
     }
+
+    /// Removes the pending write to `key` and returns its value, so that it can be amended.
+    pub(super) fn take<M: Message + Default>(&mut self, key: &Key) -> Option<M> {
+        let index = self.writes.iter().rposition(|(k, value)| k == key && value.is_some())?;
+        M::decode(self.writes.remove(index).1?).ok()
+    }
 }
 
 /// A command that changes a Raft group as a whole.
-pub(crate) trait ApplyToGroup {
+pub(crate) trait ApplyToGroup: Declare {
     /// Returns the records that the command writes in an account Raft group.
     fn apply(&self, group: &GroupState, entry: LogEntry<'_>) -> GroupResult;
 
@@ -112,7 +120,7 @@ impl GroupState {
     /// Applies a command at a log index, using the entry's time. A rejected command changes
     /// nothing.
     pub fn apply(&mut self, index: u64, time: u64, envelope: &Envelope) -> ApplyOutput {
-        if let Some(Command::Migrate(relocate)) = &envelope.command {
+        if let Ok(Command::Migrate(relocate)) = envelope.supported_command(self.version()) {
             return self.apply_migration(index, envelope, relocate);
         }
         // Check this before the idempotency records, because the account's current Raft group has
@@ -142,10 +150,7 @@ impl GroupState {
     pub(super) fn execute(&self, entry: LogEntry<'_>) -> GroupResult {
         let LogEntry { index, time, envelope } = entry;
         check_request_id(envelope)?;
-        let command = envelope
-            .command
-            .as_ref()
-            .ok_or_else(|| Rejection::invalid("The request contains no command."))?;
+        let command = envelope.supported_command(self.version())?;
         if let Some(result) = command.apply_to_group(self, entry) {
             return result;
         }
@@ -163,6 +168,7 @@ impl GroupState {
             return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
         }
         check_caller(account, envelope, command, time)?;
+        let effects = command.effects();
         let mut context = ApplyContext {
             account,
             account_id: account_number,
@@ -170,14 +176,15 @@ impl GroupState {
             caller,
             access_key: caller.map_or("", |c| &c.access_key),
             author: self.author(envelope),
-            creators: Self::creators(account, envelope, time),
+            creators: Self::creators(account, envelope, &effects, time),
             is_seeding: envelope.is_from_cluster(),
             changes: Changes::default(),
         };
-        context.check_service_password(command)?;
-        context.prepare_sign_in(command);
+        context.check_service_password(&effects)?;
+        context.prepare_sign_in(&effects);
         let reply = command.apply_to_account(&mut context)?;
-        context.apply_sign_in_effects(command);
+        context.apply_sign_in_effects(&effects);
+        check_writes(account, &effects, &context.changes.writes)?;
         let placement = context.account.placement();
         Ok((records(origin(self.group), index, placement, context.changes.writes), reply))
     }
@@ -198,20 +205,19 @@ impl GroupState {
     }
 
     /// Returns the principals and access keys to record as the provenance of new credentials.
-    pub(super) fn creators(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
+    fn creators(
+        account: &AccountState,
+        envelope: &Envelope,
+        effects: &[Effect<'_>],
+        time: u64,
+    ) -> Vec<String> {
         let caller = envelope.caller.as_ref();
         let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
         let mut creators = resolved.map_or_else(Vec::new, |(c, resolved)| {
             QuarantineSubject::from_caller(c, &resolved).child_lineage()
         });
         creators.extend(caller.into_iter().flat_map(|caller| account.workload_creators(caller)));
-        if let Some(
-            Command::CreateAccessKey(_)
-            | Command::ImportAccessKey(_)
-            | Command::ChangeResource(_)
-            | Command::ChangePassword(_)
-            | Command::ChangeSignIn(_),
-        ) = &envelope.command
+        if effects.iter().any(|e| matches!(e, Effect::Credential(..) | Effect::ChangesSink { .. }))
         {
             creators.extend(account.inherited_creators(&creators));
         }

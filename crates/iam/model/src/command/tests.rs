@@ -3,6 +3,7 @@
 
 mod administrator;
 mod controls;
+mod declarations;
 mod imported_keys;
 mod inactivity;
 mod large_accounts;

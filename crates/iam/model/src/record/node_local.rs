@@ -15,6 +15,7 @@ pub(crate) mod follower;
 pub(crate) mod key;
 
 use prost::Message;
+use tidegate_base::AccountId;
 
 /// Maximum tolerated clock skew between nodes, in milliseconds.
 ///
@@ -39,6 +40,9 @@ pub mod target_kind {
     pub const PRINCIPAL: u32 = 3;
     /// One long-term or temporary access key, by ID.
     pub const ACCESS_KEY: u32 = 4;
+    /// Every account of a tenant, by the ID of its sponsor. The quarantine is stored in the
+    /// operator's account, so that it does not depend on any account of the tenant.
+    pub const TENANT: u32 = 5;
 }
 
 /// The account, principal or access key that a quarantine applies to.
@@ -47,7 +51,7 @@ pub struct Target {
     /// One of [`target_kind`].
     #[prost(uint32, tag = "1")]
     pub kind: u32,
-    /// Unique ID or access key ID. Empty for an account or its root user.
+    /// Unique ID, access key ID or sponsor. Empty for an account or its root user.
     #[prost(string, tag = "2")]
     pub id: String,
     /// The target's ARN when it was quarantined, for display.
@@ -64,7 +68,7 @@ pub struct Quarantine {
     pub until: u64,
     #[prost(string, tag = "2")]
     pub id: String,
-    /// The target's account.
+    /// The target's account, or the operator's if the target is a tenant.
     #[prost(uint64, tag = "3")]
     pub account: u64,
     #[prost(message, optional, tag = "4")]
@@ -151,6 +155,16 @@ impl Quarantine {
     pub fn is_active(&self, now: u64) -> bool {
         let is_plausible = self.issued <= now.saturating_add(QUARANTINE_MILLIS_MAX);
         is_plausible && now <= self.until.saturating_add(CLOCK_SKEW_MAX_MILLIS)
+    }
+
+    /// Returns the account of the issuer, which determines who can lift the quarantine.
+    pub fn issuer_account(&self) -> u64 {
+        AccountId::in_arn(&self.issuer_principal).map_or(self.account, AccountId::as_u64)
+    }
+
+    /// Returns the sponsor, if the target is a tenant.
+    pub fn tenant(&self) -> Option<AccountId> {
+        self.target.as_ref().filter(|target| target.kind == target_kind::TENANT)?.id.parse().ok()
     }
 
     /// Returns `true` if the quarantine applies to the whole account.

@@ -21,6 +21,9 @@ pub enum ClaimState {
     Creating = 1,
     /// The resource exists and can be accessed.
     Active = 2,
+    /// The bucket's account was closed. Nobody can access the bucket or claim its name until an
+    /// operator reassigns or deletes it.
+    Orphaned = 3,
 }
 
 messages! {
@@ -103,6 +106,25 @@ impl Registration {
         self.policy.as_ref().is_some_and(|policy| policy.is_public)
     }
 
+    /// Returns the record that remains when the owner's account is closed, if any.
+    ///
+    /// Only buckets remain. Any other resource has its owner in its ARN, so no other account can
+    /// take it over, or access it without a policy.
+    pub(crate) fn after_closure(&self) -> Option<Self> {
+        arn::ResourceArn::parse(&self.arn).ok().filter(arn::ResourceArn::is_bucket)?;
+        match self.state() {
+            // A deleted bucket's name stays reserved until every node knows of the deletion.
+            ClaimState::Pending => self.is_deleted.then(|| self.clone()),
+            ClaimState::Creating | ClaimState::Active | ClaimState::Orphaned => Some(Self {
+                state: ClaimState::Orphaned.into(),
+                policy: None,
+                public_access_block: Some(PublicAccessBlock::ALL),
+                cors_configuration: String::new(),
+                ..self.clone()
+            }),
+        }
+    }
+
     /// Returns the record for a cluster that is restored at `now` from a backup that was started at
     /// `backup_taken`. A bucket may have been deleted since, and its name taken by another account.
     #[must_use]
@@ -110,7 +132,7 @@ impl Registration {
         if !arn::ResourceArn::parse(&self.arn).is_ok_and(|arn| arn.is_bucket()) {
             return self;
         }
-        if self.state() != ClaimState::Active {
+        if self.state() < ClaimState::Active {
             // If the store has the bucket now, it need not be the claimant's.
             return Self { state: ClaimState::Pending.into(), binding: None, ..self };
         }

@@ -5,7 +5,8 @@
 //! therefore apply each entry by the same rules, even if they run different builds.
 //!
 //! Tidegate 0.1 has version 1. Any change to a command's behavior requires a new version, and
-//! [`TEST_VERSION`] then increases by one.
+//! [`TEST_VERSION`] then increases by one. Each command declares the version that introduced it,
+//! and a Raft group rejects the command until it has reached that version.
 //!
 //! A build preserves record fields that it does not know ([`preserve_unknown_fields`]). New fields
 //! go last in their message, so that a build that knows a field and one that preserves it write the

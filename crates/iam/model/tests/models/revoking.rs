@@ -250,7 +250,7 @@ impl Revoking {
             state.nodes[0].saw_lift = true;
             return;
         }
-        let lift = LiftQuarantine { quarantines: known, by_operator: false };
+        let lift = LiftQuarantine { quarantines: known, outranks_account: false };
         state.apply(caller(caller_kind::ROOT), Command::LiftQuarantine(lift));
     }
 

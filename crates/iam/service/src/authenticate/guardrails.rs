@@ -11,29 +11,26 @@ use tidegate_base::AccountId;
 use tidegate_model::{
     Membership, RequiredPermission, TargetResource, record::Role, service_linked,
 };
-use tidegate_policy::{Action, Budget, Context, Decision, Guardrails, Request, WorkLimit};
+use tidegate_policy::{Budget, Context, Decision, Guardrails, Request, WorkLimit};
 
 use super::ENFORCEMENT_STEPS;
 use crate::{Caller, ServiceError, View};
-
-/// A member must be able to contain a leaked key by itself, so no SCP applies to this action.
-const QUARANTINE: &str = "tidegate:Quarantine";
 
 /// The organization keys that the policy engine can read from a request's context.
 const CONTEXT_KEYS: [&str; 4] =
     ["aws:resourceorgid", "aws:resourceorgpaths", "aws:sourceorgid", "aws:sourceorgpaths"];
 
-/// Returns the guardrails for `action`, given the memberships of the principal's account and of the
+/// Returns the guardrails of a request, given the memberships of the principal's account and of the
 /// resource's. The owner of a resource that has none, such as `*`, is the principal's account.
 pub fn guardrails<'a>(
     principal: Option<&'a Membership>,
     owner: Option<&'a Membership>,
-    action: &Action,
 ) -> Guardrails<'a> {
-    let bound = principal.filter(|_| !action.as_str().eq_ignore_ascii_case(QUARANTINE));
     Guardrails {
         principal_organization: principal.map(|member| &*member.organization),
-        service_control: bound.map(|member| member.service_control.as_slice()).unwrap_or_default(),
+        service_control: principal
+            .map(|member| member.service_control.as_slice())
+            .unwrap_or_default(),
         ..owner_guardrails(owner)
     }
 }
@@ -77,8 +74,8 @@ impl<'a> Memberships<'a> {
         Self { principal: caller.and_then(|caller| caller.membership.as_deref()), owner }
     }
 
-    pub(crate) fn guardrails(&self, action: &Action) -> Guardrails<'_> {
-        guardrails(self.principal, self.owner.as_deref(), action)
+    pub(crate) fn guardrails(&self) -> Guardrails<'_> {
+        guardrails(self.principal, self.owner.as_deref())
     }
 }
 
@@ -88,7 +85,7 @@ impl Caller {
     pub(crate) fn authorize(&self, request: &Request<'_>) -> Decision {
         let member = self.membership.as_deref();
         let is_own = || AccountId::in_arn(request.resource).is_none_or(|id| id == self.account);
-        let guardrails = guardrails(member, member.filter(|_| is_own()), request.action);
+        let guardrails = guardrails(member, member.filter(|_| is_own()));
         self.resolved.authorize_within(&guardrails, None, request)
     }
 
@@ -113,7 +110,7 @@ impl Caller {
     /// that takes too much work counts as denied.
     pub fn can_read_guardrails(&self, view: &View) -> bool {
         let member = view.membership(self.account);
-        let guardrails = guardrails(member.as_deref(), member.as_deref(), &Action::placeholder());
+        let guardrails = guardrails(member.as_deref(), member.as_deref());
         let limit = WorkLimit::new(ENFORCEMENT_STEPS);
         guardrails.is_empty() || can_read(view, self, &guardrails, limit.budget()).unwrap_or(false)
     }

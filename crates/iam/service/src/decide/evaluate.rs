@@ -256,7 +256,7 @@ impl Evaluation<'_> {
         context.retain(|key| !permission.derives(key));
         let principal = self.principal(&context);
         let memberships = self.memberships(AccountId::in_arn(self.resource));
-        let guardrails = memberships.guardrails(&self.action);
+        let guardrails = memberships.guardrails();
         let evaluate = |request: &Request<'_>| self.evaluate(None, &guardrails, request);
         let verdict = permission
             .with_request(&principal, &context, evaluate)
@@ -311,7 +311,7 @@ impl Evaluation<'_> {
             ..self.subject.policies.clone()
         });
         let request = Request { resource_account, owner, ..request };
-        evaluate(policies.as_ref(), &self.memberships(owner).guardrails(&self.action), &request)
+        evaluate(policies.as_ref(), &self.memberships(owner).guardrails(), &request)
     }
 }
 

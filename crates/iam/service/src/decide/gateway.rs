@@ -147,7 +147,7 @@ fn decide_once(
     context.retain(|key| key != "s3:resourceaccount");
     set_account_keys(&mut context, &action, owner, principal);
     let memberships = Memberships::new(view, signer, owner);
-    let guardrails = memberships.guardrails(&action);
+    let guardrails = memberships.guardrails();
     let facts = ResourceFacts {
         tags: resource_tags(&context),
         policy_must_allow: target.is_kms_key && target.registered.is_some(),
@@ -243,7 +243,7 @@ fn pass_role(
         Request { budget, ..Request::new(principal, action, request.resource, &request.context) };
     let memberships = Memberships::new(view, Some(signer), None);
     let missing_keys =
-        missing_keys(Some(signer), &memberships.guardrails(action), None, &request, &decision);
+        missing_keys(Some(signer), &memberships.guardrails(), None, &request, &decision);
     budget.check()?;
     Ok(GatewayDecision { decision, message, owner: None, missing_keys })
 }

@@ -72,7 +72,7 @@ impl Evaluation<'_> {
         set_account_keys(&mut context, &self.action, Some(owner), &principal);
         let mut facts = ResourceFacts { tags: resource_tags(&context), ..ResourceFacts::default() };
         let memberships = self.memberships(Some(owner));
-        let guardrails = memberships.guardrails(&self.action);
+        let guardrails = memberships.guardrails();
         let request = Request {
             owner: Some(owner),
             ..Request::new(&principal, &self.action, self.resource, &context)

@@ -149,7 +149,7 @@ impl Evaluation<'_> {
                 break;
             }
         }
-        let guardrails = trust.memberships.guardrails(&reported);
+        let guardrails = trust.memberships.guardrails();
         self.evaluate(Some(&trust.policies), &guardrails, &trust.request(&reported, self.budget))
     }
 
@@ -165,7 +165,7 @@ impl Evaluation<'_> {
         let action = parse(action)?;
         let request = Request::new(principal, &action, self.resource, context);
         let memberships = self.memberships(AccountId::in_arn(self.resource));
-        let guardrails = memberships.guardrails(&action).without_foreign_rcps();
+        let guardrails = memberships.guardrails().without_foreign_rcps();
         let mut verdict = self.evaluate(None, &guardrails, &request)?;
         // A suggestion claims to have been tried, which would reveal the trust policy.
         verdict.suggestion = None;

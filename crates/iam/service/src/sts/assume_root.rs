@@ -157,8 +157,7 @@ fn check_allowed(
     let owner = Some(request.target).filter(|id| root_access(view, caller.account, *id).is_ok());
     let memberships = Memberships::new(view, Some(caller), owner);
     // A target in another organization is rejected later, without revealing its RCPs.
-    let decision =
-        memberships.guardrails(&action).without_foreign_rcps().authorize(&set, &policy_request);
+    let decision = memberships.guardrails().without_foreign_rcps().authorize(&set, &policy_request);
     limit.budget().check()?;
     match decision.access_denied_message(&policy_request) {
         Some(message) => Err(ServiceError::new(Reason::AccessDenied, message)

@@ -161,7 +161,7 @@ pub(crate) struct TrustCheck<'a> {
 impl TrustCheck<'_> {
     /// Decides a [request](Self::request), with the principal's SCPs and the role's RCPs.
     pub(crate) fn authorize(&self, request: &Request<'_>) -> Decision {
-        self.memberships.guardrails(request.action).authorize(&self.policies, request)
+        self.memberships.guardrails().authorize(&self.policies, request)
     }
 
     /// Returns the request to evaluate [`Self::policies`] against.

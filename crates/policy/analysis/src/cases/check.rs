@@ -9,7 +9,10 @@ use super::{
     schema::{CaseSpec, DecidedBy, ErrorSpec, Expected, FileSpec, KindSpec, OneOrMany},
 };
 use crate::lint;
-use tidegate_policy::{Decision, Effect, PolicyDocument, PolicyError, Request, authorize, explain};
+use tidegate_base::text::escape;
+use tidegate_policy::{
+    Decision, Effect, Explanation, PolicyDocument, PolicyError, Request, authorize, explain,
+};
 
 pub(crate) fn run_case(file: &FileSpec, case: &CaseSpec, loader: Loader<'_>) -> Verdict {
     let mismatches = if case.document.is_some() {
@@ -128,7 +131,7 @@ fn compare(case: &CaseSpec, inputs: &ResolvedCase, request: &Request<'_>) -> Opt
         about: format!("{} on {}", request.action, request.named_resource()),
         expected: expected.text(),
         actual: actual.text(),
-        explanation: remove_blank_lines(&explain(&inputs.policies, request).to_string()),
+        explanation: compact_text(&explain(&inputs.policies, request)),
     })
 }
 
@@ -186,6 +189,8 @@ impl ErrorSpec {
     }
 }
 
-fn remove_blank_lines(text: &str) -> String {
-    text.lines().filter(|line| !line.is_empty()).fold(String::new(), |all, line| all + line + "\n")
+/// Returns the lines that are not blank, escaped so that a name cannot add one.
+fn compact_text(explanation: &Explanation) -> String {
+    let lines = explanation.lines().into_iter().filter(|line| !line.text.is_empty());
+    lines.fold(String::new(), |all, line| all + &escape(&line.text) + "\n")
 }

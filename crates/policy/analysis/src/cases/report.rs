@@ -3,6 +3,7 @@
 use core::fmt;
 
 use serde::Serialize;
+use tidegate_base::text::escape;
 
 /// The results of one test file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -72,9 +73,9 @@ impl Report {
 
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", self.about)?;
-        writeln!(f, "  expected: {}", self.expected)?;
-        writeln!(f, "  actual:   {}", self.actual)?;
+        writeln!(f, "{}", escape(&self.about))?;
+        writeln!(f, "  expected: {}", escape(&self.expected))?;
+        writeln!(f, "  actual:   {}", escape(&self.actual))?;
         self.explanation.lines().try_for_each(|line| writeln!(f, "    {line}"))
     }
 }
@@ -83,15 +84,17 @@ impl fmt::Display for CaseResult {
     /// Formats a failure in detail and any other result on one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mismatches = match &self.verdict {
-            Verdict::Passed => return writeln!(f, "passed: {}", self.name),
-            Verdict::Known { reason, .. } => return writeln!(f, "known: {}: {reason}", self.name),
+            Verdict::Passed => return writeln!(f, "passed: {}", escape(&self.name)),
+            Verdict::Known { reason, .. } => {
+                return writeln!(f, "known: {}: {}", escape(&self.name), escape(reason));
+            }
             Verdict::Failed { mismatches } => mismatches,
         };
-        write!(f, "FAILED: {}", self.name)?;
+        write!(f, "FAILED: {}", escape(&self.name))?;
         match (self.line, &self.source) {
             (0, _) => writeln!(f)?,
             (line, None) => writeln!(f, " (line {line})")?,
-            (line, Some(source)) => writeln!(f, " (line {line}; {source})")?,
+            (line, Some(source)) => writeln!(f, " (line {line}; {})", escape(source))?,
         }
         for mismatch in mismatches {
             mismatch.to_string().lines().try_for_each(|line| writeln!(f, "  {line}"))?;

@@ -48,9 +48,9 @@ fn check_narrows(wide: &[Value], narrow: &[Value]) {
     let has_principal = wide[0].get("Principal").is_some();
     let policy_type = if has_principal { PolicyType::Resource } else { PolicyType::Identity };
     let (wide, narrow) = (policy(wide), policy(narrow));
-    assert_eq!(no_new_access(&wide, &narrow, policy_type), Ok(CheckResult::Pass));
-    assert_eq!(no_new_access(&narrow, &narrow, policy_type), Ok(CheckResult::Pass));
-    let reverse = no_new_access(&narrow, &wide, policy_type);
+    assert_eq!(no_new_access(&wide, &narrow, policy_type, &|| true), Ok(CheckResult::Pass));
+    assert_eq!(no_new_access(&narrow, &narrow, policy_type, &|| true), Ok(CheckResult::Pass));
+    let reverse = no_new_access(&narrow, &wide, policy_type, &|| true);
     assert!(matches!(reverse, Ok(CheckResult::Fail(_))), "{reverse:?}");
 }
 
@@ -125,7 +125,8 @@ fn lists_every_offending_statement() {
         allow("c/k"),
         allow("d"),
     ];
-    let result = no_new_access(&policy(&[allow("a/*")]), &policy(&new), PolicyType::Identity);
+    let result =
+        no_new_access(&policy(&[allow("a/*")]), &policy(&new), PolicyType::Identity, &|| true);
     let reason = |statement_index, id: Option<&str>| Reason {
         statement_index,
         statement_id: id.map(str::to_owned),
@@ -145,6 +146,7 @@ fn checks_listed_actions_and_resources() {
             &owned(actions),
             &owned(resources),
             Catalog::built_in(),
+            &|| true,
         )
     };
     assert_eq!(offenders(check(&["S3:Get*"], &[])), [0, 1]);
@@ -168,6 +170,7 @@ fn rejects_misspelled_actions() {
         &actions,
         &[],
         Catalog::built_in(),
+        &|| true,
     );
     assert!(error.unwrap_err().to_string().contains("did you mean `iam:PassRole`"));
 }
@@ -175,7 +178,7 @@ fn rejects_misspelled_actions() {
 #[test]
 fn recognizes_public_access() {
     let is_public = |statements: &[Value]| {
-        !offenders(no_public_access(&policy(statements), "AWS::S3::Bucket")).is_empty()
+        !offenders(no_public_access(&policy(statements), "AWS::S3::Bucket", &|| true)).is_empty()
     };
     for (operator, key, value, expected) in [
         ("Bool", "aws:SecureTransport", "true", true),
@@ -238,7 +241,8 @@ fn shared_identity_provider_is_public_without_a_tenant() {
             "Action": "sts:AssumeRoleWithWebIdentity",
             "Condition": {"StringLike": {format!("{issuer}:{claim}"): value}},
         });
-        let result = no_public_access(&policy(&[statement]), "AWS::IAM::AssumeRolePolicyDocument");
+        let result =
+            no_public_access(&policy(&[statement]), "AWS::IAM::AssumeRolePolicyDocument", &|| true);
         assert_eq!(!offenders(result).is_empty(), expected, "{issuer}:{claim} {value}");
     }
 }
@@ -257,7 +261,7 @@ fn tag_keys_can_differ_only_in_case() {
     // On a managed policy, the tag key `ENV` satisfies neither statement.
     let keys = |operator| when(operator, "aws:TagKeys", &["env"]);
     let old = policy(&[keys("ForAnyValue:StringEquals"), keys("ForAllValues:StringNotEquals")]);
-    let result = no_new_access(&old, &policy(&[allow("b/*")]), PolicyType::Identity);
+    let result = no_new_access(&old, &policy(&[allow("b/*")]), PolicyType::Identity, &|| true);
     assert!(matches!(result, Ok(CheckResult::Unknown(_))), "{result:?}");
 }
 
@@ -265,13 +269,14 @@ fn tag_keys_can_differ_only_in_case() {
 fn too_many_principals_is_unknown() {
     let accounts: Vec<String> = (0..3_000).map(|n| format!("{n:012}")).collect();
     let document = policy(&[with(allow("b/*"), "Principal", json!({"AWS": accounts}))]);
-    let result = no_public_access(&document, "AWS::S3::Bucket");
+    let result = no_public_access(&document, "AWS::S3::Bucket", &|| true);
     assert!(matches!(result, Ok(CheckResult::Unknown(_))), "{result:?}");
 }
 
 #[test]
 fn rejects_unusable_policies() {
-    let check = |text: &str| no_new_access(&policy(&[allow("*")]), text, PolicyType::Identity);
+    let check =
+        |text: &str| no_new_access(&policy(&[allow("*")]), text, PolicyType::Identity, &|| true);
     assert_eq!(check(&policy(&[deny("*")])), Err(CheckError::NoAllowStatement));
     assert!(matches!(check("{"), Err(CheckError::InvalidPolicy(_))));
 }

@@ -269,6 +269,8 @@ pub(crate) struct Cells {
 const STEPS_MAX: usize = 3_000_000;
 /// Maximum states per search. A single pattern such as `*a????????????????????` has millions.
 const STATES_MAX: usize = 200_000;
+/// Pattern steps between two calls of `should_continue`.
+const POLL_STEPS: usize = 1_024;
 /// Candidates to represent the characters that no pattern expects.
 const FILLER_CHARS: &str = "xyzwqkjvXYZWQKJV0123456789_-.,;+=@~!#%&";
 
@@ -303,17 +305,29 @@ pub(crate) fn signature(patterns: &[Matcher], text: &str) -> Signature {
     matching.map(|(index, _)| index).collect()
 }
 
-/// Returns one representative per cell: the first matching seed, or else the shortest string.
+/// Returns one representative per cell: the first matching seed, or else the shortest string. The
+/// result is incomplete if `should_continue` returns `false`.
 pub(crate) fn cells(
     patterns: &[Matcher],
     seeds: impl IntoIterator<Item = String>,
     filter: CellFilter<'_>,
+    should_continue: &dyn Fn() -> bool,
 ) -> Cells {
     let patterns: Vec<Matcher> =
         patterns.iter().collect::<BTreeSet<_>>().into_iter().cloned().collect();
     let mut seen: BTreeSet<Signature> = BTreeSet::new();
     let mut texts: Vec<String> = Vec::new();
+    let mut unpolled = 0;
+    let mut must_stop = |steps: usize| {
+        unpolled += steps;
+        let is_due = unpolled >= POLL_STEPS;
+        unpolled %= POLL_STEPS;
+        is_due && !should_continue()
+    };
     for text in seeds {
+        if must_stop(patterns.len() * text.len()) {
+            return Cells { texts, complete: false, steps: 0 };
+        }
         let is_valid = text.chars().all(filter.allows_char)
             && filter.must_match.is_none_or(|must_match| must_match.matches(&text));
         if is_valid && seen.insert(signature(&patterns, &text)) {
@@ -344,6 +358,9 @@ pub(crate) fn cells(
         let other = filler(&next_chars, filter.allows_char);
         for c in other.into_iter().chain(next_chars).filter(|c| (filter.allows_char)(*c)) {
             steps += current.live.len() + 1;
+            if must_stop(current.live.len() + 1) {
+                return Cells { texts, complete: false, steps };
+            }
             let next = current.step(must_match, &patterns, c);
             // Prune strings that can no longer satisfy the filter.
             if !next.must_match.is_empty() && !visited.contains(&next) {

@@ -211,7 +211,8 @@ impl Comparer<'_> {
             comparison.limits.insert(SearchLimit::Callers);
         }
         let compiled_statements = || self.statements.iter().filter_map(compiled);
-        let (mut actions, complete) = action_cells(self.catalog, compiled_statements());
+        let (mut actions, complete) =
+            action_cells(self.catalog, compiled_statements(), self.should_continue);
         if !complete {
             comparison.limits.insert(SearchLimit::Cells);
         }
@@ -265,6 +266,7 @@ impl Comparer<'_> {
             resource_account: self.scope.owner,
             policy_must_allow: self.scope.policy_must_allow,
         };
+        let Self { catalog, should_continue, .. } = *self;
         let start = base(&Action::placeholder(), "*");
         let witness = start.with_assignment(&BTreeMap::new());
         let request = witness.request();
@@ -272,10 +274,10 @@ impl Comparer<'_> {
         let compiled_statements: Vec<&CompiledStatement> =
             self.statements.iter().filter_map(compiled).collect();
         let (resources, complete) = if let Some(resource) = &self.scope.resource {
-            (vec![vec![TypedResource::new(self.catalog, resource.clone())]], true)
+            (vec![vec![TypedResource::new(catalog, resource.clone())]], true)
         } else {
             let statements = compiled_statements.iter().copied();
-            resource_cells(self.catalog, statements, types, known, &start, caller.open)
+            resource_cells(catalog, statements, types, known, &start, caller.open, should_continue)
         };
         let variables: BTreeSet<_> = compiled_statements
             .iter()
@@ -285,7 +287,7 @@ impl Comparer<'_> {
             .collect();
         let conditions = conditions(self.documents, &self.statements);
         let pool =
-            CandidatePool::new(&conditions, &variables, &start, caller.open, self.should_continue);
+            CandidatePool::new(&conditions, &variables, &start, caller.open, should_continue);
         let templates = || conditions.iter().flat_map(|c| c.compiled.templates());
         let open = |t| !template_dimensions(t, &start, caller.open).is_empty();
         if !variables.is_empty() || templates().any(open) {

@@ -205,6 +205,7 @@ impl CandidatePool {
                 base,
                 open,
                 is_permitted,
+                should_continue,
             };
             let (candidates, complete) = builder.build(variables.contains(&dimension));
             pool.complete &= complete;
@@ -221,6 +222,7 @@ struct CandidateBuilder<'a> {
     base: &'a BaseRequest,
     open: Unknowns,
     is_permitted: &'a dyn Fn(&Dimension, &DimensionValue) -> bool,
+    should_continue: &'a dyn Fn() -> bool,
 }
 
 /// Maximum values of a multivalued key for which all subsets are tried.
@@ -329,8 +331,12 @@ impl CandidateBuilder<'_> {
         seeds.push(String::new());
         // The character range allowed in policies.
         let is_policy_char = |c: char| (' '..='\u{ff}').contains(&c);
-        let Cells { texts, complete, .. } =
-            cells(&patterns, seeds, CellFilter { must_match: None, allows_char: is_policy_char });
+        let Cells { texts, complete, .. } = cells(
+            &patterns,
+            seeds,
+            CellFilter { must_match: None, allows_char: is_policy_char },
+            self.should_continue,
+        );
         let all = listed.into_iter().chain(texts);
         let (plain, empty): (Vec<String>, Vec<String>) = all.partition(|text| !text.is_empty());
         (plain.into_iter().chain(empty).collect(), complete)

@@ -150,7 +150,8 @@ fn list_representatives(
     let Some(outside_account) = caller::unmentioned_account([policy], &trusted) else { return };
     let rest = account.resource_control.iter().flatten().flat_map(|policy| policy.statements());
     let catalog = Catalog::new(&account.services);
-    let (actions, complete) = action_cells(&catalog, policy.statements().iter().chain(rest));
+    let (actions, complete) =
+        action_cells(&catalog, policy.statements().iter().chain(rest), &|| true);
     if !complete {
         report.limits.insert(SearchLimit::Cells);
     }
@@ -281,8 +282,15 @@ impl AccessFinder<'_> {
         let request = witness.request();
         let known = PartialRequest { request: &request, open: Self::OPEN };
         let compiled_statements = self.statements.iter().filter_map(compiled);
-        let (cells, complete) =
-            resource_cells(self.catalog, compiled_statements, types, known, &self.base, Self::OPEN);
+        let (cells, complete) = resource_cells(
+            self.catalog,
+            compiled_statements,
+            types,
+            known,
+            &self.base,
+            Self::OPEN,
+            &|| true,
+        );
         if !complete {
             report.limits.insert(SearchLimit::Cells);
         }

@@ -59,7 +59,7 @@ fn unknown_rate_over_managed_policies() {
             let other =
                 edit.map_or_else(|| next.document.to_string(), |e| edited(&policy.document, e));
             for (old, new) in [(&*policy.document, &*other), (&*other, &*policy.document)] {
-                match no_new_access(old, new, PolicyType::Identity) {
+                match no_new_access(old, new, PolicyType::Identity, &|| true) {
                     Ok(CheckResult::Pass) => proved += 1,
                     Ok(CheckResult::Fail(_)) => refuted += 1,
                     Ok(CheckResult::Unknown(reason)) => {

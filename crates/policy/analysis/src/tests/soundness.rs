@@ -99,7 +99,7 @@ fn attack_checks(runner: TestRunner) {
         let policy_type =
             if kind.has_principals() { PolicyType::Resource } else { PolicyType::Identity };
         let check = |[old, new]: [&Arc<CompiledPolicy>; 2]| {
-            Ok(match no_new_access(old.text(), new.text(), policy_type).unwrap() {
+            Ok(match no_new_access(old.text(), new.text(), policy_type, &|| true).unwrap() {
                 CheckResult::Pass => {
                     attack(generator, kind, [old, new]).map(|()| Outcome::Proved)?
                 }

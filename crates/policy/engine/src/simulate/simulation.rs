@@ -100,7 +100,7 @@ impl<'a> Simulation<'a> {
         resource: &Resource<'_>,
         budget: Budget<'_>,
     ) -> Result<ResourceEvaluation, SimulationError> {
-        let (guardrails, none) = (lookup(action, resource.owner), PolicySet::default());
+        let (guardrails, none) = (lookup(resource.owner), PolicySet::default());
         let mut kept = guardrails.add_to(&none);
         if !guardrails.is_empty() {
             let excluded = &self.request.policy_exclusion_list;

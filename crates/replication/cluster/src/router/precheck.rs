@@ -15,6 +15,19 @@ use tidegate_service::{
 
 use crate::cluster::ClusterHandle;
 
+/// Rejects a command that is newer than the Raft group's apply version. A voter with an older build
+/// could skip the part that it cannot decode, and apply the rest.
+pub(super) fn check_version(
+    cluster: &ClusterHandle,
+    group: &Group,
+    envelope: &Envelope,
+) -> Result<(), ServiceError> {
+    if envelope.command.is_some() {
+        envelope.supported_command(cluster.views.load().apply_version(group.id()))?;
+    }
+    Ok(())
+}
+
 /// Rejects a claim on a Raft ID during a recovery of the directory. Until its last step, the new
 /// generation would grant the same IDs as the old one.
 pub(super) fn check_claim(

@@ -217,6 +217,13 @@ pub struct Signer {
     /// The value of `aws:userid`.
     #[prost(string, tag = "3")]
     pub user_id: ::prost::alloc::string::String,
+    /// The 12-digit ID of the account that sponsors this one, or empty if none does. A sponsor and its
+    /// accounts share the gateway's limits. It gives no authority.
+    #[prost(string, tag = "4")]
+    pub sponsor_account_id: ::prost::alloc::string::String,
+    /// True for the operator's account, which can use the reserves of the gateway's limits.
+    #[prost(bool, tag = "5")]
+    pub operator_account: bool,
 }
 /// The location of a registered bucket. See `tidegate.resource.v1.Resource` for details.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2331,7 +2331,7 @@ pub mod account_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes an account and everything in it. Operators only.
+        /// Deletes an account and everything in it but its buckets, which are orphaned. Operators only.
         pub async fn delete_account(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteAccountRequest>,

@@ -699,6 +699,9 @@ pub struct ReadFollowersRequest {
     /// True to include the members of the organization that the account manages.
     #[prost(bool, tag = "3")]
     pub includes_members: bool,
+    /// True to include the accounts that the account sponsors.
+    #[prost(bool, tag = "4")]
+    pub includes_sponsored: bool,
 }
 /// Response message for `ReadFollowers`.
 #[derive(Clone, PartialEq, ::prost::Message)]

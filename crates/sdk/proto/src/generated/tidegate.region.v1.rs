@@ -3,7 +3,7 @@
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Target {
     /// The kind of target.
-    #[prost(oneof = "target::Target", tags = "1, 2, 3")]
+    #[prost(oneof = "target::Target", tags = "1, 2, 3, 4")]
     pub target: ::core::option::Option<target::Target>,
 }
 /// Nested message and enum types in `Target`.
@@ -20,6 +20,10 @@ pub mod target {
         /// A 12-digit account ID, to quarantine the whole account.
         #[prost(string, tag = "3")]
         AccountId(::prost::alloc::string::String),
+        /// The 12-digit ID of any account of a tenant, to quarantine all of the tenant's accounts,
+        /// including those that are created later. Only for operators.
+        #[prost(string, tag = "4")]
+        TenantAccountId(::prost::alloc::string::String),
     }
 }
 /// An active quarantine.
@@ -65,6 +69,9 @@ pub struct Quarantine {
     /// `target_arn` is not updated.
     #[prost(string, tag = "12")]
     pub principal_id: ::prost::alloc::string::String,
+    /// True if the target is a tenant: `account_id` and all accounts that were created for it.
+    #[prost(bool, tag = "13")]
+    pub covers_tenant: bool,
 }
 /// An audit sink or a working credential that a quarantined principal created.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -94,7 +101,7 @@ pub struct QuarantineRequest {
     /// Maximum time to wait for acknowledgments. Defaults to the server's limit.
     #[prost(message, optional, tag = "5")]
     pub timeout: ::core::option::Option<::prost_types::Duration>,
-    /// Also waits for the connected followers of the target's account.
+    /// Also waits for the connected followers of the target's account or tenant.
     #[prost(bool, tag = "6")]
     pub wait_for_followers: bool,
 }
@@ -342,7 +349,8 @@ pub mod quarantine_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lifts quarantines by ID, through the account's home region. A target cannot lift its own
-        /// quarantine.
+        /// quarantine. The caller must rank at least as high as the issuer: an account, then its
+        /// management account, then the operator.
         pub async fn lift_quarantine(
             &mut self,
             request: impl tonic::IntoRequest<super::LiftQuarantineRequest>,

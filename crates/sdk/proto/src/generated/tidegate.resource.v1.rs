@@ -8,8 +8,9 @@ pub struct Resource {
     /// The 12-digit ID of the owner.
     #[prost(string, tag = "2")]
     pub account_id: ::prost::alloc::string::String,
-    /// `PENDING`, `CREATING`, `ACTIVE` or `DELETED`. Only an active resource can be accessed. Every
-    /// call treats `DELETED` like `PENDING`.
+    /// `PENDING`, `CREATING`, `ACTIVE`, `DELETED` or `ORPHANED`. Only an active resource can be
+    /// accessed. Every call treats `DELETED` like `PENDING`. A bucket is `ORPHANED` once its account
+    /// is closed, and can then only be adopted or released.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
     /// Unique ID of this registration. A resource that is released and claimed again gets a new one.
@@ -398,6 +399,9 @@ pub struct ListResourcesRequest {
     /// Required read consistency. Defaults to eventual.
     #[prost(message, optional, tag = "5")]
     pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+    /// List only the buckets of closed accounts, whose state is `ORPHANED`.
+    #[prost(bool, tag = "6")]
+    pub orphaned: bool,
 }
 /// Response message for `ListResources`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -640,8 +644,8 @@ pub mod resource_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Registers a resource that already exists in the upstream as `ACTIVE`. Fails with
-        /// `ENTITY_ALREADY_EXISTS` if another account has the ARN, in any state. This gives an account
-        /// access to existing data, so do not allow a gateway to call it.
+        /// `ENTITY_ALREADY_EXISTS` if another account has the ARN, in any state but `ORPHANED`. This gives
+        /// an account access to existing data, so do not allow a gateway to call it.
         pub async fn adopt_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::AdoptResourceRequest>,

@@ -193,8 +193,9 @@ pub(super) fn add_resources(
     }
 }
 
-/// Returns the other account that also gets the event. Only cross-account sessions and the
-/// operator's requests have one; no other request parameter can write to another account's log.
+/// Returns the other account that also gets the event. Only cross-account sessions, the operator's
+/// requests and authorized changes in a member have one; no other request parameter can write to
+/// another account's log.
 pub(super) fn other_account(
     operation: &Operation,
     event: &Event,
@@ -216,6 +217,7 @@ pub(super) fn other_account(
             let named = [request, response].into_iter().filter_map(|members| members.get(ACCOUNT));
             named.chain(event.resources.iter().map(String::as_str)).find_map(other)
         }
+        Service::Tidegate => other(event.facts.get(alarms::MEMBER_ACCOUNT)?),
         _ => None,
     };
     found.filter(|_| event.identity.account != 0)

@@ -185,11 +185,19 @@ impl Context {
     /// that read. Directory commands need this: the directory cannot look up the caller when it
     /// applies them.
     pub async fn confirm(&self, action: &str, resource: &str) -> Result<Caller, ServiceError> {
+        self.confirm_with(|view, caller| check_in(view, caller, action, resource)).await
+    }
+
+    /// Like [`Self::confirm`], with a function that succeeds only if the caller is authorized.
+    pub(crate) async fn confirm_with(
+        &self,
+        check: impl FnOnce(&View, &Caller) -> Result<(), ServiceError>,
+    ) -> Result<Caller, ServiceError> {
         let (cluster, account) = (&self.api.cluster, self.caller()?.account);
         let view =
             ReadView::for_account(cluster, &Consistency::Strong, account, self.remaining()).await?;
         let caller = self.revalidate(&view)?;
-        check_in(&view, &caller, action, resource)?;
+        check(&view, &caller)?;
         self.authorized();
         Ok(caller)
     }

@@ -3,14 +3,13 @@
 //! A failed `AssumeRole` appears in the role owner's audit log, but a decision does not. Without a
 //! limit, decisions would be a fast and silent way to guess an external ID.
 
+use tidegate_base::AccountId;
 use tidegate_service::{AuthorizationRequest, Caller, Reason, ServiceError, View, other_account};
 
 use crate::state::Api;
 
-/// Failed guesses per account and node in ten minutes.
+/// Failed guesses per node in ten minutes, for a sponsor and for all its members together.
 const GUESSES_MAX: u32 = 100;
-/// The name under which they are counted.
-const COUNTER: &str = "external ids";
 
 /// Runs `evaluate`. If the request tries an external ID on another account's role, that counts as a
 /// failed guess unless `is_failure` returns false for the result.
@@ -31,8 +30,11 @@ pub(super) fn limit_guesses<T>(
     {
         return evaluate();
     }
+    let tenancy = view.directory.tenancy(caller.account.as_u64());
+    let sponsor = AccountId::from_u64(tenancy.sponsor).map_err(ServiceError::internal)?;
+    let counter = if tenancy.is_member() { "external ids of members" } else { "external ids" };
     let (attempts, now) = (&api.limits.attempts, api.cluster.platform.monotonic());
-    if !attempts.try_attempt_with_limit(GUESSES_MAX, caller.account, COUNTER, now) {
+    if !attempts.try_attempt_with_limit(GUESSES_MAX, sponsor, counter, now) {
         let message = "too many denied requests with an sts:ExternalId for roles of other \
                        accounts: wait ten minutes, or call AssumeRole";
         return Err(ServiceError::new(Reason::Overloaded, message));
@@ -40,7 +42,7 @@ pub(super) fn limit_guesses<T>(
     let result = evaluate();
     // An error reveals nothing about the external ID.
     if !result.as_ref().is_ok_and(is_failure) {
-        attempts.record_success(caller.account, COUNTER);
+        attempts.record_success(sponsor, counter);
     }
     result
 }

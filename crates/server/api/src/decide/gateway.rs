@@ -1,21 +1,18 @@
 //! Authenticates and authorizes the requests that a gateway relays.
 //!
-//! One gateway serves every account, so limits and queues are charged to the client's account and
+//! One gateway serves every account, so limits and queues are charged to the client's tenant and
 //! never to the gateway's. See `docs/adr/0029-verify-gateway-signatures-on-nodes.md`.
 
 mod audit;
 mod changes;
 
-use std::{
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
-    net::IpAddr,
-    sync::Arc,
-};
+use std::{net::IpAddr, sync::Arc};
 
 use tidegate_authn::{AuthnError, RelayedCredential, SigningKey};
+use tidegate_base::Tenancy;
 use tidegate_cluster::Cluster;
 use tidegate_model::{RegisteredResource, registered_resource::Registration};
-use tidegate_net::connection_limiter::source_key;
+use tidegate_net::{connection_limiter::source_key, fair_limiter};
 use tidegate_policy::{Budget, Context as Keys, Exhausted, UnknownKeys, WorkLimit};
 use tidegate_replica::GroupId;
 use tidegate_service::{
@@ -32,9 +29,6 @@ use crate::{
     operation::Queue,
     state::Api,
 };
-
-/// Distinguishes the queue of an account's anonymous clients from the account's own.
-const ANONYMOUS_PAYER: u64 = 1 << 63;
 
 /// A permission that the client's request needs.
 #[derive(Debug)]
@@ -111,8 +105,8 @@ pub(crate) struct Client {
     /// `None` for an anonymous client.
     pub(crate) signer: Option<Caller>,
     view: ReadView,
-    /// The key of the queue that evaluates expensive requests.
-    payer: u64,
+    /// The tenant that pays for expensive requests.
+    payer: Tenancy,
 }
 
 impl Client {
@@ -130,8 +124,8 @@ impl Client {
         let find_account = || cluster.views.load().directory.account_of_key(&scope.access_key_id);
         let mut account = find_account();
         // An access key ID is no secret, so a forged request must not count against its account.
-        let claimant =
-            BuildHasherDefault::<DefaultHasher>::new().hash_one((account, source.map(source_key)));
+        let claimed = account.map(|account| api.tenancy(account).part());
+        let claimant = fair_limiter::Client::Claim(claimed, source.map(source_key));
         cx.hold(api.limits.unverified_clients.try_acquire(claimant).ok_or_else(throttled)?);
         if account.is_none() {
             // The account may be newer than this node's view.
@@ -154,7 +148,7 @@ impl Client {
         })?;
         verify(&key.key)?;
         keys.insert(key);
-        let payer = account.as_u64();
+        let payer = view.directory.tenancy(account.as_u64());
         cx.hold(api.limits.signed_clients.try_acquire(payer).ok_or_else(throttled)?);
         api.usage.record_credentials(&signer, &scope.service, Some(scope.region.as_str()), now);
         Ok(Self { signer: Some(signer), view, payer })
@@ -172,7 +166,7 @@ impl Client {
         let owner = requests.iter().find_map(|Permission { request, .. }| {
             Some(current.directory.registered_resource(&request.resource)?.owner())
         });
-        let payer = owner.unwrap_or(cx.caller()?.account).as_u64() | ANONYMOUS_PAYER;
+        let payer = api.tenancy(owner.unwrap_or(cx.caller()?.account));
         cx.hold(api.limits.anonymous_clients.try_acquire(payer).ok_or_else(throttled)?);
         Ok(Self { signer: None, view: directory_view(cx, consistency).await?, payer })
     }
@@ -308,7 +302,9 @@ impl Batch {
 
     async fn evaluate_in_queue(mut self, api: &Arc<Api>) -> Result<Self, ServiceError> {
         let (shared, payer) = (Arc::clone(api), self.client.payer);
-        let job = api.limits.queues.run_as(Queue::Decisions, payer, |cancel| async move {
+        let queue =
+            if self.client.signer.is_some() { Queue::Decisions } else { Queue::AnonymousDecisions };
+        let job = api.limits.queues.run(queue, payer, |cancel| async move {
             let is_cancelled = || cancel.is_cancelled();
             self.evaluate(&shared, WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled).budget());
             self.results.resize_with(self.requests.len(), || Err(Exhausted.into()));

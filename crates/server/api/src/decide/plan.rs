@@ -32,8 +32,9 @@ impl Api {
         let limit = WorkLimit::new(INLINE_STEPS);
         let result = self.plan_within(&view, caller, &request, &absent_keys, limit.budget());
         let (view, request, result) = if limit.budget().is_exhausted() {
-            let (api, account, caller) = (Arc::clone(self), caller.account, caller.clone());
-            let job = self.limits.queues.run(Queue::Decisions, account, |cancel| async move {
+            let (api, tenancy, caller) =
+                (Arc::clone(self), self.tenancy(caller.account), caller.clone());
+            let job = self.limits.queues.run(Queue::Decisions, tenancy, |cancel| async move {
                 let is_cancelled = || cancel.is_cancelled();
                 let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
                 let result =

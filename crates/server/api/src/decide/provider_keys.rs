@@ -93,7 +93,8 @@ async fn fetch_into(
         };
         fetched.has_waited = true;
         let thumbprints = provider.thumbprints.clone();
-        let keys = api.jwks.keys(account, &issuer, thumbprints, development, token.jws()).await;
+        let tenancy = view.directory.tenancy(account);
+        let keys = api.jwks.keys(tenancy, &issuer, thumbprints, development, token.jws()).await;
         let keys = keys.map_err(|error| {
             let message = format!("cannot fetch the keys of the identity provider {name}: {error}");
             ServiceError::new(Reason::NotReady, message)

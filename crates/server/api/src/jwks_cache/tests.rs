@@ -20,6 +20,10 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 use tidegate_net::platform::{BoxFuture, BoxedIo, Listener, TokioPlatform};
 
+fn tenant(account: u64) -> Tenancy {
+    Tenancy { account, sponsor: account, is_operator: false }
+}
+
 /// An in-memory network and a monotonic clock that the test sets.
 #[derive(Debug, Default)]
 struct TestPlatform {
@@ -147,7 +151,7 @@ impl Fixture {
     }
 
     async fn keys(&self, issuer: &str, token: &Jws) -> Result<Arc<JwkSet>, FetchError> {
-        self.cache.keys(1, issuer, Vec::new(), true, token).await
+        self.cache.keys(tenant(1), issuer, Vec::new(), true, token).await
     }
 
     async fn get(&self, url: &str) -> Result<Vec<u8>, FetchError> {
@@ -253,16 +257,16 @@ async fn slow_providers_do_not_block_other_accounts() {
     let mut waiting = std::pin::pin!(futures::future::join_all(all));
     // The paused clock advances only once every task is blocked.
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.is_err());
-    assert_eq!(slow.request_count(), FETCHES_PER_ACCOUNT_MAX);
+    assert_eq!(slow.request_count(), FETCHES_PER_TENANT_MAX);
     let issuer = format!("http://{}", good.address);
     good.publish(&issuer, &[&signing_key]);
-    let other = fixture.cache.keys(2, &issuer, Vec::new(), true, &token);
+    let other = fixture.cache.keys(tenant(2), &issuer, Vec::new(), true, &token);
     tokio::select! {
         biased;
         _ = &mut waiting => panic!("the other account waited for the slow providers"),
         keys = other => assert_eq!(keys.unwrap().verify(&token), Ok(())),
     }
-    assert_eq!(slow.request_count(), FETCHES_PER_ACCOUNT_MAX);
+    assert_eq!(slow.request_count(), FETCHES_PER_TENANT_MAX);
 }
 
 #[tokio::test(start_paused = true)]

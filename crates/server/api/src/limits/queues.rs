@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_base::AccountId;
+use tidegate_base::Tenancy;
 use tidegate_net::{fair_limiter::FairQueue, platform::Platform};
 use tidegate_service::{Reason, ServiceError};
 use tokio::{runtime::Handle, sync::watch};
@@ -25,13 +25,14 @@ pub(crate) fn cancelled() -> ServiceError {
     ServiceError::new(Reason::Overloaded, "the request was canceled")
 }
 
-/// One [`FairQueue`] for each [`Queue`]: an account runs one job of a kind at a time, and few jobs
+/// One [`FairQueue`] for each [`Queue`]: a tenant runs one job of a kind at a time, and few jobs
 /// of a kind run concurrently.
 pub struct WorkQueues {
     platform: Arc<dyn Platform>,
     reports: FairQueue,
     simulations: FairQueue,
     decisions: FairQueue,
+    anonymous_decisions: FairQueue,
     analysis: FairQueue,
     searches: FairQueue,
     follower_updates: FairQueue,
@@ -51,6 +52,7 @@ impl WorkQueues {
             reports: FairQueue::default(),
             simulations: FairQueue::default(),
             decisions: FairQueue::default(),
+            anonymous_decisions: FairQueue::default(),
             analysis: FairQueue::default(),
             searches: FairQueue::default(),
             follower_updates: FairQueue::default(),
@@ -58,7 +60,7 @@ impl WorkQueues {
         }
     }
 
-    /// Waits for the account's permit, then polls the future that `work` returns on a blocking
+    /// Waits for the tenant's permit, then polls the future that `work` returns on a blocking
     /// thread.
     ///
     /// Dropping the returned future cancels the work at its next `await`, or earlier if it polls
@@ -70,21 +72,7 @@ impl WorkQueues {
     pub async fn run<F>(
         &self,
         queue: Queue,
-        account: AccountId,
-        work: impl FnOnce(Cancellation) -> F,
-    ) -> Result<F::Output, ServiceError>
-    where
-        F: Future + Send + 'static,
-        F::Output: Send + 'static,
-    {
-        self.run_as(queue, account.as_u64(), work).await
-    }
-
-    /// Like [`Self::run`], for a `payer` that need not be an account.
-    pub(crate) async fn run_as<F>(
-        &self,
-        queue: Queue,
-        payer: u64,
+        tenancy: Tenancy,
         work: impl FnOnce(Cancellation) -> F,
     ) -> Result<F::Output, ServiceError>
     where
@@ -95,12 +83,13 @@ impl WorkQueues {
             Queue::Reports => &self.reports,
             Queue::Simulations => &self.simulations,
             Queue::Decisions => &self.decisions,
+            Queue::AnonymousDecisions => &self.anonymous_decisions,
             Queue::Analysis => &self.analysis,
             Queue::Searches => &self.searches,
             Queue::FollowerUpdates => &self.follower_updates,
             Queue::FollowerSnapshots => &self.follower_snapshots,
         };
-        let permit = queue.acquire(payer).await;
+        let permit = queue.acquire(tenancy).await;
         let (_cancel_on_drop, mut receiver) = watch::channel(());
         let work = tracing::Instrument::in_current_span(work(Cancellation(receiver.clone())));
         if !self.platform.has_threads() {
@@ -131,10 +120,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_busy_job_blocks_only_its_account_and_stops_when_dropped() {
+    async fn a_busy_job_blocks_only_its_tenant_and_stops_when_dropped() {
         let queues = WorkQueues::new(Arc::new(TokioPlatform::default()));
         let [busy, other] =
-            [111_111_111_111, 222_222_222_222].map(|id| AccountId::from_u64(id).unwrap());
+            [1, 2].map(|account| Tenancy { account, sponsor: account, is_operator: false });
         let (started, has_started) = oneshot::channel();
         let mut job = Box::pin(queues.run(Queue::Reports, busy, |cancellation| async move {
             started.send(()).unwrap();

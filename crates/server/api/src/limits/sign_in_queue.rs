@@ -14,9 +14,10 @@ use std::{
 
 use parking_lot::Mutex;
 use tidegate_authn::{Secret, verify_password};
+use tidegate_base::TenantPart;
 use tidegate_net::{
     blocking,
-    fair_limiter::{FairLimiter, Permit},
+    fair_limiter::{Client, ClientLimiter, Permit},
     platform::Platform,
 };
 use tokio::{sync::oneshot, time::Instant};
@@ -32,7 +33,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A check's duration is rounded up to a multiple of this, because real hashing varies more than
 /// the sleep that imitates it.
 const STEP: Duration = Duration::from_millis(100);
-/// Successful sign-ins per account that do not count against their sources. Without a bound, a loop
+/// Successful sign-ins per tenant that do not count against their sources. Without a bound, a loop
 /// with one correct password would stay first in the queue.
 const FORGIVEN_MAX: u32 = 256;
 /// The counts of all sources are halved this often.
@@ -46,8 +47,8 @@ pub(crate) enum Source {
     Network(IpAddr),
     /// The known devices of the user with this account and ID.
     Devices(u64, String),
-    /// Counts the sign-ins of an account that were forgiven.
-    Forgiven(u64),
+    /// Counts the sign-ins of a tenant that were forgiven.
+    Forgiven(TenantPart),
 }
 
 impl Source {
@@ -84,12 +85,12 @@ impl History {
 pub(crate) struct SignInQueue {
     state: Arc<Mutex<State>>,
     /// Authorization code exchanges in progress at identity providers, by network.
-    code_exchanges: Arc<FairLimiter>,
+    code_exchanges: ClientLimiter,
 }
 
 impl Default for SignInQueue {
     fn default() -> Self {
-        Self { state: Arc::default(), code_exchanges: FairLimiter::new(2) }
+        Self { state: Arc::default(), code_exchanges: ClientLimiter::new(2) }
     }
 }
 
@@ -123,12 +124,12 @@ impl Drop for QueuePermit {
 }
 
 impl SignInQueue {
-    /// Returns a permit for a code exchange. One network gets only half of an account's limit.
+    /// Returns a permit for a code exchange. One network gets only half of a tenant's limit.
     pub(crate) fn code_exchange(&self, address: IpAddr) -> Option<Permit> {
-        self.code_exchanges.try_acquire(match address {
+        self.code_exchanges.try_acquire(Client::Network(match address {
             IpAddr::V4(address) => address.to_bits().into(),
-            IpAddr::V6(address) => (address.to_bits() >> 72) as u64,
-        })
+            IpAddr::V6(address) => address.to_bits() >> 72,
+        }))
     }
 
     /// Waits for a permit. The attempt counts against its source until it is forgiven.
@@ -166,10 +167,10 @@ impl SignInQueue {
         permit
     }
 
-    /// Forgives an attempt that created a session, unless the account has had too many.
-    pub(crate) fn note_success(&self, source: &Source, account: u64) {
+    /// Forgives an attempt that created a session, unless the tenant has had too many.
+    pub(crate) fn note_success(&self, source: &Source, tenant: TenantPart) {
         let mut state = self.state.lock();
-        let forgiven = state.sources.entry(Source::Forgiven(account)).or_default();
+        let forgiven = state.sources.entry(Source::Forgiven(tenant)).or_default();
         if forgiven.attempts < FORGIVEN_MAX {
             forgiven.attempts += 1;
             if let Some(history) = state.sources.get_mut(source) {
@@ -238,7 +239,7 @@ mod tests {
         let (queue, source) = (SignInQueue::default(), Source::from_address([127, 0, 0, 2].into()));
         for _ in 0..FORGIVEN_MAX + 5 {
             drop(queue.acquire(&source, Duration::ZERO).await);
-            queue.note_success(&source, 1);
+            queue.note_success(&source, TenantPart::Sponsor(1));
         }
         assert_eq!(queue.state.lock().sources[&source].attempts, 5);
     }

@@ -47,7 +47,10 @@ pub(crate) async fn no_new_access(cx: &Context, input: &Fields) -> Result<Value,
         fail: "The modified permissions grant new access compared to your existing policy.",
         reason: "New access in the statement",
     };
-    respond(checks::no_new_access(existing, new, policy_type(input)), &wording)
+    respond(
+        checks::no_new_access(existing, new, policy_type(input), &|| !cx.is_cancelled()),
+        &wording,
+    )
 }
 
 pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
@@ -70,8 +73,14 @@ pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<V
         reason: &format!("One or more of the listed {subject} in the statement"),
     };
     let catalog = Catalog::new(account.service_definitions());
-    let result =
-        checks::access_not_granted(text, policy_type(input), &actions, &resources, &catalog);
+    let result = checks::access_not_granted(
+        text,
+        policy_type(input),
+        &actions,
+        &resources,
+        &catalog,
+        &|| !cx.is_cancelled(),
+    );
     respond(result, &wording)
 }
 
@@ -83,7 +92,12 @@ pub(crate) async fn no_public_access(cx: &Context, input: &Fields) -> Result<Val
         fail: "The resource policy grants public access for the given resource type.",
         reason: "Public access granted in the following statement",
     };
-    respond(checks::no_public_access(text, &input.text_or_empty("resourceType")), &wording)
+    respond(
+        checks::no_public_access(text, &input.text_or_empty("resourceType"), &|| {
+            !cx.is_cancelled()
+        }),
+        &wording,
+    )
 }
 
 fn validation_error(message: impl Into<String>) -> ApiError {

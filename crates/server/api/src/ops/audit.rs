@@ -87,7 +87,7 @@ pub(crate) async fn follow_events(
     let filter = Filter { times: 0..=u64::MAX, ..reader.filter(log, &search)? };
     let (log, cluster) = (Arc::clone(log), Arc::clone(cx.cluster()?));
     let mut caller = cx.caller()?.clone();
-    let permit = log.follower_permit(caller.account.as_u64()).ok_or_else(|| {
+    let permit = log.follower_permit(cx.tenancy(caller.account)).ok_or_else(|| {
         ServiceError::new(
             Reason::Overloaded,
             "too many streams are following this account's audit log",

@@ -46,7 +46,7 @@ pub(crate) async fn find_paths(
         ..Options::new(goal, cx.now())
     };
     let started = cx.monotonic();
-    let limit = cx.head().timeout.map_or(SEARCH_TIME_MAX, |time| SEARCH_TIME_MAX.min(time / 2));
+    let limit = SEARCH_TIME_MAX.min(cx.remaining_for_work() / 2);
     let is_within = |limit: Duration| !cx.is_cancelled() && cx.monotonic() < started + limit;
     let input = search_input(&view, &account, options.now)
         .map_err(|error| ServiceError::new(Reason::LimitExceeded, error.to_string()))?;

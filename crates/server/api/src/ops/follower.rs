@@ -51,7 +51,8 @@ pub(crate) async fn follow(
     let (api, mut caller) = (cx.api()?, cx.caller()?.clone());
     // The audit record covers only the opening of the stream.
     caller.checks = None;
-    let slot = api.followers.admit(caller.account)?;
+    let tenancy = api.tenancy(caller.account);
+    let slot = api.followers.admit(tenancy)?;
     let first = tokio::time::timeout(START_TIMEOUT, input.next()).await.ok().flatten();
     let mut first = first.transpose()?.unwrap_or_default();
     let Some(pb::Start { name, cursor, id, stream, max_staleness }) = first.start.take() else {
@@ -86,14 +87,17 @@ pub(crate) async fn follow(
             max_staleness: max_staleness.unwrap_or(u64::MAX),
         },
     );
-    let registered = api.followers.register(FollowerStatus {
-        follower_id,
-        id: stream_id,
-        name,
-        account: caller.account,
-        principal: caller.resolved.principal.arn.to_string(),
-        acknowledged: SentView { current_at: cx.monotonic(), ..SentView::default() },
-    });
+    let registered = api.followers.register(
+        tenancy,
+        FollowerStatus {
+            follower_id,
+            id: stream_id,
+            name,
+            account: caller.account,
+            principal: caller.resolved.principal.arn.to_string(),
+            acknowledged: SentView { current_at: cx.monotonic(), ..SentView::default() },
+        },
+    );
     // The response is not polled while the follower reads nothing, so only a task can time out.
     let (output, messages) = mpsc::channel(1);
     let session = Session::new(Arc::clone(api), caller, cursor, registered, reports, input, output);

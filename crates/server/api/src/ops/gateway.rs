@@ -83,7 +83,7 @@ pub(crate) async fn authorize_signed_request(
         let message = format!("{feature:.100} is available only on a cluster in development mode");
         return reject(Failure::Client(ServiceError::new(Reason::DevelopmentOnly, message)));
     }
-    let signer = client.signer.as_ref().map(to_signer);
+    let signer = client.signer.as_ref().map(|signer| to_signer(cx, signer));
     let buckets = client.buckets(&requests).into_iter().map(wire::bucket_binding).collect();
     let (results, metadata) = match client.decide(cx, &origin, requests).await {
         Ok(decided) => decided,
@@ -267,12 +267,16 @@ fn to_request_with_actor(mut permission: pb::Permission) -> Result<Permission, A
     Ok(Permission { actor, is_optional: true, ..to_request(permission) })
 }
 
-fn to_signer(signer: &Caller) -> pb::Signer {
+fn to_signer(cx: &ClusterContext, signer: &Caller) -> pb::Signer {
+    let tenancy = cx.tenancy(signer.account);
+    let sponsor = tenancy.is_member().then(|| format!("{:012}", tenancy.sponsor));
     let principal = &signer.resolved.principal;
     pb::Signer {
         arn: principal.arn.to_string(),
         account_id: signer.account.to_string(),
         user_id: principal.user_id.to_string(),
+        sponsor_account_id: sponsor.unwrap_or_default(),
+        operator_account: tenancy.is_operator,
     }
 }
 

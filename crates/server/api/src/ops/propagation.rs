@@ -63,7 +63,7 @@ pub(crate) async fn wait(
             // An organization's policies are in the directory, and take effect in its members.
             let includes_members =
                 account_id.is_empty() && positions.latest_of_group(GroupId::DIRECTORY).is_some();
-            let accounts = Accounts { account, includes_members };
+            let accounts = Accounts { includes_members, ..Accounts::only(account) };
             track_with_followers(cx.api()?, accounts, follower_ids, positions, timeout)
         }
         scope => {
@@ -117,7 +117,7 @@ fn parse_account(cx: &Context, text: &str) -> Result<AccountId, ApiError> {
     }
     let account: AccountId =
         text.parse().map_err(|_| ApiError::invalid("an account ID must have 12 digits"))?;
-    let managed = Accounts { account: caller.account, includes_members: true };
+    let managed = Accounts { includes_members: true, ..Accounts::only(caller.account) };
     if !managed.contains(&view, account) && !is_operator(&view, caller) {
         let message = "only a cluster operator can see the followers of another account, unless \
                        your account manages its organization";

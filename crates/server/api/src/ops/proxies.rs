@@ -16,17 +16,17 @@ use crate::{
     pipeline::count_error,
 };
 
-/// Decides `request` for an authenticated client, within the limits of the client's account.
+/// Decides `request` for an authenticated client, within the limits of the client's tenant.
 async fn decide(
     cx: &ClusterContext,
     client: &mut Caller,
     request: AuthorizationRequest,
     consistency: &Consistency,
 ) -> Result<(AuthorizationResponse, ConsistencyMetadata), ApiError> {
-    let (api, account) = (cx.api()?, client.account.as_u64());
-    cx.hold(api.limits.signed_clients.try_acquire(account).ok_or_else(ApiError::throttled)?);
+    let (api, tenancy) = (cx.api()?, cx.tenancy(client.account));
+    cx.hold(api.limits.signed_clients.try_acquire(tenancy).ok_or_else(ApiError::throttled)?);
     if let Some(connection) = &cx.head().source.connection {
-        connection.assign_to_account(account);
+        connection.assign_to_tenant(tenancy);
     }
     let Decisions { mut results, metadata } =
         api.decide(client, vec![request], consistency, cx.remaining()).await?;

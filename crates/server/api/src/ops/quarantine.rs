@@ -7,18 +7,20 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
+use tidegate_audit::alarms;
 use tidegate_audit_log::pull;
 use tidegate_authn::payload_hash;
 use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::clock_status;
 use tidegate_model::{
     Command,
-    node_local::{Claim, NodeLocalKey, Quarantine, target_kind},
+    node_local::{Authority, Claim, NodeLocalKey, Quarantine, target_kind},
+    organization::OrganizationState,
 };
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
 use tidegate_replica::{Clock, CoverageScope, GroupId};
 use tidegate_service::{
-    self as service, QuarantineRequest, QuarantineTarget, Reason, ServiceError,
+    self as service, QuarantineRequest, QuarantineTarget, Reason, ServiceError, View,
 };
 
 use super::{
@@ -44,6 +46,7 @@ pub(crate) async fn create(
         Some(Target::PrincipalArn(arn)) => QuarantineTarget::Principal(arn),
         Some(Target::AccessKeyId(id)) => QuarantineTarget::AccessKey(id),
         Some(Target::AccountId(id)) => QuarantineTarget::Account(id),
+        Some(Target::TenantAccountId(id)) => QuarantineTarget::Tenant(id),
         None => return Err(ApiError::invalid("the request must specify a target")),
     };
     let duration = request
@@ -59,6 +62,9 @@ pub(crate) async fn create(
     let timeout = parse_timeout(cx, request.timeout.as_ref())?;
     let view = cluster.views.load();
     let quarantine = service::quarantine(&view, caller, &input, cx.node(), cx.now())?;
+    let account = stored_in(&quarantine)?;
+    share_with_member(cx, &view, account)?;
+    alert_management(cx, &view, account, &quarantine);
     let key = NodeLocalKey::Quarantine(quarantine.account, quarantine.id.clone());
     let position = append(cx, key, &quarantine).await?;
     tracing::warn!(
@@ -74,9 +80,9 @@ pub(crate) async fn create(
     let accepted =
         Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
     let progress = if request.wait_for_followers {
-        let account = AccountId::from_u64(quarantine.account)
-            .map_err(|_| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))?;
-        track_with_followers(cx.api()?, Accounts::only(account), Vec::new(), position, timeout)
+        let accounts =
+            quarantine.tenant().map_or_else(|| Accounts::only(account), Accounts::of_tenant);
+        track_with_followers(cx.api()?, accounts, Vec::new(), position, timeout)
     } else {
         track(Arc::clone(cluster), position, CoverageScope::All, timeout).boxed()
     };
@@ -126,13 +132,19 @@ pub(crate) async fn lift(
     let caller = cx.caller()?;
     let account = parse_account(&request.account_id)?.unwrap_or(caller.account);
     let view = cx.current_view()?;
-    let command = service::lift(&view, caller, account, &request.quarantine_ids)?;
+    let ids = &request.quarantine_ids;
+    let command = service::lift(&view, caller, account, ids)?;
+    let first = command.quarantines.first();
+    let account = stored_in(
+        first.ok_or_else(|| ApiError::invalid("the request must specify a quarantine"))?,
+    )?;
     // Another account's Raft group cannot look up the caller when it applies the command.
     let caller = if account == caller.account {
         caller.clone()
     } else {
-        cx.confirm("tidegate:LiftQuarantine", "*").await?
+        cx.confirm_with(|view, caller| service::check_foreign_lift(view, caller, &command)).await?
     };
+    share_with_member(cx, &view, account)?;
     let result = cx.commit_to_account(&caller, account, Command::LiftQuarantine(command)).await?;
     Ok(pb::LiftQuarantineResponse { metadata: wire::write_metadata(cx, &result)? })
 }
@@ -145,6 +157,7 @@ pub(crate) async fn revoke_sessions_before(
     let (view, node, now) = (cx.current_view()?, cx.node(), cx.now());
     let (account, revocation) =
         service::revoke_sessions_before(&view, cx.caller()?, &request.role_arn, before, node, now)?;
+    share_with_member(cx, &view, account)?;
     let (account_id, role) = (account.as_u64(), &revocation.role);
     let is_trusted = service::claim_validator(&view, view.account(account)?);
     let cutoff =
@@ -162,6 +175,36 @@ pub(crate) async fn revoke_sessions_before(
     Ok(pb::RevokeSessionsBeforeResponse {
         issued_before: Some(wire::timestamp(UnixMillis(cutoff))),
     })
+}
+
+fn stored_in(quarantine: &Quarantine) -> Result<AccountId, ServiceError> {
+    AccountId::from_u64(quarantine.account)
+        .map_err(|_| ServiceError::new(Reason::Internal, "invalid account in a quarantine"))
+}
+
+/// Gives `account` a copy of the audit record if the caller acts as its management account.
+fn share_with_member(cx: &Context, view: &View, account: AccountId) -> Result<(), ServiceError> {
+    let authority = Authority::of(&view.directory, cx.caller()?.account, account);
+    if authority == Some(Authority::Organization) {
+        cx.audit().note(alarms::MEMBER_ACCOUNT, account);
+    }
+    Ok(())
+}
+
+/// Raises an alarm in the management account of `account`. Every target does, because a session's
+/// key ID does not reveal its role. The alarm has the quarantine's ID, which is needed to resume a
+/// sink even after the quarantine has expired.
+fn alert_management(cx: &Context, view: &View, account: AccountId, quarantine: &Quarantine) {
+    let manager =
+        view.directory.organization_of(account).map(OrganizationState::management_account);
+    if let Some((manager, target)) =
+        manager.filter(|id| *id != account).zip(quarantine.target.as_ref())
+    {
+        let (id, until) = (&quarantine.id, UnixMillis(quarantine.until));
+        let change = format!("added quarantine {id} of {} until {until}", target.arn);
+        cx.audit().note(alarms::MANAGEMENT_ACCOUNT, manager);
+        cx.audit().note(alarms::MEMBER_QUARANTINE, change);
+    }
 }
 
 /// Appends a record to the node-local log and returns its position. The record is visible at this
@@ -196,6 +239,7 @@ fn quarantine_id(
         QuarantineTarget::Principal(name) => ("principal", name),
         QuarantineTarget::AccessKey(name) => ("access-key", name),
         QuarantineTarget::Account(name) => ("account", name),
+        QuarantineTarget::Tenant(name) => ("tenant", name),
     };
     let hash = payload_hash(format!("quarantine v1\0{arn}\0{key}\0{kind}\0{name}").as_bytes());
     Ok(hash.chars().take(ID_DIGITS).collect())
@@ -210,11 +254,13 @@ fn parse_account(text: &str) -> Result<Option<AccountId>, ApiError> {
 
 fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {
     let target = quarantine.target.clone().unwrap_or_default();
+    let tenant = quarantine.tenant();
     let is_key = target.kind == target_kind::ACCESS_KEY;
     let is_principal = target.kind == target_kind::PRINCIPAL;
     pb::Quarantine {
         quarantine_id: quarantine.id.clone(),
-        account_id: format!("{:012}", quarantine.account),
+        account_id: format!("{:012}", tenant.map_or(quarantine.account, AccountId::as_u64)),
+        covers_tenant: tenant.is_some(),
         target_arn: target.arn,
         principal_id: if is_principal { target.id.clone() } else { String::new() },
         access_key_id: if is_key { target.id } else { String::new() },

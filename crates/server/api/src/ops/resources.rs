@@ -33,8 +33,6 @@ use crate::{
 const BYPASS: &str = "tidegate:BypassClientSignature";
 /// Maximum length of a claim ID in a request, in bytes.
 const CLAIM_ID_BYTES_MAX: usize = 64;
-/// Distinguishes the limit on concurrent look-ups of an account's resources from that on changes.
-const LOOKUP_KEY: u64 = 1 << 63;
 
 /// Applies the limit on concurrent requests of the resource's owner to an operator's request, and
 /// the caller's own to any other. One gateway serves every account, so they would all share its
@@ -45,8 +43,9 @@ fn limit(cx: &Context, owner: Option<AccountId>) -> Result<AccountId, ApiError> 
         .filter(|owner| is_operator(&view, caller) && view.directory.account(*owner).is_some())
         .unwrap_or(caller.account);
     // Any client of a gateway can cause look-ups, so they must cost the owner nothing.
-    let kind = if cx.operation().has(Flag::Lookup) { LOOKUP_KEY } else { 0 };
-    let permit = cx.limits().registry_calls.try_acquire(account.as_u64() | kind);
+    let (limits, is_lookup) = (cx.limits(), cx.operation().has(Flag::Lookup));
+    let limiter = if is_lookup { &limits.registry_lookups } else { &limits.registry_calls };
+    let permit = limiter.try_acquire(cx.tenancy(account));
     cx.hold(permit.ok_or_else(ApiError::throttled)?);
     Ok(account)
 }
@@ -400,6 +399,8 @@ pub(crate) async fn list(
     let start = cx.page_start(&request.page_token).max(prefix.clone());
     let items = view.directory.registered_resources_from(owner, &start);
     let items = items.take_while(|(key, _)| key.starts_with(&prefix));
+    let items = items
+        .filter(|(_, found)| !request.orphaned || found.record().state() == ClaimState::Orphaned);
     let items = items.map(|(key, resource)| (key.to_owned(), resource.record()));
     let (records, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
     Ok(pb::ListResourcesResponse {
@@ -416,6 +417,7 @@ fn to_resource(record: &Registration) -> pb::Resource {
         ClaimState::Pending => "PENDING",
         ClaimState::Creating => "CREATING",
         ClaimState::Active => "ACTIVE",
+        ClaimState::Orphaned => "ORPHANED",
     };
     let BucketBinding { arn, account_id, store_id, store_creation_date, restore_date } =
         wire::bucket_binding(record);

@@ -181,7 +181,10 @@ impl Candidate {
         let Some(token) = req.commit(account, SignInStep::SignInAttempt(attempt)).await? else {
             return Ok(None);
         };
-        req.api.limits.sign_in_queue.note_success(&self.source(req), account.as_u64());
+        req.api
+            .limits
+            .sign_in_queue
+            .note_success(&self.source(req), req.api.tenancy(account).part());
         req.set_cookie(Cookie::DEVICE, &self.device);
         req.set_cookie(Cookie::ACCOUNT, account.as_str());
         session.respond(req, token).await.map(Some)

@@ -333,7 +333,7 @@ impl SelectedProvider {
             .api
             .jwks
             .sign_in_request(
-                self.state.id().as_u64(),
+                req.api.tenancy(self.state.id()),
                 token_url,
                 Some(post),
                 thumbprints,
@@ -474,7 +474,7 @@ pub(super) async fn oidc(req: &StepContext<'_>) -> HandlerResult {
         .check(&resource.name, core::slice::from_ref(client_id), UnixMillis(req.now()))
         .map_err(rejected)?;
     let keys = req.api.jwks.keys(
-        state.id().as_u64(),
+        req.api.tenancy(state.id()),
         issuer,
         provider.thumbprints.clone(),
         Cluster::is_development(&req.cluster.views.load()),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use askama::Template;
+use tidegate_base::AccountId;
 use tidegate_policy::PrincipalKind;
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
 
@@ -41,6 +42,8 @@ struct ActiveQuarantine {
     quarantine: pb::Quarantine,
     /// `None` if no policy could allow the signed-in user to lift it.
     lift: Option<Html>,
+    /// True if the target's own account issued it.
+    is_own: bool,
 }
 
 impl ActiveQuarantine {
@@ -66,11 +69,13 @@ impl<'a> QuarantinePanel<'a> {
         let listed = list_active(ctx).await;
         let list_error = listed.as_ref().err().map(|error| error.message.clone());
         let entity_id = entity.details().get(&format!("{}Id", entity.kind.title()));
-        let can_lift = ctx.viewer.is_operator || ctx.viewer.principal.kind == PrincipalKind::Root;
+        let is_root = ctx.viewer.principal.kind == PrincipalKind::Root;
         for quarantine in
             listed.unwrap_or_default().into_iter().filter(|q| q.principal_id == entity_id)
         {
             let id = &quarantine.quarantine_id;
+            let is_own = AccountId::in_arn(&quarantine.issued_by) == Some(ctx.viewer.account);
+            let can_lift = ctx.viewer.is_operator || (is_root && is_own);
             let lift = Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift quarantine")
                 .resource(arn)
                 .hidden("id", id)
@@ -79,8 +84,11 @@ impl<'a> QuarantinePanel<'a> {
                     "Its credentials will work again. Deactivate any leaked access keys first.",
                 )
                 .command(Command::new("tidegate quarantine lift").value("", id));
-            active
-                .push(ActiveQuarantine { lift: can_lift.then(|| lift.into_html(ctx)), quarantine });
+            active.push(ActiveQuarantine {
+                lift: can_lift.then(|| lift.into_html(ctx)),
+                is_own,
+                quarantine,
+            });
         }
         let form = Form::new("Quarantine", "tidegate:Quarantine", &format!("Quarantine {name}"))
             .resource(arn)

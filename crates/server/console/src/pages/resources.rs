@@ -56,6 +56,15 @@ pub(super) fn is_restricted(resource: &Resource) -> bool {
     resource.public_access_block.is_some_and(|block| block.restrict_public_buckets)
 }
 
+/// Returns the reason that a resource is not active.
+fn inactive_label(resource: &Resource) -> &'static str {
+    match resource.state.as_str() {
+        "ORPHANED" => "Account closed",
+        "DELETED" => "Deleted",
+        _ => "Creation unfinished",
+    }
+}
+
 /// Lists up to `page_size` resources. An empty `token` selects the first page.
 pub(super) async fn read_page(
     ctx: &PageContext<'_>,
@@ -79,7 +88,7 @@ pub(super) fn row(ctx: &PageContext<'_>, resource: &Resource) -> Row {
         .linked_if_open(ctx, page_url(&resource.arn))
         .error_if(resource.is_public, "Public")
         .warning_if(resource.is_public && is_restricted(resource), "Public access blocked")
-        .warning_if(resource.state != ACTIVE, "Creation unfinished")
+        .warning_if(resource.state != ACTIVE, inactive_label(resource))
 }
 
 pub(crate) async fn list(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
@@ -150,7 +159,7 @@ fn summary(ctx: &PageContext<'_>, resource: &Resource) -> Html {
         Row::new("Owner", format!("Account {}", resource.account_id)),
         access,
         Row::new("Registered", registered)
-            .warning_if(resource.state != ACTIVE, "Creation unfinished"),
+            .warning_if(resource.state != ACTIVE, inactive_label(resource)),
     ];
     section.into_html()
 }

@@ -148,9 +148,10 @@ impl Node for ConsoleAgent<'_> {
 
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (queues, account) = (&self.api.limits.queues, self.user.caller.account);
+            let (queues, tenancy) =
+                (&self.api.limits.queues, self.api.tenancy(self.user.caller.account));
             if let Err(error) =
-                queues.run(Queue::Analysis, account, |_| async move { work() }).await
+                queues.run(Queue::Analysis, tenancy, |_| async move { work() }).await
             {
                 tracing::error!(%error, "console computation failed");
             }

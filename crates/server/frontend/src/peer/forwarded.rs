@@ -7,9 +7,9 @@ use tidegate_api::{
     Api, Flag, Operation, Service,
     authenticate::verify_signature,
     forward::{ForwardedRequest, decode_request, encode_response, signing_keys},
-    request::{Protocol, RequestHead},
+    request::{Protocol, RequestHead, claimed_access_key},
 };
-use tidegate_net::fair_limiter::FairLimiter;
+use tidegate_net::fair_limiter::{Client, ClientLimiter};
 use tidegate_proto::peer::v1::{DayKey, ForwardCallResponse, ForwardedCall};
 use tidegate_replica::NodeId;
 use tidegate_service::Reason;
@@ -23,7 +23,7 @@ use crate::{aws, grpc, sign_in};
 pub(super) struct ForwardedRequests {
     api: Arc<Api>,
     total: Arc<Semaphore>,
-    per_peer: Arc<FairLimiter>,
+    per_peer: ClientLimiter,
 }
 
 impl ForwardedRequests {
@@ -32,7 +32,7 @@ impl ForwardedRequests {
         Self {
             api,
             total: Arc::new(Semaphore::new(limit)),
-            per_peer: FairLimiter::new(limit.div_ceil(2)),
+            per_peer: ClientLimiter::new(limit.div_ceil(2)),
         }
     }
 
@@ -41,18 +41,20 @@ impl ForwardedRequests {
         peer: NodeId,
         request: Option<ForwardedCall>,
     ) -> Result<ForwardedRequest, Status> {
-        let total = Arc::clone(&self.total).try_acquire_owned().ok();
-        let permits =
-            self.per_peer.try_acquire(peer.0).zip(total).ok_or_else(|| {
-                Status::resource_exhausted("too many forwarded requests in progress")
-            })?;
         let (cluster, view) = (&self.api.cluster, self.api.cluster.views.load());
         let region = view.directory.node(peer.0).map(|node| node.region.clone());
         let region = region.unwrap_or_else(|| cluster.region.to_string());
         let mut request = request
             .and_then(|request| decode_request(request, region))
             .ok_or_else(|| Status::invalid_argument("malformed forwarded request"))?;
-        request.source.permits = Some(Arc::new(permits));
+        let total = Arc::clone(&self.total).try_acquire_owned().ok();
+        if let Some(permits) = self.per_peer.try_acquire(Client::Peer(peer)).zip(total) {
+            request.source.permits = Some(Arc::new(permits));
+        } else if let Some(permit) = self.api.operator_permit(&claimed_access_key(&request.parts)) {
+            request.source.permits = Some(Arc::new(permit));
+        } else {
+            return Err(Status::resource_exhausted("too many forwarded requests in progress"));
+        }
         Ok(request)
     }
 

@@ -10,7 +10,7 @@ use super::{BoxError, GlobalOptions, UpstreamArgs, cluster_config, output};
 /// Arguments of `tidegate gateway adopt`.
 #[derive(Debug, clap::Args)]
 pub(super) struct AdoptArgs {
-    /// Names of the buckets
+    /// Names of the buckets, which can be those of closed accounts
     #[arg(value_name = "BUCKET", required_unless_present = "all", conflicts_with = "all")]
     buckets: Vec<String>,
     /// Adopt every bucket that has no owner
@@ -33,14 +33,15 @@ pub(super) struct AdoptArgs {
 /// Prints one line for each bucket. Fails if a bucket that was named cannot be adopted.
 pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let adopter = Adopter::connect(&cluster_config(globals)?, &args.upstream.config()?).await?;
-    let adopter = adopter.confirming(args.confirm);
+    let adopter = adopter.confirming(args.confirm).reassigning(!args.all);
     let names =
         if args.all { adopter.buckets(args.account.as_str()).await? } else { args.buckets.clone() };
     let adopted_label = if args.dry_run { "would be adopted" } else { "adopted" };
     let (mut adopted, mut owned) = (0, 0);
     for name in &names {
         let outcome = adopter.adopt(name, args.account.as_str(), args.dry_run).await?;
-        adopted += usize::from(outcome == AdoptOutcome::Adopted);
+        adopted +=
+            usize::from(matches!(outcome, AdoptOutcome::Adopted | AdoptOutcome::Reassigned(_)));
         owned += usize::from(outcome == AdoptOutcome::AlreadyOwned);
         let mut text = describe(&outcome, adopted_label);
         if outcome == AdoptOutcome::Adopted {
@@ -62,6 +63,14 @@ pub(super) async fn run(args: &AdoptArgs, globals: &GlobalOptions) -> Result<Exi
 pub(super) fn describe(outcome: &AdoptOutcome, adopted_label: &str) -> String {
     match outcome {
         AdoptOutcome::Adopted => adopted_label.to_owned(),
+        AdoptOutcome::Reassigned(owner) => format!(
+            "{adopted_label} from closed account {owner}, without its policy and CORS rules; \
+             settings in the store, such as lifecycle rules, still apply"
+        ),
+        AdoptOutcome::Orphaned(owner) => format!(
+            "skipped, owned by closed account {owner} (to reassign it, pass its name to `tidegate \
+             gateway adopt`)"
+        ),
         AdoptOutcome::AlreadyOwned => "already owned".to_owned(),
         AdoptOutcome::OwnedBy(owner) => format!("skipped, owned by account {owner}"),
         AdoptOutcome::ClaimedBy(owner) => format!(

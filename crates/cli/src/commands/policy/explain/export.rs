@@ -1,6 +1,6 @@
 //! Completes a request with the principal, the resource and the policies in an organization export.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use tidegate_policy::{Principal, PrincipalKind, ResourceFacts};
 use tidegate_policy_analysis::{
@@ -37,7 +37,7 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
     }
     let (actions, resources) = ([args.action.clone()], [args.resource.clone()]);
     let query = scenario.to_scenario(&actions, &resources)?;
-    let mut case = query.resolve(&files::loader(PathBuf::new()))?;
+    let mut case = query.resolve(&files::load_named)?;
     case.principal = case.principal.in_partition(partition);
     let owner = case.resource_account.or_else(|| account_in(&args.resource)).or(home);
     let owner = owner.ok_or("the resource's owner is unknown; pass --resource-account")?;

@@ -7,7 +7,8 @@ pub(super) fn unified(file: &str, from: &str, to: &str) -> String {
     // `patch` does not end a line at a lone carriage return, but `TextDiff::from_lines` does.
     let [old, new] = [from, to].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let diff = TextDiff::configure().newline_terminated(true).diff_slices(&old, &new);
-    diff.unified_diff().header(file, file).to_string()
+    let file = tidegate_base::text::escape(file);
+    diff.unified_diff().header(&file, &file).to_string()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use tidegate_files::{Replacement, open_log};
 use tidegate_gateway_protocol::access_log::Record;
 
 /// Size at which the older half of the log is discarded.
@@ -37,7 +38,7 @@ struct Discarded {
 impl AccessLog {
     /// Opens or creates the file.
     pub(super) fn open(path: PathBuf, bytes_max: u64) -> io::Result<Self> {
-        let file = File::options().create(true).append(true).open(&path)?;
+        let file = open_log(&path)?;
         let content = fs::read(&path)?;
         let mut log = Self { path, file, bytes_max, lost: 0, regions: BTreeSet::new() };
         // The upstream can still have the resources of an earlier run.
@@ -102,11 +103,8 @@ impl AccessLog {
             let discarded: Discarded = serde_json::from_slice(line).unwrap_or_default();
             lost += 1 + discarded.lost_records.unwrap_or(0);
         }
-        let temporary = self.path.with_extension("tmp");
-        fs::write(&temporary, content.get(start..).unwrap_or_default())?;
-        let file = File::options().append(true).open(&temporary)?;
-        fs::rename(&temporary, &self.path)?;
-        (self.file, self.lost) = (file, lost);
+        Replacement::new(&self.path)?.commit(content.get(start..).unwrap_or_default())?;
+        (self.file, self.lost) = (open_log(&self.path)?, lost);
         Ok(())
     }
 }

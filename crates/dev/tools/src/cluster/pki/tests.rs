@@ -19,8 +19,8 @@ use tokio_rustls::{
 use super::*;
 
 fn acceptor(dir: &Path) -> TlsAcceptor {
-    let certificate = CertificateDer::from_pem_file(dir.join("node.pem")).unwrap();
-    let key = PrivateKeyDer::from_pem_file(dir.join("node.key")).unwrap();
+    let certificate = CertificateDer::from_pem_file(dir.join("n1/node.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(dir.join("n1/node.key")).unwrap();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -49,10 +49,10 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor) {
 /// and the CA file.
 async fn check(program: &str, arguments: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
-    DevCa::create(dir.path(), "dev").unwrap();
+    DevCa::create(dir.path(), &PermittedNames::new("localhost", &[]).unwrap()).unwrap();
     // Reopen the CA from its files, as `--add-node` does.
-    let ca = DevCa::open(dir.path(), "dev").unwrap();
-    ca.issue(dir.path(), 1, "eu-central-1", None).unwrap();
+    let ca = DevCa::open(dir.path()).unwrap();
+    ca.issue(1, "eu-central-1", None).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://127.0.0.1:{}/", listener.local_addr().unwrap().port());
     tokio::spawn(serve(listener, acceptor(dir.path())));

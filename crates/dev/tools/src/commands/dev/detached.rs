@@ -7,7 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tidegate_cli::BoxError;
+use tidegate_cli::{BoxError, commands::output::eprint};
+use tidegate_files::{Access, OutputDir};
 
 /// Log lines to show if the cluster fails to start.
 const LOG_TAIL_LINES: usize = 12;
@@ -15,10 +16,11 @@ const LOG_TAIL_LINES: usize = 12;
 /// Re-executes this program without `--detach`, and returns once the cluster is ready.
 /// Prints the child's summary; its full banner goes to the log.
 pub(super) fn start(data: &Path) -> Result<(), BoxError> {
-    fs::create_dir_all(data)?;
     let path = data.join("dev.log");
     // Append, because a running cluster may be writing to the same log.
-    let log = fs::File::options().create(true).append(true).open(&path)?;
+    let log = OutputDir::open(data, Access::Private)
+        .and_then(|dir| dir.append("dev.log"))
+        .map_err(|error| format!("failed to open `{}`: {error}", path.display()))?;
     let log_offset = usize::try_from(log.metadata()?.len())?;
     let args = std::env::args_os().skip(1).filter(|arg| arg != "--detach");
     let mut command = Command::new(std::env::current_exe()?);
@@ -49,10 +51,11 @@ pub(super) fn start(data: &Path) -> Result<(), BoxError> {
     let output = output.get(log_offset..).unwrap_or(&output);
     let mut tail: Vec<&str> = output.lines().rev().take(LOG_TAIL_LINES).collect();
     tail.reverse();
-    let mut message = format!("the cluster failed to start:\n{}", tail.join("\n"));
+    eprint(&(tail.join("\n") + "\n"));
+    let mut message = "the cluster failed to start".to_owned();
     if output.contains("Address already in use") {
         message.push_str(
-            "\nAnother cluster may be running: stop it with `tidegate dev stop`, or use \
+            ". Another cluster may be running: stop it with `tidegate dev stop`, or use \
              `--base-port 0` to run both",
         );
     }

@@ -122,9 +122,9 @@ messages! {
     LiftQuarantine {
         /// The quarantines to lift, as the caller read them.
         quarantines: Vec<Quarantine> = (message, repeated, tag = "1");
-        /// `true` if the caller is a cluster operator. The proposing leader determines this from
-        /// the directory.
-        by_operator: bool = (bool, tag = "2");
+        /// `true` if the caller is a cluster operator, or manages the account's organization. The
+        /// proposing leader verifies this in the directory.
+        outranks_account: bool = (bool, tag = "2");
     }
 }
 
@@ -163,9 +163,10 @@ impl ImportLocalRecords {
             by_writer
         });
         let should_import = |q: &&Arc<Quarantine>| {
-            // Another writer's copy can extend a quarantine but cannot change its target.
+            // Another writer's copy can extend a quarantine but cannot change its target or rank.
             let extends = |existing: &Arc<Quarantine>| {
                 existing.until < q.until
+                    && existing.issuer_account() == q.issuer_account()
                     && (&existing.target, existing.excludes_root) == (&q.target, q.excludes_root)
             };
             account.imported.get(q.id.as_str()).is_none_or(extends)

@@ -8,9 +8,10 @@ use super::{
     resources::{already_exists, check_device_name},
 };
 use crate::{
-    AccountState, Command, EntityKind, Rejection, Reply, RequiredPermission, ResourceKind,
-    TargetResource,
-    command::{ChangeResource, ResourceChange},
+    AccountState, Key, Rejection, Reply, RequiredPermission, ResourceKind, TargetResource,
+    command::{
+        CredentialChange, CredentialKind, CredentialOwner, Effect, effect::credential_changes,
+    },
     record::{
         mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
         node_local::{Quarantine, ROOT_ENTITY},
@@ -92,7 +93,6 @@ impl Apply for ChangeSignIn {
             SignInChange::RemovePasskey(id) => {
                 let removed = state.passkeys.extract_if(.., |key| key.id == *id).next();
                 removed.ok_or_else(|| Rejection::no_such("passkey", id))?;
-                cx.on_factor_removed(&self.user, &mut state, cx.access_key);
             }
             SignInChange::AddDevice(new) => cx.add_device(&self.user, new)?,
             SignInChange::SetRecoveryCodes(_) if account.factor_count(&self.user) == 0 => {
@@ -109,8 +109,6 @@ impl Apply for ChangeSignIn {
             SignInChange::SetRootPassword(hash) => {
                 cx.set_root_password(&mut state, hash);
                 cx.untrust_other_devices(&mut state, cx.access_key);
-                state.lockout = Lockout::default();
-                cx.end_sessions(|session| session.entity == entity);
             }
             SignInChange::Unlock(_) => state.lockout = Lockout::default(),
             SignInChange::RevokeSignIns(request) => {
@@ -270,17 +268,16 @@ impl ApplyContext<'_> {
     }
 
     /// Inherits creators if a signed-in user is changing their own sign-in credentials.
-    pub(crate) fn prepare_sign_in(&mut self, command: &Command) {
-        let user = match command {
-            Command::ChangePassword(c) => &c.user,
-            Command::ChangeSignIn(c) => &c.user,
-            Command::EnableMfaDevice(c) => &c.user,
-            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => &c.name,
-            _ => return,
-        };
+    pub(crate) fn prepare_sign_in(&mut self, effects: &[Effect<'_>]) {
+        let account = self.account;
         let session = sign_in_session_name(&self.creators)
-            .and_then(|name| self.account.sign_in_session(&name, self.time));
-        if session.is_some_and(|session| self.account.user_id(user) == Some(&session.entity)) {
+            .and_then(|name| account.sign_in_session(&name, self.time));
+        let Some(session) = session else { return };
+        let own = credential_changes(effects)
+            .filter(|(change, kind, _)| change.gives_caller_a_secret() && kind.is_for_sign_in())
+            .filter_map(|(.., owner)| owner.user(account))
+            .find(|user| account.user_id(user) == Some(&session.entity));
+        if let Some(user) = own {
             self.inherit_creators(user);
         }
     }
@@ -389,50 +386,54 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Updates sign-in state and ends affected sessions after `command` has succeeded.
-    pub(crate) fn apply_sign_in_effects(&mut self, command: &Command) {
-        let (account, access_key) = (self.account, self.access_key);
-        match command {
-            Command::ChangePassword(c) => self.on_password_changed(&c.user, |step, state| {
-                step.untrust_other_devices(state, access_key);
+    /// Updates sign-in state and ends affected sessions after a command has succeeded.
+    pub(crate) fn apply_sign_in_effects(&mut self, effects: &[Effect<'_>]) {
+        let account = self.account;
+        for effect in effects {
+            if let Effect::Credential(change, kind, owner) = *effect {
+                self.on_credential_changed(change, kind, owner);
+            } else if let Effect::EnforcesQuarantines(quarantines) = effect {
+                self.end_quarantined_sessions(quarantines);
+            } else if let Effect::DeletesUser(user) = effect
+                && let Some(entity) = account.sign_in_state(user).and(account.user_id(user))
+            {
+                self.delete_named(ResourceKind::SignInState, entity);
+            }
+        }
+    }
+
+    fn on_credential_changed(
+        &mut self,
+        change: CredentialChange,
+        kind: CredentialKind,
+        owner: CredentialOwner<'_>,
+    ) {
+        use CredentialChange::{Create, Enroll, Remove, Repair, Rotate, Update};
+        use CredentialKind::{Key, Mfa, Password, RecoveryCode, RoleAccess};
+        if let (Remove, CredentialOwner::Provider(kind, name)) = (change, owner) {
+            self.on_provider_deleted(kind, name);
+        }
+        let Some(user) = owner.user(self.account) else { return };
+        match (change, kind) {
+            // A password reset unlocks the user.
+            (Create, Password) => self.end_sign_ins(user, None, |_, state| {
+                state.lockout = Lockout::default();
             }),
-            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
-                match &c.change {
-                    Some(ResourceChange::Update(Resource { body: Some(body), .. }))
-                        if !body.has_new_secret() => {}
-                    Some(ResourceChange::Delete(_)) => {
-                        self.on_password_changed(&c.name, |_, state| {
-                            state.devices.clear();
-                            state.recovery_codes.clear();
-                            (state.root_password, state.password_creators) = (None, Vec::new());
-                        });
-                    }
-                    // A password reset by an administrator unlocks the user.
-                    _ => self.on_password_changed(&c.name, |_, state| {
-                        state.lockout = Lockout::default();
-                    }),
-                }
-            }
-            Command::Delete(c) if c.kind() == Some(EntityKind::User.into()) => {
-                if let Some(entity) = account.sign_in_state(&c.name).and(account.user_id(&c.name)) {
-                    self.delete_named(ResourceKind::SignInState, entity);
-                }
-            }
-            Command::DeactivateMfaDevice(c) => {
-                if let Some((mut state, entity)) =
-                    account.sign_in_state(&c.user).cloned().zip(account.user_id(&c.user))
-                {
-                    self.on_factor_removed(&c.user, &mut state, access_key);
-                    self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
-                }
-            }
-            Command::ChangeResource(c) if matches!(c.change, Some(ResourceChange::Delete(_))) => {
-                self.on_provider_deleted(c);
-            }
-            Command::ImportLocalRecords(c) => self.end_quarantined_sessions(&c.quarantines),
-            // A lift can be committed before the quarantine is imported.
-            Command::LiftQuarantine(c) => self.end_quarantined_sessions(&c.quarantines),
-            _ => {}
+            (Rotate, Password) => self.end_sign_ins(user, None, |cx, state| {
+                cx.untrust_other_devices(state, cx.access_key);
+            }),
+            (Remove, Password) => self.end_sign_ins(user, None, |_, state| {
+                state.devices.clear();
+                state.recovery_codes.clear();
+                (state.root_password, state.password_creators) = (None, Vec::new());
+            }),
+            // An attacker who added the device may also have sessions and recovery codes.
+            (Remove, Mfa) => self.end_sign_ins(user, Some(self.access_key), |_, state| {
+                state.recovery_codes.clear();
+            }),
+            (Enroll | Update | Repair, _)
+            | (Create | Rotate, Mfa)
+            | (_, Key | RecoveryCode | RoleAccess) => {}
         }
     }
 
@@ -446,35 +447,34 @@ impl ApplyContext<'_> {
             .retain(|device| current_session.is_some_and(|session| session.device == *device));
     }
 
-    /// Deletes the user's recovery codes and ends all sign-ins except the calling one. If an
-    /// attacker added the removed MFA device, they may also have those.
-    fn on_factor_removed(&mut self, user: &str, state: &mut SignInState, access_key: &str) {
+    /// Ends the user's sign-ins, except for the session with the ID `keep`, and applies `change` to
+    /// the sign-in state as the command has left it.
+    fn end_sign_ins(
+        &mut self,
+        user: &str,
+        keep: Option<&str>,
+        change: impl FnOnce(&Self, &mut SignInState),
+    ) {
         let account = self.account;
-        state.recovery_codes.clear();
-        state.pending.clear();
-        self.end_sessions(|s| account.user_id(user) == Some(&s.entity) && s.id != access_key);
-    }
-
-    /// Ends the user's sign-ins and applies `change` to their sign-in state.
-    fn on_password_changed(&mut self, user: &str, change: impl FnOnce(&Self, &mut SignInState)) {
-        let account = self.account;
-        let Some((mut state, entity)) =
-            account.sign_in_state(user).cloned().zip(account.user_id(user))
-        else {
-            return;
+        let Some(entity) = account.user_id(user) else { return };
+        let key =
+            Key::Resource(self.account_id, ResourceKind::SignInState, entity.to_ascii_lowercase());
+        let state = match self.changes.take(&key) {
+            Some(Resource { body: Some(ResourceBody::SignInState(state)), .. }) => Some(*state),
+            _ => account.sign_in_state(user).cloned(),
         };
+        let Some(mut state) = state else { return };
         state.pending.clear();
         change(self, &mut state);
         self.put_body(entity, ResourceBody::SignInState(Box::new(state)));
-        self.end_sessions(|session| session.entity == entity);
+        self.end_sessions(|session| session.entity == entity && keep != Some(&session.id));
     }
 
     /// Removes sign-in through a deleted identity provider, so that a new provider with the same
     /// name inherits nothing.
-    fn on_provider_deleted(&mut self, c: &ChangeResource) {
+    fn on_provider_deleted(&mut self, kind: ResourceKind, name: &str) {
         let account = self.account;
-        let Some(kind) = c.kind() else { return };
-        let arn = kind.arn(account, "", &c.name);
+        let arn = kind.arn(account, "", name);
         for (resource, _) in
             account.sign_in_providers().filter(|(_, p)| p.arn.eq_ignore_ascii_case(&arn))
         {

@@ -4,9 +4,8 @@ use prost::Oneof;
 
 use super::{Apply, ApplyContext, ApplyResult, kind_mismatch};
 use crate::{
-    AccountState, Command, Key, Rejection, RejectionKind, Reply, RequiredPermission, ResourceKind,
-    TargetResource,
-    command::ResourceChange,
+    AccountState, Key, Rejection, RejectionKind, Reply, RequiredPermission, TargetResource,
+    command::{CredentialKind, Effect, effect::credential_changes},
     record::{
         DisableCause, Disabled, User, UserStatus,
         compliance::{DISABLE_REASON_CHARS_MAX, controls::Control},
@@ -261,25 +260,14 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a command that gives a password to a service user without an exception.
-    pub(crate) fn check_service_password(&self, command: &Command) -> Result<(), Rejection> {
-        let name = match command {
-            Command::ChangePassword(c) => &c.user,
-            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
-                match &c.change {
-                    Some(ResourceChange::Create(new) | ResourceChange::Update(new))
-                        if new.body.as_ref().is_some_and(ResourceBody::has_new_secret) =>
-                    {
-                        &c.name
-                    }
-                    _ => return Ok(()),
-                }
-            }
-            _ => return Ok(()),
-        };
-        let user = self.account.user(name);
-        if !user.is_some_and(|u| self.account.is_barred_from_sign_in(&u.value.id, self.time)) {
-            return Ok(());
-        }
+    pub(crate) fn check_service_password(&self, effects: &[Effect<'_>]) -> Result<(), Rejection> {
+        let barred = credential_changes(effects)
+            .filter(|(change, kind, _)| {
+                *kind == CredentialKind::Password && change.gives_caller_a_secret()
+            })
+            .filter_map(|(.., owner)| self.account.user(owner.user(self.account)?))
+            .find(|user| self.account.is_barred_from_sign_in(&user.value.id, self.time));
+        let Some(name) = barred.map(|user| &user.value.name) else { return Ok(()) };
         Err(Rejection::invalid(format!(
             "{name} is a service user, and cannot get a password without an exception to the {} \
              control.",

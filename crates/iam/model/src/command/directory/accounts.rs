@@ -176,7 +176,7 @@ impl ApplyToDirectory for CloseAccount {
         {
             cx.delete_organization(organization)?;
         }
-        cx.release_resources(account);
+        cx.close_resources(account);
         let placement = AccountPlacement { closing: true, ..placement.clone() };
         cx.changes.put(Key::AccountPlacement(account), &placement);
         Ok(Reply::AccountPlacement(placement))
@@ -270,10 +270,14 @@ impl DirectoryContext<'_> {
         Ok(AccountPlacement { created: self.time, ..placement })
     }
 
-    /// Removes all registrations of an account.
-    fn release_resources(&mut self, owner: u64) {
-        for (key, _) in self.directory.registry.by_owner.get(&owner).into_iter().flatten() {
-            self.changes.delete(Key::Registration(key.to_string()));
+    /// Orphans an account's buckets, and removes its other registrations.
+    fn close_resources(&mut self, owner: u64) {
+        for (key, resource) in self.directory.registry.by_owner.get(&owner).into_iter().flatten() {
+            let key = Key::Registration(key.to_string());
+            match resource.record().after_closure() {
+                Some(record) => self.changes.put(key, &record),
+                None => self.changes.delete(key),
+            }
         }
     }
 }

@@ -163,6 +163,14 @@ fn require_claim(
         let message = format!("The resource {} has no claim with this ID and owner.", c.arn);
         Rejection::new(RejectionKind::NoSuchEntity, message)
     })?;
+    let is_removal = matches!(
+        c.change,
+        Some(RegistrationChange::Release(_) | RegistrationChange::MarkDeleted(_))
+    );
+    if record.state() == ClaimState::Orphaned && !is_removal {
+        let message = format!("The bucket {} belongs to a closed account. Adopt it first.", c.arn);
+        return Err(Rejection::new(RejectionKind::NoSuchEntity, message));
+    }
     if record.state() < at_least {
         let is_pending = record.state() == ClaimState::Pending;
         return Err(wrong_state(
@@ -273,7 +281,8 @@ pub fn check_resource_policy(arn: &ResourceArn<'_>, text: &str) -> Result<(), Re
 }
 
 impl DirectoryContext<'_> {
-    /// Returns the owner's existing registration, or a new pending one.
+    /// Returns the owner's existing registration, or a new pending one. The adoption of an orphaned
+    /// bucket starts a new registration, which keeps only the bucket's location.
     fn claim(
         &self,
         arn: &ResourceArn<'_>,
@@ -286,7 +295,13 @@ impl DirectoryContext<'_> {
         if !arn.can_belong_to(account.partition_name(), c.owner) {
             return Err(Rejection::invalid("The ARN's partition and account must be the owner's."));
         }
-        if let Some(current) = current {
+        let mut new = new_claim(self.time, arn, c);
+        if let Some(orphan) = current.filter(|found| found.state() == ClaimState::Orphaned)
+            && c.change == Some(RegistrationChange::Claim(true))
+        {
+            new.binding.clone_from(&orphan.binding);
+            new.restored_at = orphan.restored_at;
+        } else if let Some(current) = current {
             if current.owner != c.owner {
                 let message = format!("The resource {} belongs to another account.", c.arn);
                 return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
@@ -302,7 +317,7 @@ impl DirectoryContext<'_> {
         {
             return Err(Rejection::limit("ResourcesPerAccount", RESOURCES_MAX));
         }
-        Ok(new_claim(self.time, arn, c))
+        Ok(new)
     }
 
     /// Replaces the CORS configuration, which the serving node has validated.

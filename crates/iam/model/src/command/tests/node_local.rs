@@ -30,8 +30,8 @@ pub(super) fn import(quarantines: &[Quarantine]) -> Command {
     })
 }
 
-pub(super) fn lift(quarantines: &[Quarantine], by_operator: bool) -> Command {
-    Command::LiftQuarantine(LiftQuarantine { quarantines: quarantines.to_vec(), by_operator })
+pub(super) fn lift(quarantines: &[Quarantine], outranks_account: bool) -> Command {
+    Command::LiftQuarantine(LiftQuarantine { quarantines: quarantines.to_vec(), outranks_account })
 }
 
 pub(super) fn system() -> CallerRef {

@@ -272,7 +272,7 @@ fn golden_table_of_required_permissions_is_current() {
 
 /// Returns the commands that are not in [`commands`], each with the actions that it requires.
 fn other_commands() -> Vec<(Command, &'static str)> {
-    let lift = LiftQuarantine { quarantines: vec![Quarantine::default()], by_operator: false };
+    let lift = LiftQuarantine { quarantines: vec![Quarantine::default()], outranks_account: false };
     let unlock = ChangeSignIn { user: "boss".into(), change: Some(SignInChange::Unlock(true)) };
     vec![
         (ControlOperation::Update(ControlUpdate::default()).into(), "tidegate:SetControls"),

@@ -181,7 +181,8 @@ fn quarantines_and_lifts_do_not_expire_by_the_groups_time() {
     };
     import_now(&mut world, ["kept", "a", "b"].map(|id| quarantine(id, NOW)).to_vec());
     for id in ["a", "b"] {
-        let lift = LiftQuarantine { quarantines: vec![quarantine(id, NOW)], by_operator: false };
+        let lift =
+            LiftQuarantine { quarantines: vec![quarantine(id, NOW)], outranks_account: false };
         world.root(Command::LiftQuarantine(lift)).unwrap();
     }
     import_now(&mut world, Vec::new());

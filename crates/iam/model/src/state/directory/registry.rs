@@ -76,6 +76,12 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
+    /// Returns `true` if `owner` is a closed account that has left a bucket behind.
+    pub(crate) fn has_orphans(&self, owner: u64) -> bool {
+        let mut owned = self.by_owner.get(&owner).into_iter().flatten();
+        owned.any(|(_, found)| found.record.state() == ClaimState::Orphaned)
+    }
+
     /// Replaces or removes the record with the given key.
     pub(super) fn set(&mut self, key: &str, record: Option<Registration>) -> Result<(), BadRecord> {
         let resource = record.map(RegisteredResource::new).transpose()?.map(Arc::new);

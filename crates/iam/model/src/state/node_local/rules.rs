@@ -1,8 +1,10 @@
 //! Authorization rules and quotas for issuing and lifting quarantines.
 
+use tidegate_base::AccountId;
+
 use super::{NodeLocalState, status::QuarantineSubject};
 use crate::{
-    Rejection, RejectionKind,
+    DirectoryState, Rejection, RejectionKind,
     record::node_local::{
         QUARANTINE_MILLIS_MAX, Quarantine, REASON_CHARS_MAX, Target, target_kind,
     },
@@ -13,10 +15,13 @@ use crate::{
 pub const ISSUER_MAX: usize = 100;
 /// Maximum number of stored quarantines written by one node. This bounds memory use on every node.
 pub const NODE_MAX: usize = 10_000;
-/// Maximum number of active quarantines per account. Operators are exempt.
+/// Maximum number of active quarantines that one account has issued in an account. Operators are
+/// exempt.
 const ACCOUNT_MAX: usize = 1_000;
 /// The part of [`ACCOUNT_MAX`] that is reserved for the root user.
 const RESERVED_FOR_ROOT: usize = 100;
+/// The part of a tenant's share of [`NODE_MAX`] that is reserved for management accounts.
+const RESERVED_FOR_MANAGEMENT: usize = 200;
 /// The part of [`NODE_MAX`] that is reserved for operators.
 const RESERVED_FOR_OPERATORS: usize = 1_000;
 /// Maximum number of quarantines that one command can lift.
@@ -26,111 +31,148 @@ fn denied(message: impl Into<String>) -> Rejection {
     Rejection::new(RejectionKind::AccessDenied, message)
 }
 
-/// Checks that the issuer's account can quarantine `target`, regardless of policies.
-///
-/// `is_root_key` is `true` if the target is an access key of the root user. `operator` is the ID of
-/// the operator account.
+/// The rank of one account in the incidents of another, from lowest to highest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Authority {
+    /// The account itself.
+    Account,
+    /// The management account of its current organization.
+    Organization,
+    /// The cluster operator's account.
+    Operator,
+}
+
+impl Authority {
+    /// Returns the authority that `caller` has over `account`, if any. A sponsor has none.
+    pub fn of(directory: &DirectoryState, caller: AccountId, account: AccountId) -> Option<Self> {
+        let is_operator =
+            |id: AccountId| directory.cluster().is_some_and(|c| c.operator == id.as_u64());
+        if is_operator(caller) {
+            return Some(Self::Operator);
+        }
+        if caller == account {
+            return Some(Self::Account);
+        }
+        let manager = directory.organization_of(account)?.management_account();
+        (manager == caller && !is_operator(account)).then_some(Self::Organization)
+    }
+}
+
+/// Checks that an issuer with `authority` can quarantine `target`, regardless of policies.
+/// `is_root_key` is `true` if the target is an access key of the root user.
 ///
 /// A target cannot lift its own quarantine, so no caller may be able to lock out a higher
-/// authority. Only an operator can quarantine an account, a root user or another operator.
+/// authority.
 pub fn check_can_quarantine(
-    issuer_account: u64,
-    account: u64,
+    authority: Authority,
     target: &Target,
     is_root_key: bool,
-    operator: u64,
+    is_operator_account: bool,
 ) -> Result<(), Rejection> {
-    let by_operator = issuer_account == operator;
-    if account == operator && !by_operator {
-        return Err(denied("Only a cluster operator can quarantine a cluster operator."));
+    if authority < Authority::Operator
+        && (is_operator_account || target.kind == target_kind::TENANT)
+    {
+        return Err(denied(
+            "Only a cluster operator can quarantine a tenant or a cluster operator.",
+        ));
     }
-    if account == operator && target.kind == target_kind::ACCOUNT {
+    if is_operator_account && target.kind == target_kind::ACCOUNT {
         return Err(Rejection::invalid(
             "The operator account cannot be quarantined as a whole, because the quarantine could \
              never be lifted.",
         ));
     }
-    if by_operator {
-        return Ok(());
-    }
-    if matches!(target.kind, target_kind::ACCOUNT | target_kind::ROOT_IN_LINEAGE) || is_root_key {
-        return Err(denied("Only a cluster operator can quarantine an account or its root user."));
-    }
-    if issuer_account != account {
-        return Err(denied(format!(
-            "The account {issuer_account:012} cannot quarantine principals in the account \
-             {account:012}."
-        )));
+    if authority == Authority::Account && (is_root_key || !is_below_root(target)) {
+        return Err(denied(
+            "Only a cluster operator can quarantine an account or its root user. A management \
+             account can also do so in its members.",
+        ));
     }
     Ok(())
 }
 
-/// Checks that `lifter` can lift a quarantine.
+fn is_below_root(target: &Target) -> bool {
+    matches!(target.kind, target_kind::PRINCIPAL | target_kind::ACCESS_KEY)
+}
+
+/// Checks that `lifter` can lift a quarantine, as far as the account's Raft group can tell.
 ///
-/// The target never can. A cluster operator can, and so can the account's root user unless the
-/// quarantine targets the account or the root user.
+/// The target never can. A higher [`Authority`] can. The account's root user can lift those that
+/// the account itself has issued.
 pub fn check_can_lift(
     quarantine: &Quarantine,
     lifter: &QuarantineSubject<'_>,
-    by_operator: bool,
+    outranks_account: bool,
 ) -> Result<(), Rejection> {
     let id = &quarantine.id;
     if quarantine.covers(lifter) {
         return Err(denied(format!("The quarantine {id} cannot be lifted by its own target.")));
     }
-    let kind = quarantine.target.as_ref().map_or(0, |t| t.kind);
-    let requires_operator = matches!(kind, target_kind::ACCOUNT | target_kind::ROOT_IN_LINEAGE);
-    let by_root = lifter.is_root && lifter.account == quarantine.account && !requires_operator;
-    if by_operator || by_root {
+    if outranks_account {
+        return Ok(());
+    }
+    let issuer = quarantine.issuer_account();
+    if issuer != quarantine.account {
+        return Err(denied(format!(
+            "The quarantine {id} was issued by the account {issuer:012}, so the target's account \
+             cannot lift it."
+        )));
+    }
+    let is_own_root = lifter.is_root && lifter.account == quarantine.account;
+    if is_own_root && quarantine.target.as_ref().is_some_and(is_below_root) {
         return Ok(());
     }
     Err(denied(format!(
-        "The quarantine {id} can be lifted only by a cluster operator, or by the account's root \
-         user if it is not the target."
+        "The quarantine {id} can be lifted only by a cluster operator, by the organization's \
+         management account, or by the account's root user if it is not the target."
     )))
 }
 
-/// Checks the per-issuer, per-account and per-node quotas for a new quarantine.
+/// Checks the per-issuer, per-account and per-node quotas for the quarantine `new`.
 ///
 /// The issuer and account quotas count active quarantines, and the node quota counts all stored
-/// ones. Part of the account quota is reserved for the root user, and part of the node quota for
-/// operators. No account can store more than remains free for the others. `issuer` is the ARN of
-/// the issuing user or role.
+/// ones. The issuer's account pays, so a member cannot use up its management account's quotas. Part
+/// of the account quota is reserved for the root user, and part of the node quota for operators. No
+/// tenant can store more than remains free for the others.
 pub fn check_quota(
     local: &NodeLocalState,
-    issuer: &str,
-    (account, by_root, by_operator): (u64, bool, bool),
-    node: u64,
-    now: u64,
+    directory: &DirectoryState,
+    new: &Quarantine,
+    (authority, by_root): (Authority, bool),
     is_lifted: impl Fn(&Quarantine) -> bool,
 ) -> Result<(), Rejection> {
-    let account_count =
-        local.quarantines_of(account).filter(|q| q.is_active(now) && !is_lifted(q)).count();
-    let (mut issuer_count, mut node_count) = (0, 0);
-    for quarantine in local.quarantines() {
-        issuer_count += usize::from(
-            quarantine.issuer_principal == issuer
-                && quarantine.is_active(now)
-                && !is_lifted(quarantine),
-        );
-        node_count += usize::from(quarantine.node == node);
-    }
-    if issuer_count >= ISSUER_MAX {
+    let is_active = |q: &Quarantine| q.is_active(new.issued) && !is_lifted(q);
+    let issued = local.quarantines().filter(|q| q.issuer_principal == new.issuer_principal);
+    if issued.filter(|q| is_active(q)).count() >= ISSUER_MAX {
         return Err(Rejection::limit("QuarantinesPerIssuer", ISSUER_MAX));
     }
-    let root_reserve = if by_root { 0 } else { RESERVED_FOR_ROOT };
-    if !by_operator && account_count >= ACCOUNT_MAX - root_reserve {
-        return Err(Rejection::limit("QuarantinesPerAccount", ACCOUNT_MAX));
-    }
+    let on_node = || local.quarantines().filter(|q| q.node == new.node);
+    let by_operator = authority == Authority::Operator;
     let operator_reserve = if by_operator { 0 } else { RESERVED_FOR_OPERATORS };
-    if node_count >= NODE_MAX - operator_reserve {
+    let free = (NODE_MAX - operator_reserve).saturating_sub(on_node().count());
+    if free == 0 {
         return Err(Rejection::limit("QuarantinesPerNode", NODE_MAX));
     }
+    if by_operator {
+        return Ok(());
+    }
+    let payer = new.issuer_account();
+    let mut reserve = if by_root { 0 } else { RESERVED_FOR_ROOT };
+    let in_account = local.quarantines_of(new.account).filter(|q| q.issuer_account() == payer);
+    if in_account.filter(|q| is_active(q)).count() >= ACCOUNT_MAX - reserve {
+        return Err(Rejection::limit("QuarantinesPerAccount", ACCOUNT_MAX));
+    }
     // Expired and lifted quarantines stay stored, so the quotas above do not limit their number.
-    let stored = local.quarantines_of(account).filter(|q| q.node == node).count();
-    let free = NODE_MAX - operator_reserve - node_count;
-    if !by_operator && stored + 2 * root_reserve >= free {
-        return Err(Rejection::limit("StoredQuarantinesPerAccount", stored));
+    let sponsor_of = |account| directory.tenancy(account).sponsor;
+    let sponsor = sponsor_of(payer);
+    // A sponsor counts only its own, so that the accounts that it created cannot starve it.
+    let is_counted = |other| other == payer || (payer != sponsor && sponsor_of(other) == sponsor);
+    let stored = on_node().filter(|q| is_counted(q.issuer_account())).count();
+    if payer != sponsor && authority == Authority::Account {
+        reserve += RESERVED_FOR_MANAGEMENT;
+    }
+    if stored + 2 * reserve >= free {
+        return Err(Rejection::limit("StoredQuarantinesPerTenant", stored));
     }
     Ok(())
 }

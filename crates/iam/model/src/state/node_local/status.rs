@@ -33,6 +33,13 @@ pub enum Claim<'a> {
 /// merging must produce the same state on every node.
 pub type ClaimFilter<'a> = &'a dyn Fn(Claim<'_>) -> bool;
 
+/// Returns `true` if [`quarantine_claims`] has any items. Every request checks this first, because
+/// that iterator is costly to build even if it is empty.
+pub fn has_quarantines(local: Option<&NodeLocalState>, account: &AccountState) -> bool {
+    local.is_some_and(|l| l.quarantines.contains_key(&account.id().as_u64()))
+        || !account.imported.is_empty()
+}
+
 /// Returns an account's node-local and imported quarantines.
 pub fn quarantine_claims<'a>(
     local: Option<&'a NodeLocalState>,
@@ -83,9 +90,7 @@ pub fn find_quarantine<'a>(
     now: u64,
     is_trusted: ClaimFilter<'_>,
 ) -> Option<&'a Arc<Quarantine>> {
-    // Every request gets here, and the iterators below are costly to build even if they are empty.
-    let has_local = local.is_some_and(|l| l.quarantines.contains_key(&account.id().as_u64()));
-    if !has_local && account.imported.is_empty() {
+    if !has_quarantines(local, account) {
         return None;
     }
     // Check trust last, because few quarantines cover any given subject.
@@ -188,7 +193,7 @@ impl Target {
             target_kind::PRINCIPAL | target_kind::ACCESS_KEY => {
                 !self.id.is_empty() && subject.matches_id(&self.id)
             }
-            // A target kind from a newer build matches nothing.
+            // A tenant is matched through the directory. A kind from a newer build matches nothing.
             _ => false,
         }
     }

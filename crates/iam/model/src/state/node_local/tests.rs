@@ -6,15 +6,17 @@ use tidegate_base::AccountId;
 use tidegate_replica::{Dot, GroupId, Stamp};
 
 use super::{
-    rules::{ISSUER_MAX, NODE_MAX, check_can_lift, check_can_quarantine, check_quota},
+    rules::{Authority, check_can_lift, check_can_quarantine},
     status::{QuarantineSubject, active_quarantines, find_quarantine, is_session_revoked},
     *,
 };
 use crate::{
-    AccountState, GroupState, Key, RejectionKind,
+    AccountState, GroupState, Key,
     command::ImportLocalRecords,
     record::node_local::{Lift, QUARANTINE_MILLIS_MAX, Target, key::check_writer, target_kind},
 };
+
+mod quotas;
 
 const ACCOUNT: u64 = 123_456_789_012;
 const OPERATOR: u64 = 1;
@@ -348,29 +350,29 @@ fn future_timestamp_does_not_mask_valid_one() {
 
 #[test]
 fn quarantining_requires_higher_authority() {
-    let denied = RejectionKind::AccessDenied;
-    for (caller, account, kind, is_root_key, expected) in [
-        (ACCOUNT, ACCOUNT, target_kind::PRINCIPAL, false, None),
-        (ACCOUNT, ACCOUNT, target_kind::ACCESS_KEY, false, None),
-        (ACCOUNT, ACCOUNT, target_kind::ACCESS_KEY, true, Some(denied)),
-        (ACCOUNT, ACCOUNT, target_kind::ROOT_IN_LINEAGE, false, Some(denied)),
-        (ACCOUNT, ACCOUNT, target_kind::ACCOUNT, false, Some(denied)),
-        (ACCOUNT, 7, target_kind::PRINCIPAL, false, Some(denied)),
-        (ACCOUNT, OPERATOR, target_kind::PRINCIPAL, false, Some(denied)),
-        (OPERATOR, ACCOUNT, target_kind::ACCOUNT, false, None),
-        (OPERATOR, ACCOUNT, target_kind::ROOT_IN_LINEAGE, false, None),
-        (OPERATOR, ACCOUNT, target_kind::ACCESS_KEY, true, None),
-        (OPERATOR, OPERATOR, target_kind::PRINCIPAL, false, None),
-        (OPERATOR, OPERATOR, target_kind::ROOT_IN_LINEAGE, false, None),
-        (OPERATOR, OPERATOR, target_kind::ACCOUNT, false, Some(RejectionKind::ValidationError)),
+    use Authority::{Account, Operator, Organization};
+    for (kind, is_root_key, is_operator_account, lowest) in [
+        (target_kind::PRINCIPAL, false, false, Some(Account)),
+        (target_kind::ACCESS_KEY, false, false, Some(Account)),
+        (target_kind::ACCESS_KEY, true, false, Some(Organization)),
+        (target_kind::ROOT_IN_LINEAGE, false, false, Some(Organization)),
+        (target_kind::ACCOUNT, false, false, Some(Organization)),
+        (target_kind::TENANT, false, false, Some(Operator)),
+        (target_kind::TENANT, false, true, Some(Operator)),
+        (target_kind::PRINCIPAL, false, true, Some(Operator)),
+        (target_kind::ROOT_IN_LINEAGE, false, true, Some(Operator)),
+        (target_kind::ACCOUNT, false, true, None),
     ] {
-        let result =
-            check_can_quarantine(caller, account, &target(kind, "x"), is_root_key, OPERATOR);
-        assert_eq!(
-            result.err().map(|e| e.kind()),
-            expected,
-            "{caller} {account} {kind} {is_root_key}"
-        );
+        for authority in [Account, Organization, Operator] {
+            let result = check_can_quarantine(
+                authority,
+                &target(kind, "x"),
+                is_root_key,
+                is_operator_account,
+            );
+            let expected = lowest.is_some_and(|lowest| authority >= lowest);
+            assert_eq!(result.is_ok(), expected, "{authority:?} {kind} {is_root_key}");
+        }
     }
 }
 
@@ -398,54 +400,6 @@ fn lifting_requires_higher_authority() {
             "{kind} {id} {caller:?}"
         );
     }
-}
-
-#[test]
-fn enforces_issuer_and_node_quotas() {
-    let mut local = NodeLocalState::default();
-    let add = |local: &mut NodeLocalState, n: usize, issuer: &str, node: u64, until: u64| {
-        let id = format!("{issuer}-{node}-{n}");
-        let mut q = quarantine(&id, target(target_kind::PRINCIPAL, "AIDA"), until);
-        (q.issuer_principal, q.node) = (issuer.to_owned(), node);
-        let key = NodeLocalKey::Quarantine(ACCOUNT, id);
-        local.apply_record(&write(&key, &q, origin(node, 1), 1)).unwrap();
-    };
-    for n in 0..ISSUER_MAX {
-        assert!(check_quota(&local, "ada", (1, false, true), 1, NOW, |_| false).is_ok());
-        add(&mut local, n, "ada", n as u64 % 3, NOW);
-    }
-    let rejection = check_quota(&local, "ada", (1, false, true), 1, NOW, |_| false).unwrap_err();
-    assert_eq!(rejection.kind(), RejectionKind::LimitExceeded);
-    // Lifted quarantines do not count toward the issuer's quota.
-    assert!(check_quota(&local, "ada", (1, false, true), 1, NOW, |q| q.id == "ada-0-0").is_ok());
-    assert!(check_quota(&local, "bob", (1, false, true), 1, NOW, |_| false).is_ok());
-    assert!(
-        check_quota(&local, "ada", (1, false, true), 1, NOW + CLOCK_SKEW_MAX_MILLIS + 1, |_| {
-            false
-        })
-        .is_ok()
-    );
-    for n in 0..NODE_MAX {
-        add(&mut local, n, &format!("i{}", n / 50), 9, NOW);
-    }
-    // Lifted quarantines still count toward the node's quota.
-    let rejection = check_quota(&local, "bob", (1, false, true), 9, NOW, |_| true).unwrap_err();
-    assert_eq!(rejection.kind(), RejectionKind::LimitExceeded);
-    assert!(check_quota(&local, "bob", (1, false, true), 8, NOW, |_| false).is_ok());
-}
-
-#[test]
-fn lifted_quarantines_leave_room_for_the_root_user_and_other_accounts() {
-    let mut local = NodeLocalState::default();
-    for n in 0..4_400 {
-        let mut q = quarantine(&n.to_string(), target(target_kind::PRINCIPAL, "AIDA"), NOW);
-        q.node = 1;
-        let key = NodeLocalKey::Quarantine(ACCOUNT, q.id.clone());
-        local.apply_record(&write(&key, &q, origin(1, 1), 1)).unwrap();
-    }
-    let has_room = |scope| check_quota(&local, "ada", scope, 1, NOW, |_| true).is_ok();
-    assert!(!has_room((ACCOUNT, false, false)));
-    assert!(has_room((ACCOUNT, true, false)) && has_room((ACCOUNT + 1, false, false)));
 }
 
 #[test]

@@ -15,8 +15,9 @@ fn lift_is_checked_locally_and_by_leader() {
     };
     let (root, operator) = (fixture.caller(ACCOUNT, ""), fixture.caller(OPERATOR, ""));
     let (ada, bob) = (fixture.caller(ACCOUNT, "ada"), fixture.caller(ACCOUNT, "bob"));
-    assert_eq!(submit(&fixture, &root, &ids).unwrap().quarantines, [created]);
-    assert!(submit(&fixture, &operator, &ids).unwrap().by_operator);
+    assert_eq!(error_reason(submit(&fixture, &root, &ids)), Reason::AccessDenied, "a lower rank");
+    assert_eq!(submit(&fixture, &operator, &ids).unwrap().quarantines, [created]);
+    assert!(submit(&fixture, &operator, &ids).unwrap().outranks_account);
     assert_eq!(
         error_reason(submit(&fixture, &ada, &ids)),
         Reason::AccessDenied,
@@ -88,6 +89,21 @@ fn read_replica_quarantine_holds_while_the_issuer_is_fenced() {
     let mut fixture = Fixture::new();
     let ada = fixture.caller(ACCOUNT, "ada");
     fixture.quarantine(arn(ADA));
+    fixture.view.fenced.insert((GroupId(1), OPERATOR));
+    let status = check_caller_status(&fixture.view, &ada.state, &ada.reference, &ada.resolved, NOW);
+    assert_eq!(error_reason(status), Reason::Quarantined);
+}
+
+#[test]
+fn tenant_quarantine_holds_without_its_sponsor_and_while_the_operator_is_fenced() {
+    let mut fixture = Fixture::new();
+    let (ada, operator) = (fixture.caller(ACCOUNT, "ada"), fixture.caller(OPERATOR, ""));
+    let placement = fixture.view.directory.account(ada.account).unwrap();
+    let placement = AccountPlacement { sponsor: Some(9), ..AccountPlacement::clone(placement) };
+    fixture.put_directory(&Key::AccountPlacement(ACCOUNT), &placement);
+    let target = QuarantineTarget::Tenant("000000000009".into());
+    let created = fixture.request_quarantine(&operator, target).unwrap();
+    fixture.put_local(&NodeLocalKey::Quarantine(OPERATOR, created.id.clone()), &created);
     fixture.view.fenced.insert((GroupId(1), OPERATOR));
     let status = check_caller_status(&fixture.view, &ada.state, &ada.reference, &ada.resolved, NOW);
     assert_eq!(error_reason(status), Reason::Quarantined);

@@ -99,18 +99,17 @@ impl Fixture {
 }
 
 #[test]
-fn scps_bind_members_but_never_a_quarantine() {
+fn scps_bind_members() {
     let mut fixture = Fixture::with_organization();
     let session = fixture.assume(&fixture.ada(), &worker()).unwrap();
     let callers = [fixture.ada(), fixture.as_root(), session];
     let id = fixture.guard(ServiceControl, deny("*"));
     for mut caller in callers {
         caller.revalidate(&fixture.view, NOW).unwrap();
-        for action in ["iam:ListUsers", "tidegate:LiftQuarantine"] {
+        for action in ["iam:ListUsers", "tidegate:Quarantine", "tidegate:LiftQuarantine"] {
             let message = check(&caller, action, "*").unwrap_err().message;
             assert!(message.ends_with(&format!("/service_control_policy/{id}")), "{message}");
         }
-        check(&caller, "tidegate:Quarantine", "*").unwrap();
     }
     for role_arn in [ROLE.to_owned(), format!("arn:aws:iam::{OUTSIDER}:role/missing")] {
         let error =

@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// The most pairs of characters that a part of [`cells`], which cannot poll, is given to compare.
+/// The most pairs of characters that [`cells`] is given to compare between two polls.
 const COMPARISONS_MAX: usize = 1 << 26;
 
 /// Returns a readable string that `pattern` matches.
@@ -108,7 +108,7 @@ impl Engine<'_> {
                     let steps = text.len().saturating_mul(bytes);
                     steps <= COMPARISONS_MAX && self.meter.tick(steps)
                 });
-                let found = cells(&matchers, seeds.cloned(), filter);
+                let found = cells(&matchers, seeds.cloned(), filter, &|| self.meter.poll());
                 self.meter.spend(found.steps / 16);
                 if !found.complete {
                     self.meter.record(Limit::Work);

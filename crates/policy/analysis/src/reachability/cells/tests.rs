@@ -15,10 +15,10 @@ fn glob(text: &str) -> Matcher {
 #[test]
 fn finds_every_cell() {
     let patterns = ["arn:aws:s3:::b/*", "arn:aws:s3:::*/k", "*"].map(glob);
-    let found = cells(&patterns, [], NO_FILTER);
+    let found = cells(&patterns, [], NO_FILTER, &|| true);
     assert_eq!(found.texts, ["", "arn:aws:s3:::/k", "arn:aws:s3:::b/", "arn:aws:s3:::b/k"]);
     assert!(found.complete);
-    let found = cells(&patterns, ["arn:aws:s3:::b/photo".to_owned()], NO_FILTER);
+    let found = cells(&patterns, ["arn:aws:s3:::b/photo".to_owned()], NO_FILTER, &|| true);
     assert!(found.texts.contains(&"arn:aws:s3:::b/photo".to_owned()));
     assert!(!found.texts.contains(&"arn:aws:s3:::b/".to_owned()));
 }
@@ -28,7 +28,7 @@ fn filters_actions_and_arns() {
     let any = Matcher::any_action();
     let filter =
         CellFilter { must_match: Some(&any), allows_char: |c| c.is_ascii_lowercase() || c == ':' };
-    let found = cells(&["*", "iam:get*", "*user"].map(glob), [], filter);
+    let found = cells(&["*", "iam:get*", "*user"].map(glob), [], filter, &|| true);
     assert_eq!(found.texts, ["x:x", "x:user", "iam:get", "iam:getuser"]);
     for (text, arn, strict) in [
         ("arn:aws:s3:::b", true, true),
@@ -68,7 +68,7 @@ proptest! {
         patterns.push(Matcher::literal_ignore_case(&cased));
         patterns.extend(Matcher::arn(&Glob::new(&arn)));
         patterns.push(Matcher::any_arn(false));
-        let found = cells(&patterns, [], NO_FILTER);
+        let found = cells(&patterns, [], NO_FILTER, &|| true);
         prop_assert!(found.complete);
         let signatures: BTreeSet<_> =
             found.texts.iter().map(|text| signature(&patterns, text)).collect();
@@ -95,6 +95,12 @@ mod release {
     fn reports_incomplete_search() {
         let patterns: Vec<Matcher> =
             ('a'..='p').map(|c| glob(&format!("*{c}*{}*", c.to_ascii_uppercase()))).collect();
-        assert!(!cells(&patterns, [], NO_FILTER).complete);
+        assert!(!cells(&patterns, [], NO_FILTER, &|| true).complete);
     }
+}
+
+#[test]
+fn stops_soon_after_it_is_canceled() {
+    let found = cells(&[glob("*a????????????????????")], [], NO_FILTER, &|| false);
+    assert!(!found.complete && found.steps < 2 * POLL_STEPS);
 }

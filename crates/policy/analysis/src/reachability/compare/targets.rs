@@ -58,6 +58,7 @@ fn action_patterns<'a>(
 pub(crate) fn action_cells<'a, 'c>(
     catalog: &'c Catalog<'c>,
     statements: impl IntoIterator<Item = &'a CompiledStatement>,
+    should_continue: &dyn Fn() -> bool,
 ) -> (Vec<ActionCell<'c>>, bool) {
     let patterns = action_patterns(statements);
     let listed: Vec<&str> = patterns.iter().copied().filter(|pattern| *pattern != "*").collect();
@@ -77,8 +78,12 @@ pub(crate) fn action_cells<'a, 'c>(
     let seeds = known.values().filter_map(|actions| actions.first());
     let seeds: Vec<String> = seeds.map(|action| action.to_string().to_ascii_lowercase()).collect();
     let any = Matcher::any_action();
-    let Cells { texts, complete, .. } =
-        cells(&matchers, seeds, CellFilter { must_match: Some(&any), allows_char: is_action_char });
+    let Cells { texts, complete, .. } = cells(
+        &matchers,
+        seeds,
+        CellFilter { must_match: Some(&any), allows_char: is_action_char },
+        should_continue,
+    );
     let cell = |text: String| {
         let known = known.remove(&signature(&matchers, &text)).unwrap_or_default();
         let name = known.first().map_or(text, ToString::to_string);
@@ -120,6 +125,7 @@ pub(crate) fn resource_cells<'a, 'c>(
     known: PartialRequest<'_>,
     base: &BaseRequest,
     open: Unknowns,
+    should_continue: &dyn Fn() -> bool,
 ) -> (Vec<ResourceCell<'c>>, bool) {
     let elements = statements.into_iter().filter_map(|s| s.resources.as_ref());
     let mut globs = BTreeSet::new();
@@ -149,6 +155,7 @@ pub(crate) fn resource_cells<'a, 'c>(
         &matchers,
         firsts,
         CellFilter { must_match: Some(&any), allows_char: is_policy_char },
+        should_continue,
     );
     for text in found.texts {
         let group = groups.entry(signature(&matchers, &text)).or_default();

@@ -43,7 +43,7 @@ pub(crate) async fn create(
     request: pb::CreateBackupRequest,
 ) -> Result<MessageStream<pb::CreateBackupResponse>, ApiError> {
     cx.authorize_operator(ACTION, "*")?;
-    let permit = cx.limits().backups.acquire(cx.caller()?.account.as_u64()).await;
+    let permit = cx.limits().backups.acquire(cx.tenancy(cx.caller()?.account)).await;
     let (mut first, mut chunks) = match request.audit_log_since {
         Some(since) => audit_log(cx, wire::parse_timestamp(&since)?, request).await?,
         None => raft_groups(cx, request).await?,

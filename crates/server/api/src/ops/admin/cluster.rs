@@ -2,7 +2,6 @@
 
 use http::uri::Authority;
 use tidegate_cluster::join_token;
-use tidegate_controllers::upgrade;
 use tidegate_model::{
     Command,
     command::{ChangeVoters, RegisterNode, RemoveNode},
@@ -47,7 +46,7 @@ pub(crate) async fn describe(
         settled_voters: placement.settled_voters.clone(),
         not_joined: placement.not_joined().collect(),
         catching_up: placement.catching_up().collect(),
-        apply_version: upgrade::version_of(&view, GroupId(placement.group)),
+        apply_version: view.apply_version(GroupId(placement.group)),
     };
     Ok(pb::DescribeClusterResponse {
         id: settings.id,

@@ -27,7 +27,7 @@ pub(crate) async fn find_administrators(
     let (view, account, id) = (view.clone(), Arc::clone(account), account.id());
     let (cache, now, salt) = (Arc::clone(&cx.limits().searches), cx.now(), cx.random_id());
     let has_time = cx.timer(cx.remaining() / 2);
-    let job = cx.limits().queues.run(Queue::Analysis, id, |cancellation| async move {
+    let job = cx.limits().queues.run(Queue::Analysis, cx.tenancy(id), |cancellation| async move {
         let Ok(input) = search_input(&view, &account, now) else { return Arc::default() };
         let cached = cache.get(id, now);
         let salt = cached.as_ref().map_or(salt, |cached| cached.salt);

@@ -57,7 +57,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         .and_then(|text| open_caller_token(text, cx.cluster_key()));
     let validated = token.check(name, &provider.client_ids, cx.now()).map_err(AwsError::from)?;
     let keys = cx.jwks()?.keys(
-        account.as_u64(),
+        cx.tenancy(account),
         &issuer,
         provider.thumbprints.clone(),
         development,

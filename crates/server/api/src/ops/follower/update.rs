@@ -89,7 +89,7 @@ impl Session {
         let mut projector = self.projector.take().ok_or_else(missing)?;
         let (has_account, now) = (projector.has_account(&account), cluster.platform.wall());
         // The job drops the view, so that a slow follower retains only its own account.
-        let job = api.limits.queues.run(Queue::FollowerUpdates, id, |_| async move {
+        let job = api.limits.queues.run(Queue::FollowerUpdates, api.tenancy(id), |_| async move {
             let entries = projector.update(&view, &caller, now);
             (projector, entries)
         });
@@ -120,8 +120,9 @@ impl Session {
     ) -> Result<bool, ServiceError> {
         let Some(mut delta) = delta else { return Ok(false) };
         loop {
-            let (queues, id) = (&self.api.limits.queues, self.caller.account);
-            let job = queues.run(Queue::FollowerUpdates, id, |_| async move {
+            let (queues, tenancy) =
+                (&self.api.limits.queues, self.api.tenancy(self.caller.account));
+            let job = queues.run(Queue::FollowerUpdates, tenancy, |_| async move {
                 let step = delta.next_chunk(CHUNK_BYTES);
                 (delta, step)
             });
@@ -147,8 +148,9 @@ impl Session {
         self.api.cluster.metrics.followers.snapshots.inc();
         let (mut chunks, mut is_first) = (snapshot_chunks(account), true);
         loop {
-            let (queues, id) = (&self.api.limits.queues, self.caller.account);
-            let job = queues.run(Queue::FollowerSnapshots, id, |_| chunks.into_future());
+            let (queues, tenancy) =
+                (&self.api.limits.queues, self.api.tenancy(self.caller.account));
+            let job = queues.run(Queue::FollowerSnapshots, tenancy, |_| chunks.into_future());
             let (Some(entries), rest) = job.await? else { return Ok(()) };
             self.send_changes(is_first, entries, blocked).await?;
             (chunks, is_first) = (rest, false);

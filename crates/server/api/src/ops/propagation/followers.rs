@@ -39,16 +39,25 @@ pub(in crate::ops) struct Accounts {
     pub(super) account: AccountId,
     /// True to include the members of the organization that `account` manages.
     pub(super) includes_members: bool,
+    /// True to include the accounts that `account` sponsors.
+    pub(super) includes_sponsored: bool,
 }
 
 impl Accounts {
     pub(in crate::ops) fn only(account: AccountId) -> Self {
-        Self { account, includes_members: false }
+        Self { account, includes_members: false, includes_sponsored: false }
+    }
+
+    pub(in crate::ops) fn of_tenant(sponsor: AccountId) -> Self {
+        Self { includes_sponsored: true, ..Self::only(sponsor) }
     }
 
     pub(super) fn contains(self, view: &View, account: AccountId) -> bool {
         let manager = || view.directory.membership(account).map(|m| m.management_account);
-        account == self.account || (self.includes_members && manager() == Some(self.account))
+        account == self.account
+            || (self.includes_members && manager() == Some(self.account))
+            || (self.includes_sponsored
+                && view.directory.account_quota(account).sponsor == self.account.as_u64())
     }
 }
 
@@ -57,7 +66,11 @@ pub fn read_followers(api: &Api, request: &ReadFollowersRequest) -> Option<ReadF
     let position = |p: &OriginPosition| Some((Origin::from_bytes(&p.origin)?, p.sequence));
     let positions: Option<Clock> = request.positions.iter().map(position).collect();
     let account = AccountId::from_u64(request.account).ok()?;
-    let accounts = Accounts { account, includes_members: request.includes_members };
+    let accounts = Accounts {
+        account,
+        includes_members: request.includes_members,
+        includes_sponsored: request.includes_sponsored,
+    };
     Some(local_report(api, accounts, &positions?))
 }
 
@@ -114,8 +127,13 @@ async fn report_of(
         sequence,
     };
     let positions = positions.iter().map(position).collect();
-    let Accounts { account, includes_members } = accounts;
-    let request = ReadFollowersRequest { account: account.as_u64(), positions, includes_members };
+    let Accounts { account, includes_members, includes_sponsored } = accounts;
+    let request = ReadFollowersRequest {
+        account: account.as_u64(),
+        positions,
+        includes_members,
+        includes_sponsored,
+    };
     let response = api.cluster.peers().call(node, REPORT_TIMEOUT, |mut client| async move {
         client.read_followers(request).await
     });

@@ -38,7 +38,7 @@ pub(super) async fn bind(
     let groups: Vec<GroupId> = groups.into_iter().collect();
     let view = if groups.is_empty() { view } else { cx.strong_view(&groups).await? };
     let arn = arn.as_str().to_owned();
-    let binding = cx.limits().queues.run(Queue::Analysis, owner, |_| async move {
+    let binding = cx.limits().queues.run(Queue::Analysis, cx.tenancy(owner), |_| async move {
         let old = view.directory.registered_resource(&arn).and_then(|r| r.record().policy.as_ref());
         bind_resource_policy(&view, &document, old)
     });
@@ -51,13 +51,15 @@ pub(super) async fn analyze(
     owner: AccountId,
     policy: ResourcePolicy,
 ) -> Result<ResourcePolicy, ApiError> {
-    let analysis = cx.limits().queues.run(Queue::Analysis, owner, |_| async move {
-        // The result does not depend on the resource type.
-        let is_public = !matches!(
-            checks::no_public_access(&policy.document, "AWS::S3::Bucket"),
-            Ok(CheckResult::Pass) | Err(CheckError::NoAllowStatement)
-        );
-        ResourcePolicy { is_public, ..policy }
-    });
+    let analysis =
+        cx.limits().queues.run(Queue::Analysis, cx.tenancy(owner), |cancel| async move {
+            // The result does not depend on the resource type.
+            let is_public = !matches!(
+                checks::no_public_access(&policy.document, "AWS::S3::Bucket", &|| !cancel
+                    .is_cancelled()),
+                Ok(CheckResult::Pass) | Err(CheckError::NoAllowStatement)
+            );
+            ResourcePolicy { is_public, ..policy }
+        });
     Ok(analysis.await?)
 }

@@ -89,13 +89,13 @@ async fn discover(
     oidc: &OidcProvider,
     is_development: bool,
 ) -> Result<Discovery, ApiError> {
-    let (jwks, account) = (cx.jwks()?, cx.caller()?.account.as_u64());
+    let (jwks, tenancy) = (cx.jwks()?, cx.tenancy(cx.caller()?.account));
     let mut failure = String::new();
     for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
         if provider_name(&issuer, is_development).is_some() {
             let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
             let fetched =
-                jwks.sign_in_request(account, &url, None, &oidc.thumbprints, is_development).await;
+                jwks.sign_in_request(tenancy, &url, None, &oidc.thumbprints, is_development).await;
             failure = match fetched.map(|document| Discovery::parse(&document, &issuer)) {
                 Ok(Some(discovery)) => return Ok(discovery),
                 Ok(None) => format!("{url} does not describe this issuer"),

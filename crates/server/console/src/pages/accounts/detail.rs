@@ -100,7 +100,8 @@ fn manage(ctx: &PageContext<'_>, account: &pb::Account, arn: &str) -> Html {
     let mut section = Section::new("Manage account");
     let text = format!(
         "This deletes all of its users, roles, policies and credentials, and can’t be undone. Its \
-         ID, {}, can never be used again.",
+         ID, {}, can never be used again. Its buckets are inaccessible until you reassign or \
+         delete them.",
         account.id
     );
     let delete = Form::new("DeleteAccount", "tidegate:DeleteAccount", "Delete account")

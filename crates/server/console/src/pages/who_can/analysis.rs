@@ -8,7 +8,7 @@ use std::{
 use tidegate_base::AccountId;
 use tidegate_model::{Membership, ResolvedCaller, record::Role};
 use tidegate_policy::{
-    Action, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
 };
 use tidegate_policy_analysis::reachability::{
     Account, Caller, CallerKind, Formula, Member, Outcome, PrincipalAccess, Registered, Target,
@@ -113,7 +113,7 @@ impl Analysis {
         check: &Check,
         should_continue: &dyn Fn() -> bool,
     ) -> (Vec<Access>, bool) {
-        set_guardrails(account, self.snapshot.membership().as_deref(), &check.action);
+        set_guardrails(account, self.snapshot.membership().as_deref());
         let mut rows = self.who_can(account, check, should_continue);
         let (is_stopped, count) = (!should_continue(), rows.len());
         rows.retain(|row| {
@@ -154,7 +154,7 @@ impl Analysis {
             .collect();
         let mut account = account.clone();
         account.members.retain(|m| m.arn.ends_with(":root") || detailed.contains(&*m.arn));
-        set_guardrails(&mut account, None, &check.action);
+        set_guardrails(&mut account, None);
         let rows = self.who_can(&account, check, should_continue);
         let unguarded: BTreeMap<_, _> = rows.iter().map(|row| (&*row.caller.name, row)).collect();
         for Access { result, is_limited, .. } in found {
@@ -254,10 +254,9 @@ impl Analysis {
     }
 }
 
-/// Gives `account` the SCPs and RCPs that apply to `action`, which can be a pattern.
-fn set_guardrails(account: &mut Account, membership: Option<&Membership>, action: &str) {
-    let action = Action::parse(action).unwrap_or_else(|_| Action::placeholder());
-    let guardrails = guardrails(membership, membership, &action);
+/// Gives `account` the SCPs and RCPs of `membership`.
+fn set_guardrails(account: &mut Account, membership: Option<&Membership>) {
+    let guardrails = guardrails(membership, membership);
     account.service_control = guardrails.service_control.to_vec();
     account.resource_control = guardrails.resource_control.to_vec();
 }

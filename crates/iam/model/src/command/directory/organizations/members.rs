@@ -6,7 +6,7 @@ use super::{
     messages::{CreatedAccount, NewMember, PlaceAccount, RemoveMember, SetAccountLimit},
 };
 use crate::{
-    Key, Rejection, Reply,
+    DirectoryState, Key, Rejection, Reply,
     command::{
         CloseAccount,
         account::ApplyResult,
@@ -19,6 +19,7 @@ use crate::{
             Member, Organization,
         },
     },
+    state::directory::organizations::account_quota::AccountQuota,
 };
 
 /// The period in which [`ACCOUNT_CLOSURES_MAX`] applies.
@@ -89,6 +90,7 @@ impl NewMember {
         check_text("account name", &requested.name, 1, ACCOUNT_NAME_MAX)?;
         let tags = checked_tags(&[], &self.tags, &[])?;
         let quota = directory.account_quota(organization.management_account());
+        check_orphans(directory, quota)?;
         // The limit comes first, so that a tenant without an allowance cannot probe for addresses.
         let failure_reason = if quota.used >= quota.limit {
             "ACCOUNT_LIMIT_EXCEEDED"
@@ -123,6 +125,21 @@ impl NewMember {
         editor.put_creation(&status);
         Ok(Reply::CreatedAccount(CreatedAccount { status, placement }))
     }
+}
+
+/// Fails if closed accounts with orphaned buckets use up the rest of the limit. The caller cannot
+/// list those accounts and a failed status has no message, so this is an error.
+fn check_orphans(directory: &DirectoryState, quota: AccountQuota) -> Result<(), Rejection> {
+    let AccountQuota { sponsor, limit, used } = quota;
+    let closed = directory.accounts_with_orphans(sponsor);
+    if used >= limit || closed < (limit - used) as usize {
+        return Ok(());
+    }
+    let message = format!(
+        "You have reached the limit on created accounts ({limit}), which includes closed accounts \
+         that still have buckets ({closed}). Ask an operator to reassign or delete those buckets."
+    );
+    Err(Error::ConstraintViolation.because("ACCOUNT_NUMBER_LIMIT_EXCEEDED", message))
 }
 
 impl Editor<'_, '_> {

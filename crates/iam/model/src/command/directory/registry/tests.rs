@@ -227,7 +227,7 @@ fn only_supported_arns_of_the_owner_can_be_registered() {
 }
 
 #[test]
-fn quotas_apply_per_account_and_closing_releases_everything() {
+fn quotas_apply_per_account() {
     let (mut f, claim) = (Fixture::new(), (ADA, "1"));
     let arn = |n: usize| format!("{BUCKET}{n}");
     for n in 0..RESOURCES_MAX {
@@ -241,8 +241,42 @@ fn quotas_apply_per_account_and_closing_releases_everything() {
     assert_eq!(fitting, POLICY_BYTES_MAX / 40_100);
     assert_eq!(put(fitting), Err(RejectionKind::LimitExceeded));
     put(0).unwrap();
+}
 
+#[test]
+fn closing_keeps_only_the_buckets_that_have_existed() {
+    let queue = "arn:aws:sqs:us-east-1:111111111111:jobs";
+    let deleted = RegistrationChange::MarkDeleted("2".into());
+    for (arn, changes, expected) in [
+        (queue, vec![Claim(true)], None),
+        (BUCKET, vec![Claim(false)], None),
+        (BUCKET, vec![Claim(false), Confirm(true)], Some(ClaimState::Orphaned)),
+        (BUCKET, vec![Claim(true)], Some(ClaimState::Orphaned)),
+        (BUCKET, vec![Claim(true), deleted], Some(ClaimState::Pending)),
+    ] {
+        let mut f = Fixture::new();
+        for change in changes {
+            f.change(arn, (ADA, "1"), change).unwrap();
+        }
+        f.apply(Command::CloseAccount(CloseAccount { account: ADA })).unwrap();
+        let record = f.0.registered_resource(arn).map(RegisteredResource::record);
+        assert_eq!(record.map(Registration::state), expected);
+        assert_eq!(record.map(|found| found.clone().restored(1, 2).state()), expected);
+    }
+}
+
+#[test]
+fn orphaned_bucket_becomes_active_only_by_adoption() {
+    let (mut f, claim) = (Fixture::new(), (ADA, "1"));
+    f.change_in("store", Claim(true));
     f.apply(Command::CloseAccount(CloseAccount { account: ADA })).unwrap();
-    assert_eq!(f.0.registered_resources(None).count(), 1);
-    assert_eq!(f.change(&arn(0), claim, Claim(false)), Err(RejectionKind::NoSuchEntity));
+    for change in [Claim(true), Activate(true), Release(true), policy(BUCKET, false, 0)] {
+        f.change(BUCKET, claim, change).unwrap_err();
+    }
+    assert_eq!(f.change(BUCKET, (BOB, "2"), Claim(false)), Err(RejectionKind::EntityAlreadyExists));
+    assert!(!f.bucket().is_active());
+
+    f.change(BUCKET, (BOB, "2"), Claim(true)).unwrap();
+    assert!(f.bucket().is_active());
+    assert_eq!(f.bucket().record().binding.as_ref().unwrap().store_id, "store");
 }

@@ -4,9 +4,11 @@
 //! organization. The accounts that it creates in turn have the same sponsor, unless an operator has
 //! given it a limit of its own. A tenant therefore gains nothing by removing accounts, or by
 //! creating more organizations.
+//!
+//! A closed account still counts while it has orphaned buckets, because they occupy a store.
 
 use imbl::{OrdMap, OrdSet};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Tenancy};
 
 use crate::{
     DirectoryState,
@@ -69,6 +71,32 @@ impl DirectoryState {
         } else {
             ACCOUNT_LIMIT_DEFAULT
         }
+    }
+
+    /// Returns the tenant whose limits apply to `account`. A closed account stays with its sponsor,
+    /// because what it has stored still takes space.
+    pub fn tenancy(&self, account: u64) -> Tenancy {
+        let has_own_limit =
+            || self.accounts.get(&account).is_some_and(|a| a.account_limit.is_some());
+        let entry = self.sponsored.entries.get(&account).filter(|_| !has_own_limit());
+        Tenancy {
+            account,
+            sponsor: entry.map_or(account, |entry| entry.0),
+            is_operator: self.cluster().is_some_and(|cluster| cluster.operator == account),
+        }
+    }
+
+    /// Returns the tenancy of each account that an organization has created, even if it is closed.
+    pub fn created_accounts(&self) -> impl Iterator<Item = Tenancy> {
+        self.sponsored.entries.keys().map(|account| self.tenancy(*account))
+    }
+
+    /// Counts the sponsor's closed accounts that still have buckets. They count against the limit
+    /// in addition to [`AccountQuota::used`].
+    pub(crate) fn accounts_with_orphans(&self, sponsor: u64) -> usize {
+        let closed =
+            self.sponsored.by_sponsor.range((sponsor, 1, 0)..=(sponsor, u64::MAX, u64::MAX));
+        closed.filter(|(_, _, account)| self.registry.has_orphans(*account)).count()
     }
 
     /// Returns the limit on the accounts that `account` can create, and its usage.

@@ -76,7 +76,7 @@ impl Solver<'_> {
         let allows_char: fn(char) -> bool =
             if self.ignores_case() { |c| !c.is_ascii_uppercase() } else { |_| true };
         let filter = CellFilter { must_match: self.domain.shapes.first(), allows_char };
-        let mut found = cells(&patterns, [], filter);
+        let mut found = cells(&patterns, [], filter, &|| self.budget.spend(0).is_ok());
         self.budget.spend(found.steps)?;
         found.texts.retain(|text| self.domain.contains(text));
         let mut value = self.find_single(&found.texts)?;

@@ -98,7 +98,7 @@ impl Password {
         let input = [&salt, idempotency_key.as_bytes()].concat();
         let secret = hex::encode(cx.cluster_key().derive_secret("service credential", &input));
         let password = Secret::new(secret.clone());
-        let permit = cx.limits().password_hashes.acquire(cx.caller()?.account.as_u64()).await;
+        let permit = cx.limits().password_hashes.acquire(cx.tenancy(cx.caller()?.account)).await;
         let hashed = cx.run_blocking(move || {
             let _permit = permit;
             hash_password(&password, &salt)

@@ -6,7 +6,7 @@ use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_base::{AccountId, Arn, UnixMillis};
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
-    Action, Budget, PolicySet, WorkLimit,
+    Budget, PolicySet, WorkLimit,
     simulate::{
         self, ContextEntry, SimulationError, SimulationRequest, SimulationResponse,
         SimulationSource, context_keys, principal_context_keys,
@@ -137,8 +137,8 @@ pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, Ap
         .filter_map(|owner| Some((owner, view.membership(owner)?)))
         .collect();
     let own = caller.membership.as_deref();
-    let lookup = |action: &Action, owner: Option<AccountId>| {
-        guardrails(own, owner.map_or(own, |id| owners.get(&id).map(|member| &**member)), action)
+    let lookup = |owner: Option<AccountId>| {
+        guardrails(own, owner.map_or(own, |id| owners.get(&id).map(|member| &**member)))
     };
     run(cx, |budget| simulate::principal_within(&request, &source, &lookup, budget))
 }

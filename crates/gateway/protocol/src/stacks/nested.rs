@@ -1,0 +1,282 @@
+//! Checks a template, and points it to checked copies of the objects that moto would read for it.
+//!
+//! moto parses a nested template with a loader that can run code, and reads it from any account's
+//! bucket. It can do so during any later request for the stack. A template therefore reaches moto
+//! only with literal URLs of [`Pinned`] objects, which no client can change.
+
+use std::fmt;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
+use bytes::Bytes;
+use serde_yaml_ng::Value;
+
+use super::{
+    functions::{Functions, Parameters},
+    yaml,
+};
+use crate::{
+    Error, ErrorKind, Scope,
+    services::{finish, object_of, quote},
+};
+
+/// The largest template, as in AWS.
+pub const TEMPLATE_BYTES_MAX: usize = 1 << 20;
+
+/// The bucket of the copies. The gateway rejects every client's request for a name with `_`.
+const BUCKET: &str = "tidegate_templates";
+/// The start of a comment that keeps the client's text in a rewritten template.
+const SOURCE_COMMENT: &str = "# TidegateSource:";
+const STACK: &str = "AWS::CloudFormation::Stack";
+const INCLUDE: &str = "AWS::Include";
+/// The settings of cfn-lint that name local files or modules. moto runs it to validate a template.
+const LINT_FILES: [&str; 4] = ["append_rules", "custom_rules", "override_spec", "parameter_files"];
+
+/// Returns CloudFormation's error for a template that it does not accept.
+pub fn template_error(cause: impl fmt::Display) -> Error {
+    let cause: String = cause.to_string().chars().filter(|c| !c.is_control()).take(600).collect();
+    let kind = ErrorKind::Service(400, "ValidationError");
+    Error::new(kind, format!("Template format error: {cause}"))
+}
+
+/// Returns the text that a client sent, if moto's template was rewritten.
+pub fn template_source(stored: &str) -> Option<String> {
+    let encoded = stored.strip_prefix(SOURCE_COMMENT)?.lines().next()?;
+    String::from_utf8(BASE64.decode(encoded).ok()?).ok()
+}
+
+/// Returns whether a YAML parser could find a name in `text` that makes moto read something.
+///
+/// This does not rely on our parser agreeing with moto's. A name without spaces is either spelled
+/// out, or has a numeric escape or an escaped line break in it.
+fn may_have_references(text: &str) -> bool {
+    let may_hide_name = |(before, after): (&str, &str)| {
+        after.starts_with(['x', 'u', 'U'])
+            || after.starts_with(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'])
+                && before.ends_with(|c: char| c.is_ascii_alphabetic() || ":_".contains(c))
+    };
+    [STACK, INCLUDE, SOURCE_COMMENT].iter().chain(&LINT_FILES).any(|name| text.contains(name))
+        || text.split('\\').zip(text.split('\\').skip(1)).any(may_hide_name)
+}
+
+/// Returns `BUCKET/KEY` for a URL of Amazon S3, of the loopback interface or of one of `hosts`.
+fn nested_object(url: &str, hosts: &[String]) -> Option<String> {
+    let is_http = |uri: &http::Uri| matches!(uri.scheme_str(), Some("http" | "https"));
+    let uri = url.parse().ok().filter(is_http)?;
+    let host = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.host();
+    let is_s3 = |name: &str| name.split('.').any(|label| label == "s3" || label.starts_with("s3-"));
+    if hosts.iter().any(|own| own == host) || ["localhost", "127.0.0.1", "[::1]"].contains(&host) {
+        return object_of(&format!("http://localhost{}", uri.path_and_query()?)).ok();
+    }
+    if host.ends_with(".localhost") || host.strip_suffix(".amazonaws.com").is_some_and(is_s3) {
+        return object_of(url).ok();
+    }
+    let bucket = hosts.iter().find_map(|own| host.strip_suffix(own)?.strip_suffix('.'))?;
+    object_of(&format!("http://localhost/{bucket}{}", uri.path_and_query()?)).ok()
+}
+
+/// Something that moto would read for a template. An object is given as `BUCKET/KEY`.
+#[derive(Debug)]
+pub enum Reference {
+    /// The template of a nested stack, with the parameters that it is given.
+    Stack(String, Parameters),
+    /// The template of a nested stack whose condition is false. It need not exist.
+    Disabled,
+    /// The mappings of an `AWS::Include` transform. moto ignores this transform anywhere else.
+    Mappings(String),
+}
+
+/// A checked document, which is stored under its own hash.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pinned(String);
+
+impl Pinned {
+    /// Returns the template for [`Reference::Disabled`].
+    pub fn empty() -> Self {
+        Self(r#"{"Resources": {}}"#.into())
+    }
+
+    /// Checks the content of [`Reference::Mappings`].
+    pub fn mappings(text: String) -> Result<Self, Error> {
+        serde_json::from_str::<serde::de::IgnoredAny>(&text)
+            .map_err(|error| template_error(format!("moto can include only JSON: {error}")))?;
+        Ok(Self(text))
+    }
+
+    /// Returns the text for moto.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    fn object(&self) -> String {
+        format!("{BUCKET}/{}", hex::encode(digest(&SHA256, self.0.as_bytes())))
+    }
+
+    /// Returns the request that creates the bucket of the copies, in S3's default region.
+    pub fn bucket_request() -> Result<http::Request<Bytes>, Error> {
+        finish(http::Request::put(format!("/{BUCKET}")), Bytes::new())
+    }
+
+    /// Returns the request that stores the copy.
+    pub fn put_request(self) -> Result<http::Request<Bytes>, Error> {
+        let head = http::Request::put(format!("/{}", self.object()));
+        finish(head.header(http::header::CONTENT_TYPE, "application/octet-stream"), self.0.into())
+    }
+}
+
+/// A template that is safe for moto to parse, but not yet to deploy.
+#[derive(Debug)]
+pub struct Template {
+    source: String,
+    tree: Value,
+}
+
+fn is_stack(resource: &Value) -> bool {
+    resource.get("Type").is_some_and(|kind| kind == STACK)
+}
+
+fn is_include(mapping: &Value) -> bool {
+    at(mapping, &["Fn::Transform", "Name"]).is_some_and(|name| name == INCLUDE)
+}
+
+/// Returns whether moto could replace the whole value with the result of a function.
+fn has_function(value: &Value) -> bool {
+    let keys = value.as_mapping().into_iter().flat_map(|members| members.keys());
+    keys.filter_map(Value::as_str).any(|key| key == "Ref" || key.starts_with("Fn::"))
+}
+
+fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
+    path.iter().try_fold(value, |value, key| value.get(key))
+}
+
+/// A place in a template from which moto takes the URL of an object.
+struct Site {
+    section: &'static str,
+    /// Selects the entries of the section that have a URL.
+    applies: fn(&Value) -> bool,
+    /// The path from an entry to its URL.
+    path: &'static [&'static str],
+    /// The start of a URL in the form that moto expects here.
+    prefix: &'static str,
+}
+
+const STACKS: Site = Site {
+    section: "Resources",
+    applies: is_stack,
+    path: &["Properties", "TemplateURL"],
+    prefix: "https://s3.amazonaws.com/",
+};
+const INCLUDES: Site = Site {
+    section: "Mappings",
+    applies: is_include,
+    path: &["Fn::Transform", "Parameters", "Location"],
+    prefix: "s3://",
+};
+
+impl Site {
+    /// Returns the entries that have a URL, with their quoted names.
+    fn entries<'a>(&self, tree: &'a Value) -> Vec<(String, &'a Value)> {
+        let all = tree.get(self.section).and_then(Value::as_mapping).into_iter().flatten();
+        let selected = all.filter(|entry| (self.applies)(entry.1));
+        selected.map(|(name, entry)| (quote(name.as_str().unwrap_or_default()), entry)).collect()
+    }
+
+    /// Evaluates the URL of an entry, and converts it with `to_object`.
+    fn object<'a>(
+        &self,
+        (name, entry): (&str, &'a Value),
+        functions: &mut Functions<'a>,
+        to_object: impl Fn(&str) -> Option<String>,
+    ) -> Result<String, Error> {
+        let member = self.path.last().copied().unwrap_or_default();
+        let invalid = |cause: &str| template_error(format!("the {member} of {name} {cause}"));
+        let url = at(entry, self.path).ok_or_else(|| invalid("is missing"))?;
+        let url = functions.text(url).ok_or_else(|| {
+            invalid("is not known before the deployment; build it from parameters and mappings")
+        })?;
+        to_object(&url)
+            .ok_or_else(|| invalid(&format!("is not a supported S3 URL: {}", quote(&url))))
+    }
+}
+
+impl Template {
+    /// Parses and checks a template of any level. This can take seconds for hostile input.
+    pub fn parse(source: String) -> Result<Self, Error> {
+        if source.len() > TEMPLATE_BYTES_MAX {
+            return Err(template_error(format!("it exceeds {} MiB", TEMPLATE_BYTES_MAX >> 20)));
+        }
+        let tree = yaml::parse(&source).map_err(template_error)?;
+        if !tree.is_mapping() {
+            return Err(template_error("unsupported structure"));
+        }
+        for setting in LINT_FILES {
+            if at(&tree, &["Metadata", "cfn-lint", "config", setting]).is_some() {
+                return Err(template_error(format!("cfn-lint's {setting} is not allowed")));
+            }
+        }
+        for (name, stack) in STACKS.entries(&tree) {
+            if has_function(stack) || stack.get("Properties").is_some_and(has_function) {
+                return Err(template_error(format!("a function cannot define all of {name}")));
+            }
+        }
+        Ok(Self { source, tree })
+    }
+
+    /// Returns what moto would read to deploy the template. `hosts` are the gateway's own names.
+    pub fn references(
+        &self,
+        scope: Scope<'_>,
+        hosts: &[String],
+        parameters: &Parameters,
+    ) -> Result<Vec<Reference>, Error> {
+        let (functions, mut all) = (&mut Functions::new(&self.tree, scope, parameters), Vec::new());
+        for (name, stack) in STACKS.entries(&self.tree) {
+            if stack.get("Condition").and_then(|name| functions.condition(name)) == Some(false) {
+                all.push(Reference::Disabled);
+                continue;
+            }
+            let object =
+                STACKS.object((&name, stack), functions, |url| nested_object(url, hosts))?;
+            let unknown = || template_error(format!("the Parameters of {name} cannot be read"));
+            let given = functions.arguments(at(stack, &["Properties", "Parameters"]));
+            all.push(Reference::Stack(object, given.ok_or_else(unknown)?));
+        }
+        for (name, mapping) in INCLUDES.entries(&self.tree) {
+            let to_object = |url: &str| {
+                object_of(&[STACKS.prefix, url.strip_prefix(INCLUDES.prefix)?].concat()).ok()
+            };
+            all.push(Reference::Mappings(INCLUDES.object(
+                (&name, mapping),
+                functions,
+                to_object,
+            )?));
+        }
+        Ok(all)
+    }
+
+    /// Returns the template to deploy. `copies` has one document for each of its
+    /// [references](Self::references), in the same order.
+    pub fn pin(mut self, copies: &[Pinned]) -> Result<Pinned, Error> {
+        let mut copies = copies.iter();
+        for site in [STACKS, INCLUDES] {
+            let section = self.tree.get_mut(site.section).and_then(Value::as_mapping_mut);
+            for (_, entry) in section.into_iter().flatten().filter(|e| (site.applies)(e.1)) {
+                let url = site.path.iter().try_fold(entry, |value, key| value.get_mut(key));
+                let missing = || template_error("the URL of a nested template is missing");
+                let (url, copy) = url.zip(copies.next()).ok_or_else(missing)?;
+                *url = format!("{}{}", site.prefix, copy.object()).into();
+            }
+        }
+        self.into_text().map(Pinned)
+    }
+
+    /// Returns the text for an operation that neither deploys nor stores the template.
+    pub fn into_text(self) -> Result<String, Error> {
+        if !may_have_references(&self.source) {
+            return Ok(self.source);
+        }
+        let mut text = format!("{SOURCE_COMMENT}{}\n", BASE64.encode(&self.source));
+        yaml::write(&self.tree, &mut text).map_err(template_error)?;
+        Ok(text)
+    }
+}
