@@ -120,6 +120,14 @@ impl GlobalOptions {
         tidegate_client::Retries { total_timeout: *self.timeout, ..Default::default() }
     }
 
+    /// Fails if `--dry-run` is set.
+    pub fn reject_dry_run(&self) -> Result<(), UsageError> {
+        if self.dry_run {
+            return Err(UsageError("this command does not support --dry-run".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Rejects the options that only some commands implement, except for those in `supported`.
     fn allow_only(&self, supported: &[&str]) -> Result<(), UsageError> {
         for (is_set, option) in [

@@ -117,10 +117,16 @@ fn print_usage(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     let mut scrubbed = redact::scrub_process_inputs(&text);
     // A shell pattern can turn any file name into an argument.
-    for argument in std::env::args_os() {
-        let argument = argument.to_string_lossy();
+    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    // The error can also quote a part of an argument, such as the value in `-oVALUE`.
+    let fragments = error.context().filter_map(|(_, value)| match value {
+        clap::error::ContextValue::String(fragment) => Some(fragment.clone()),
+        _ => None,
+    });
+    for argument in fragments.chain(arguments) {
         // clap quotes an option and its value separately, and drops escape sequences from both.
-        for part in argument.splitn(2, '=').filter(|part| !part.trim().is_empty()) {
+        let parts = std::iter::once(argument.as_str()).chain(argument.splitn(2, '='));
+        for part in parts.filter(|part| !part.trim().is_empty()) {
             let quoted = clap::builder::StyledStr::from(part.to_owned()).to_string();
             scrubbed = scrubbed.replace(&quoted, &escape(&quoted));
         }
@@ -147,6 +153,14 @@ fn init_telemetry(globals: &GlobalOptions, json: bool, config: &TelemetryConfig)
     tidegate_net::telemetry::trace::install(&globals.log, json, &endpoint, &service, ratio)
 }
 
+/// Returns true if the selected [`Command`] implements `--dry-run`, or rejects it by subcommand.
+fn handles_dry_run(matches: &clap::ArgMatches) -> bool {
+    matches!(
+        matches.subcommand().map(|(name, args)| (name, args.subcommand_name())),
+        Some(("compliance" | "service", _) | ("gateway", Some("adopt" | "import")))
+    )
+}
+
 async fn dispatch(
     matches: &clap::ArgMatches,
     globals: &GlobalOptions,
@@ -157,6 +171,9 @@ async fn dispatch(
         (!is_node).then(|| init_telemetry(globals, false, &TelemetryConfig::default()));
     if let Some(command) = cli::run_generated(matches, globals) {
         return command.await;
+    }
+    if !handles_dry_run(matches) {
+        globals.reject_dry_run()?;
     }
     match Cli::from_arg_matches(matches)?.command {
         Command::Init(args) => init::run(*args, globals),

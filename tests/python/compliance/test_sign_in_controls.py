@@ -57,12 +57,12 @@ def test_a_user_without_a_device_can_only_enroll(account):
     retry = browser.send("/signin/enroll", page.hidden | {"code": "12345"})
     assert "Incorrect code" in retry.text and retry.codes == page.codes
     change = account.enroll(browser, retry)
+    assert "on the credentials of" in str(wait_for_record(account, "Alarm", "user/ada called"))
     assert change.heading == "Set a new password"
     assert browser.send("/signin/password", change.hidden | NEW_PASSWORDS).status == 303
     assert browser.is_signed_in()
     assert account.begin("ada", NEW_PASSWORD)[1].heading == MFA_PROMPT
 
-    wait_for_record(account, "Alarm", "called EnableMFADevice on the credentials of")
     serial = f"arn:aws:iam::{account.id}:mfa/ada"
     assert wait_for_record(account, "EnableMFADevice", serial)["userIdentity"]["userName"] == "ada"
     assert (

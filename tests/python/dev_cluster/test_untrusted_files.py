@@ -165,3 +165,38 @@ def test_policies_and_cases_forge_no_line(run):
         run("policy", *command, f"::error::{HOSTILE}.json", f"{HOSTILE}.json")
     assert "FAILED" in run("policy", "test", cases)
     run("policy", "lint", f"--{HOSTILE}", code=None)
+    run("policy", "lint", f"-o{HOSTILE}", code=64)
+    assert "&#35;[error]" in run("policy", "test", cases, "--junit", "/dev/stdout")
+
+
+def test_dev_accepts_a_placeholder_file(run):
+    write("data/.gitkeep")
+    run(*CREATE, code=0)
+
+
+def test_dry_run_is_not_ignored(run):
+    run(*CREATE, code=0)
+    for command in (("dev", "reset", "--dry-run"), ("--dry-run", "dev", "reset")):
+        assert "does not support --dry-run" in run(*command, code=64)
+    assert os.path.exists("data/ca.key")
+
+
+def test_a_linked_case_file_is_not_quoted(run, secret):
+    os.symlink(secret, "a.yaml")
+    assert "`cases`" in run("policy", "test", "a.yaml")
+
+
+def test_a_link_to_an_outside_directory_is_skipped(run, secret):
+    write("policies/a.json", POLICY)
+    os.symlink(secret.parent, "policies/result")
+    assert "skipped `policies/result`" in run("policy", "lint", "policies", code=0)
+
+
+def test_a_case_file_loads_policies_from_the_working_tree(run, monkeypatch):
+    for name in ("repo/.git", "repo/a.json", "repo/cases/a.yaml", "a.json"):
+        write(name, POLICY)
+    monkeypatch.chdir("repo/cases")
+    for name, code in [("../a.json", 0), ("../../a.json", 1)]:
+        case = {"name": "a", "document": {"file": name}, "expect": "wellFormed"}
+        write("a.yaml", f"cases: [{json.dumps(case)}]")
+        assert ("working tree" in run("policy", "test", "a.yaml", code=code)) == bool(code)

@@ -103,6 +103,7 @@ def test_operator_deletes_a_bucket_with_its_contents(gateway):
     assert "not a bucket of a closed account" in operator(gateway, *delete, "--force", code=1)
 
     org.close_member()
+    operator(gateway, *delete, "--force", "--dry-run", code=64)
     output = operator(gateway, *delete, empty, code=1)
     assert f"{bucket}: skipped, not empty" in output
     assert f"{empty}: deleted" in output

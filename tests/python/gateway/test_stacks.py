@@ -376,3 +376,22 @@ Resources:
     assert account.roles() == ["second"]
     assert stacks.get_template(StackName="app")["TemplateBody"] == body
     assert stacks.describe_stacks(StackName="app")["Stacks"][0]["Description"] == "caf\u00e9"
+
+
+def test_templates_cannot_have_http_subscriptions(account):
+    def topic(subscriptions) -> dict:
+        return resource("SNS::Topic", Subscription=subscriptions)
+
+    http = {"Protocol": "http", "Endpoint": "http://127.0.0.1:1/"}
+    url = account.upload("topic", template({"Topic": topic([http])}))
+    for denied in [
+        topic([http]),
+        topic([http | {"Protocol": {"Fn::Join": ["", ["ht", "tp"]]}}]),
+        topic({"Fn::If": ["Any", [], [http]]}),
+        topic([{"Fn::Select": [0, [http]]}]),
+        resource("SNS::Subscription", **http),
+        resource("CloudFormation::Stack", TemplateURL=url),
+    ]:
+        with fails("ValidationError", "--allow-http-subscriptions"):
+            account.deploy("denied", {"Denied": denied})
+    account.deploy("mail", {"Topic": topic([{"Protocol": "email", "Endpoint": "a@example.com"}])})

@@ -5,7 +5,7 @@ import json
 import grpc
 import pytest
 
-from support.callers import Connection, Key
+from support.callers import Connection, Key, trust_policy
 from support.cluster import ACCOUNT, dev_cluster
 from support.escalation import QUARANTINE
 from support.follower import RawFollower
@@ -163,6 +163,38 @@ def test_authority_needs_permissions_and_a_current_member(org):
     org.api.remove_account_from_organization(AccountId=account)
     assert_powerless(org.manager)
     assert org.is_quarantined(user)
+
+
+def test_closing_an_account_does_not_release_its_sessions(org):
+    account, attacker = org.create_account()
+    member, connection = org.caller(attacker), org.connection
+    trust = trust_policy({"Service": "ec2.amazonaws.com"}, "sts:AssumeRole")
+    member.call_ok("iam CreateRole", RoleName="app", AssumeRolePolicyDocument=trust)
+    grant = {"PolicyName": "Own", "PolicyDocument": policy(EVERYTHING)}
+    member.call_ok("iam PutRolePolicy", RoleName="app", **grant)
+    register = "InstanceService/RegisterInstance"
+    secret = member.call_ok(register, role_name="app", region="eu-central-1")["instance_secret"]
+    fetch = "WorkloadService/GetRoleCredentials"
+    issued = connection.caller(None).call_ok(fetch, instance_secret=secret)["credentials"]
+    key = Key(issued["access_key_id"], issued["secret_access_key"], issued["session_token"])
+    trust = trust_policy({"AWS": account}, "sts:AssumeRole")
+    role = org.member.iam.create_role(RoleName="shared", AssumeRolePolicyDocument=trust)["Role"]
+    assume = {"RoleArn": role["Arn"], "RoleSessionName": "guest"}
+    assumed = connection.caller(key).call_ok("sts AssumeRole", **assume)
+    session = connection.caller(Key.of(assumed["Credentials"]))
+
+    added(org.manager, account_id=account)
+    org.api.close_account(AccountId=account)
+    wait_until(lambda: "closed" in session.call("sts GetCallerIdentity", {}).message, "the closure")
+    assert lift(org.operator, account, added(org.operator, tenant_account_id=account)).ok
+
+
+def test_commands_for_another_account_are_comments(org):
+    thief, colleague = org.member.user(EVERYTHING), org.member.user()
+    org.caller(thief).call_ok("iam CreateAccessKey", UserName=colleague.name)
+    for caller, prefix in ((org.manager, f"# in account {org.member.id}: "), (org.member_root, "")):
+        entry = add(caller, principal_arn=thief.arn).body["accepted"]["remaining"][0]
+        assert entry["command"].startswith(f"{prefix}tidegate key set")
 
 
 def test_operator_quarantines_a_tenant(org, cluster):

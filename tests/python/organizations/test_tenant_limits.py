@@ -62,6 +62,32 @@ def start_stream(caller, operation: str, timeout: float):
     )
 
 
+def own_iam(member: Member):
+    """Returns the client of a new administrator. The sponsor pays for `member.iam`."""
+    return member.cluster.client("iam", keys=member.user(EVERYTHING).keys)
+
+
+def test_a_full_audit_share_does_not_stop_the_management_account(tidegate):
+    args = ["--set", f"audit.bytes_max={2 << 20}"]
+    with production_cluster(tidegate, ONE_VOTER, args=args) as cluster:
+        sponsor = Sponsor(cluster)
+        member = Member(sponsor)
+        fill_share(member, own_iam(member))
+
+        # No reserve pays for these changes. The key that they create is the member's own.
+        iam = own_iam(member)
+        with pytest.raises(ClientError, match=f"{member.id} has exhausted its share"):
+            large_change(iam)
+
+        search = ["--at", "n1", "audit", "search", "--event", "AuditShareLow", "-o", "json"]
+        search += ["--account", sponsor.id]
+        wait_until(lambda: member.id in cluster.tidegate(*search).stdout, "the alarm")
+
+        sponsor.organizations.remove_account_from_organization(AccountId=member.id)
+        with pytest.raises(ClientError, match=f"{member.id} has exhausted its share"):
+            large_change(member.iam)
+
+
 def test_members_share_an_audit_share(tidegate):
     args = ["--set", f"audit.bytes_max={2 << 20}"]
     with production_cluster(tidegate, ONE_VOTER, args=args) as cluster:
@@ -70,16 +96,16 @@ def test_members_share_an_audit_share(tidegate):
             large_change(neighbor.iam)
         for _ in range(3):
             member = Member(sponsor)
-            fill_share(member)
+            fill_share(member, own_iam(member))
             sponsor.organizations.close_account(AccountId=member.id)
         for tenant in (neighbor, sponsor):
             tenant.assume(tenant.role())
 
         # The records of the closed accounts still count.
-        late = Member(sponsor)
+        late = own_iam(Member(sponsor))
         with pytest.raises(ClientError, match="exhausted its share"):
             for _ in range(5):
-                large_change(late.iam)
+                large_change(late)
 
 
 def test_costly_searches_delay_only_their_tenant(cluster, sponsor, members, stack):

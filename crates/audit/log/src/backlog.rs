@@ -194,6 +194,8 @@ pub(crate) enum Shortage {
 #[derive(Clone, Copy, Debug)]
 pub struct Payer {
     pub(crate) account: u64,
+    /// The account that is told if the event is dropped.
+    recipient: u64,
     /// Key of the user or role.
     principal: u64,
     /// Key of the access key, session or external identity.
@@ -219,6 +221,7 @@ impl Payer {
         let owner = if identity.account == 0 { &*identity.provider } else { identity.principal() };
         Self {
             account,
+            recipient: account,
             principal: bucket_key((account, identity.principal())),
             credential: bucket_key((account, &identity.principal_id, &identity.access_key)),
             reserve: bucket_key((account, &identity.kind, owner)),
@@ -226,6 +229,12 @@ impl Payer {
             charge: Charge::Accepted,
             time,
         }
+    }
+
+    /// Reports the loss of the event to `recipient` instead of the account that pays.
+    #[must_use]
+    pub fn reporting_to(self, recipient: u64) -> Self {
+        Self { recipient, ..self }
     }
 
     /// Returns the payer of a request that was rejected or needs no permission. Such requests have
@@ -509,7 +518,7 @@ impl Backlog {
             self.principals.spend(principal, bytes, time);
             self.enqueue(encoded, event.pool(), account);
         } else {
-            self.drop_event(event, account);
+            self.drop_event(event, payer.recipient);
         }
     }
 

@@ -50,5 +50,5 @@ pub mod writer;
 
 pub use backlog::{DAY_MILLIS, Payer};
 pub use log::{AuditLog, OpenError};
-pub use record::over_budget;
+pub use record::{Reservation, over_budget};
 pub use shares::{Allowance, Purpose};

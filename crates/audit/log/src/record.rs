@@ -1,7 +1,7 @@
 //! The interface through which the request pipeline writes events.
 
 use core::time::Duration;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 
 use prost::Message as _;
 use tidegate_audit::{AuthenticationFailure, Event, Identity, Pool, alarms::Alarm};
@@ -10,7 +10,7 @@ use tidegate_cluster::config::audit::OnFailure;
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{
-    backlog::{Payer, Shortage},
+    backlog::{INDEX_BYTES, Payer, Shortage},
     log::AuditLog,
     outbox,
     shares::{Purpose, Room},
@@ -32,6 +32,32 @@ fn over_share(account: u64) -> ServiceError {
          audit.bytes_max or lower audit.retention_days"
     );
     ServiceError::new(Reason::LimitExceeded, message)
+}
+
+/// Room in an account's allowance for an event that is not queued yet. It is released on drop.
+#[derive(Debug)]
+#[must_use]
+pub struct Reservation {
+    log: Arc<AuditLog>,
+    pool: Pool,
+    account: u64,
+    bytes: usize,
+}
+
+impl Reservation {
+    /// Counts `event` against its pool and its paying account.
+    pub fn new(log: &Arc<AuditLog>, event: &Event) -> Self {
+        let (pool, account) = (event.pool(), event.paying_account());
+        let bytes = event.encoded_len() + INDEX_BYTES;
+        log.backlog.lock().shares.hold(pool, account, bytes);
+        Self { log: Arc::clone(log), pool, account, bytes }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.log.backlog.lock().shares.release(self.pool, self.account, self.bytes);
+    }
 }
 
 impl AuditLog {

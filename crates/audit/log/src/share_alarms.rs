@@ -1,12 +1,12 @@
-//! Tells an account and the operator that the account's share of the log is running out.
+//! Tells an account, its management account and the operator that its audit share is running out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_audit::{
     Pool,
     alarms::{Alarm, Rule},
 };
-use tidegate_base::units;
+use tidegate_base::{AccountId, units};
 use tidegate_cluster::config::audit::Keep;
 
 use crate::{
@@ -24,9 +24,9 @@ impl ShareAlarms {
     pub(crate) fn check(&mut self, log: &AuditLog) {
         let (shares, now, operator) = (log.strained_shares(), log.now(), log.operator());
         log.cluster.metrics.audit_shares_low.set(i64::try_from(shares.len()).unwrap_or(i64::MAX));
+        let view = log.cluster.views.load();
         // A window levels off by itself, so its growth forecasts nothing.
         if log.cluster.config.audit.keep == Keep::Full {
-            let view = log.cluster.views.load();
             let ratio = log.backlog.lock().shares.used_ratio(|id| !view.directory.was_closed(id));
             log.cluster.metrics.audit_log_used_ratio.set(ratio);
         }
@@ -44,8 +44,10 @@ impl ShareAlarms {
                 "{node}: account {account:012} uses {used} of its {limit} share of the audit log, \
                  so its changes and new sessions {effect} rejected"
             );
-            let recipients = [account].into_iter().chain((account != operator).then_some(operator));
-            for recipient in recipients {
+            let id = AccountId::from_u64(account).ok();
+            let organization = id.and_then(|id| view.directory.organization_of(id));
+            let manager = organization.map_or(account, |found| found.management_account().as_u64());
+            for recipient in BTreeSet::from([account, manager, operator]) {
                 let alarm = Alarm::new(Rule::AuditShareLow, recipient, message.clone());
                 log.raise_for(alarm, Pool::Reports, account);
             }

@@ -136,6 +136,8 @@ pub(crate) struct Shares {
     version: u64,
     /// The size of the events that are not in `stored` yet.
     pending: Ledger,
+    /// The part of `pending` that is held for requests in progress.
+    held: BTreeMap<(Pool, u64), u64>,
     /// The part of `pending` that the writer has taken.
     flushing: BTreeMap<(Pool, u64), u64>,
     /// On a window: the strained allowances of a voter that keeps the full log.
@@ -204,9 +206,33 @@ impl Shares {
         }
     }
 
+    /// Counts an event that is not queued yet, until [`Self::release`] is called.
+    pub(crate) fn hold(&mut self, pool: Pool, account: u64, bytes: usize) {
+        self.add_pending(pool, account, bytes);
+        for account in [account, Usage::ALL_ACCOUNTS] {
+            *self.held.entry((pool, account)).or_default() += bytes as u64;
+        }
+    }
+
+    /// Undoes [`Self::hold`].
+    pub(crate) fn release(&mut self, pool: Pool, account: u64, bytes: usize) {
+        let bytes = bytes as u64;
+        for account in [account, Usage::ALL_ACCOUNTS] {
+            let held = self.held.remove(&(pool, account)).unwrap_or(0);
+            if held > bytes {
+                self.held.insert((pool, account), held - bytes);
+            }
+            let rest = self.pending.of(pool, account).saturating_sub(bytes);
+            self.pending.set(pool, self.tenancy(account), rest);
+        }
+    }
+
     /// Notes that the writer has taken all queued events.
     pub(crate) fn start_flush(&mut self) {
         self.flushing.clone_from(&self.pending.accounts);
+        for (key, bytes) in &mut self.flushing {
+            *bytes = bytes.saturating_sub(self.held.get(key).copied().unwrap_or(0));
+        }
     }
 
     /// Forgets the events that the writer has taken, once the archive's usage includes them. Those

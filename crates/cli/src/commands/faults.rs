@@ -84,6 +84,7 @@ pub(crate) async fn run(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
+    globals.reject_dry_run()?;
     match verb.name {
         "partition" | "heal" => return partition(verb, matches, globals).await,
         "held" => return list_held_changes(globals).await,

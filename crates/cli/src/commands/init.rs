@@ -130,9 +130,6 @@ impl NewCluster {
 
 /// Runs the command.
 pub fn run(args: InitArgs, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
-    if globals.dry_run {
-        return Err(UsageError("this command does not support --dry-run".to_owned()).into());
-    }
     let InitArgs { dir, new, base_port, ca_cert, ca_key, change } = args;
     let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let layout = Layout::new(dir);

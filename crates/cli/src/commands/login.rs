@@ -55,9 +55,6 @@ async fn resolve_console(
     explicit_url: Option<Url>,
     globals: &GlobalOptions,
 ) -> Result<ConsoleClient, BoxError> {
-    if globals.dry_run {
-        return Err(UsageError("this command does not support --dry-run".to_owned()).into());
-    }
     let profile = profile::read(&globals.profile);
     let ca = profile.as_ref().ok().and_then(|profile| profile.ca.as_ref()?.canonicalize().ok());
     let mut urls = match explicit_url {

@@ -217,6 +217,9 @@ async fn list(
         }
     };
     truncate_list(&mut all, !page_token.is_empty(), globals.max_items);
+    if all.is_empty() && account_id.is_empty() {
+        notice!("no quarantines found; to list those of a member account, pass --account ID");
+    }
     if !unsynchronized.is_empty() {
         let nodes = unsynchronized.join(" ");
         notice!(
@@ -270,7 +273,12 @@ async fn lift(
     let request =
         LiftQuarantineRequest { request_id: request_id.clone(), account_id, quarantine_ids };
     let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
-    let response = client.send(&request).await.map_err(to_error)?;
+    let response = client.send(&request).await.inspect_err(|error| {
+        if request.account_id.is_empty() && error.reason() == "NO_SUCH_ENTITY" {
+            notice!("to lift a quarantine in another account, pass --account ID");
+        }
+    });
+    let response = response.map_err(to_error)?;
     let token = response.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
     let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
     if !print_structured(globals.output, &json)? {

@@ -103,7 +103,7 @@ fn hint(reason: ErrorReason) -> Option<&'static str> {
         ErrorReason::SessionRevoked => "get a new session with `tidegate role assume`",
         ErrorReason::AccessDenied => "run `tidegate explain ACTION RESOURCE` to see why",
         ErrorReason::Quarantined => {
-            "see `tidegate quarantine list`; the account's root user or an operator can lift it"
+            "ask its issuer or an operator to have it lifted; see `tidegate quarantine list`"
         }
         ErrorReason::NoSuchEntity => {
             "if it was just created, use `--consistency strong` or pass the write's consistency \

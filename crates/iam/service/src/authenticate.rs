@@ -3,7 +3,7 @@
 pub(crate) mod guardrails;
 pub(crate) mod issuer;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tidegate_authn::{
     CachedKey, ClusterKey, RequestSignature, Secret, Session, SessionError, SessionKind,
@@ -197,6 +197,34 @@ impl Caller {
         Ok(Self { reference, account, group, state, resolved, context, membership, checks: None })
     }
 
+    /// Runs a permission check of up to `steps_max` steps.
+    ///
+    /// A [`WorkLimit`] first polls for cancellation after about a million steps. Only a check that
+    /// gets that far needs room in its tenant's allowance, and is charged to it.
+    pub(crate) fn metered<T>(
+        &self,
+        steps_max: u64,
+        evaluate: impl FnOnce(Budget<'_>) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let Some(meter) = self.checks.as_ref().and_then(CheckLog::meter) else {
+            return evaluate(WorkLimit::new(steps_max).budget());
+        };
+        let is_admitted = OnceLock::<bool>::new();
+        let is_throttled = || !*is_admitted.get_or_init(|| meter.has_room());
+        let limit = WorkLimit::cancellable(steps_max, &is_throttled);
+        let result = evaluate(limit.budget());
+        match is_admitted.get().copied() {
+            Some(true) => meter.charge(limit.spent().min(steps_max)),
+            Some(false) => {
+                let message = "too many expensive permission checks: retry later, or use shorter \
+                               condition values or fewer wildcard patterns";
+                return Err(ServiceError::new(Reason::Overloaded, message));
+            }
+            None => {}
+        }
+        result
+    }
+
     /// Updates the time condition keys. Returns true if they changed.
     fn update_time(&mut self, now: UnixMillis) -> bool {
         let seconds = now.0 / 1000;
@@ -233,12 +261,13 @@ impl Caller {
 /// # Errors
 ///
 /// `AccessDenied` with AWS's message and the encoded authorization message, or `LimitExceeded` if
-/// evaluating the policies takes too much work.
+/// evaluating the policies takes too much work. `Overloaded` if the check is expensive and the
+/// tenant has spent its allowance.
 pub fn check_permissions(
     caller: &Caller,
     required: &[RequiredPermission],
 ) -> Result<(), ServiceError> {
-    check_permissions_within(caller, required, WorkLimit::new(ENFORCEMENT_STEPS).budget())
+    caller.metered(ENFORCEMENT_STEPS, |budget| check_permissions_within(caller, required, budget))
 }
 
 /// Like [`check_permissions`], within `budget`.

@@ -19,6 +19,15 @@ pub struct PermissionCheck {
     pub decision: Decision,
 }
 
+/// A tenant's allowance for expensive permission checks.
+pub trait StepMeter: core::fmt::Debug + Send + Sync {
+    /// Returns true if another expensive check can run.
+    fn has_room(&self) -> bool;
+
+    /// Charges the steps of a finished check, which can overdraw the allowance.
+    fn charge(&self, steps: u64);
+}
+
 /// Collects the permission checks of one request. Clones share the same log.
 #[derive(Clone, Debug, Default)]
 pub struct CheckLog(Arc<Mutex<Checks>>);
@@ -27,6 +36,7 @@ pub struct CheckLog(Arc<Mutex<Checks>>);
 struct Checks {
     recent: Vec<PermissionCheck>,
     any_allowed: bool,
+    meter: Option<Arc<dyn StepMeter>>,
     /// The distinct checks since [`CheckLog::keep_history`].
     history: Option<Vec<PermissionCheck>>,
 }
@@ -34,6 +44,15 @@ struct Checks {
 impl CheckLog {
     fn lock(&self) -> MutexGuard<'_, Checks> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Charges the request's expensive checks to `meter`.
+    pub fn set_meter(&self, meter: Arc<dyn StepMeter>) {
+        self.lock().meter = Some(meter);
+    }
+
+    pub(crate) fn meter(&self) -> Option<Arc<dyn StepMeter>> {
+        self.lock().meter.clone()
     }
 
     pub(crate) fn record(&self, action: &str, resource: &str, decision: &Decision) {

@@ -46,7 +46,7 @@ pub use authenticate::{
 };
 pub use bearer::{BearerToken, CALLER_CLAIM, STS_CLAIM};
 pub use caller_token::{open_caller_token, seal_caller_token};
-pub use check_log::{CheckLog, PermissionCheck};
+pub use check_log::{CheckLog, PermissionCheck, StepMeter};
 pub use claims::claim_validator;
 pub use command::{authorize_command, encoded_condition_keys};
 pub use decide::{
@@ -67,7 +67,7 @@ pub use quarantine::{
 };
 pub use quarantine_status::{
     check_caller_status, check_lineage_accounts, creators_in_account, is_creator_quarantined,
-    quarantine_deny_policy, quarantine_error,
+    paying_account, quarantine_deny_policy, quarantine_error,
 };
 pub use residual_access::{RESIDUAL_ACCESS_MAX, ResidualAccess, residual_access};
 pub use session_rules::check_session;

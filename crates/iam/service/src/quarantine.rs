@@ -23,7 +23,7 @@ use crate::{
     authenticate::{check_entity, check_in},
     claim_validator,
     error::invalid,
-    quarantine_status::{operator_state, tenant_quarantines},
+    quarantine_status::{operator_state, sponsor_of, tenant_quarantines},
 };
 
 /// The target of a quarantine, as the caller specified it.
@@ -155,17 +155,17 @@ fn principal_target(state: &AccountState, arn: &Arn) -> Option<Target> {
 /// Returns the tenant that the account `text` belongs to. Its sponsor may have been deleted.
 fn tenant_target(view: &View, text: &str) -> Result<Target, ServiceError> {
     let account = text.parse().map_err(|_| invalid("an account id must have 12 digits"))?;
-    let quota = view.directory.account_quota(account);
-    if quota.used == 0 {
+    let sponsor = sponsor_of(view, account);
+    if sponsor == account.as_u64() && view.directory.account_quota(account).used == 0 {
         view.group_of(account)?;
     }
-    if quota.sponsor == operator_account(view) {
+    if sponsor == operator_account(view) {
         return Err(invalid(format!(
             "the account {account} belongs to the operator's own tenant, which cannot be \
              quarantined as a whole: quarantine single accounts instead"
         )));
     }
-    let sponsor = AccountId::from_u64(quota.sponsor).map_err(ServiceError::internal)?;
+    let sponsor = AccountId::from_u64(sponsor).map_err(ServiceError::internal)?;
     Ok(Target {
         kind: target_kind::TENANT,
         id: sponsor.to_string(),
@@ -395,7 +395,7 @@ pub fn lift(
     let outranks_account = authority(view, caller, Some(account))? > Authority::Account;
     let of_tenants = operator_state(view).filter(|state| {
         let all = || quarantine_claims(Some(&view.region), state);
-        let sponsor = AccountId::from_u64(view.directory.account_quota(account).sponsor).ok();
+        let sponsor = AccountId::from_u64(sponsor_of(view, account)).ok();
         ids.first().is_some_and(|id| all().any(|(q, _)| q.id == *id && q.tenant() == sponsor))
     });
     let account = of_tenants.map_or(account, |state| state.id());
@@ -404,13 +404,15 @@ pub fn lift(
     let account_number = account.as_u64();
     let find_quarantine = |id: &String| {
         let is_accepted = claim_validator(view, state);
-        let local = view
-            .region
-            .quarantines_of(account_number)
-            .filter(|q| q.id == *id && is_accepted(Claim::Quarantine(q)));
-        let copies: Vec<_> = local
+        let local = || view.region.quarantines_of(account_number).filter(|q| q.id == *id);
+        let mut copies: Vec<_> = local()
+            .filter(|q| is_accepted(Claim::Quarantine(q)))
             .chain(state.imported_quarantine(id).filter(|q| is_accepted(Claim::Imported(q))))
             .collect();
+        if copies.is_empty() {
+            // An unverified claim would take effect if its issuer regained the permission.
+            copies.extend(local().filter(|q| !view.directory.is_revoked(q.node)));
+        }
         let longest = *copies.iter().max().ok_or_else(|| not_found("quarantine", id))?;
         // Lifts are keyed by id, so lifting a decoy would also release the real target.
         // A member can get two targets with one ARN by recreating a role between two attempts,

@@ -79,6 +79,21 @@ pub(crate) fn operator_state(view: &View) -> Option<&Arc<AccountState>> {
     view.groups.get(&view.group_of(operator).ok()?.0)?.account(operator)
 }
 
+/// Returns the sponsor of the tenant that `account` belongs to, even if `account` is closed.
+pub(crate) fn sponsor_of(view: &View, account: AccountId) -> u64 {
+    // A closed account that had a limit of its own still stands for the accounts that it created.
+    let quota = view.directory.account_quota(account);
+    if quota.used > 0 { quota.sponsor } else { view.directory.tenancy(account.as_u64()).sponsor }
+}
+
+/// Returns true if the directory knows `account`, but its state and its quarantines are gone. The
+/// erasure of an account can reach a node before the directory's record of the closure does.
+fn is_gone(view: &View, account: u64) -> bool {
+    let lacks_state =
+        |id: AccountId| view.directory.account(id).is_some() && view.account(id).is_err();
+    view.directory.was_closed(account) || AccountId::from_u64(account).is_ok_and(lacks_state)
+}
+
 /// Returns all copies of the active quarantines of the tenant that `account` belongs to.
 pub(crate) fn tenant_quarantines(
     view: &View,
@@ -90,8 +105,7 @@ pub(crate) fn tenant_quarantines(
         return Vec::new();
     }
     let applies = |q: &Quarantine| {
-        q.tenant().is_some_and(|id| id.as_u64() == view.directory.account_quota(account).sponsor)
-            && q.is_active(now.0)
+        q.tenant().is_some_and(|id| id.as_u64() == sponsor_of(view, account)) && q.is_active(now.0)
     };
     let Some(state) = operator_state(view) else {
         // Until the operator's account arrives, no lift is known and no issuer can be verified.
@@ -140,7 +154,7 @@ pub fn check_lineage_accounts(view: &View, lineage: &[String]) -> Result<(), Ser
 }
 
 /// Returns true if a quarantine that has not expired at `time` covers one of the `creators` of an
-/// entity in `account`.
+/// entity in `account`, or if a creator's account is closed and may have had such a quarantine.
 pub fn is_creator_quarantined(
     view: &View,
     account: &AccountState,
@@ -149,6 +163,7 @@ pub fn is_creator_quarantined(
 ) -> bool {
     let subject = lineage_subject(account.id().as_u64(), creators);
     find_quarantine(view, account, &subject, time).is_some()
+        || foreign_lineage(creators).into_keys().any(|id| is_gone(view, id))
 }
 
 /// Returns a deny-all policy that represents the principal's quarantine or inactive status in
@@ -183,6 +198,14 @@ pub(crate) fn foreign_lineage(lineage: &[String]) -> BTreeMap<u64, Vec<String>> 
         }
     }
     by_account
+}
+
+/// Returns the account whose limits apply to a caller in `account`. The current management account
+/// pays for the sessions that derive from it, so that a member cannot lock them out.
+pub fn paying_account(view: &View, account: AccountId, lineage: &[String]) -> AccountId {
+    let Some(organization) = view.directory.organization_of(account) else { return account };
+    let manager = organization.management_account();
+    if foreign_lineage(lineage).contains_key(&manager.as_u64()) { manager } else { account }
 }
 
 /// Rewrites a lineage that is relative to account `from` so that it is relative to account `to`.
@@ -269,6 +292,10 @@ pub fn check_caller_status(
             return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
         }
         check_foreign_user(home, &lineage, now)?;
+        if is_gone(view, account_number) {
+            let message = "the session derives from an account that is closed or unavailable";
+            return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
+        }
     }
     let is_role_session = reference.kind == caller_kind::SESSION;
     if is_role_session

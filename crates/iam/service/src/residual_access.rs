@@ -21,8 +21,7 @@ use crate::{
     Caller, View,
     authenticate::{check, check_permissions},
     is_operator,
-    quarantine_status::foreign_lineage,
-    quarantine_status::lineage_subject,
+    quarantine_status::{foreign_lineage, lineage_subject, sponsor_of},
 };
 
 /// Maximum number of entries that are reported.
@@ -42,6 +41,15 @@ pub struct ResidualAccess {
 impl ResidualAccess {
     fn new(description: String, command: &Command) -> Self {
         Self { description, command: command.to_string() }
+    }
+
+    /// Turns the command into a comment that names the account, unless that is the caller's. With
+    /// the caller's credentials, it would act on an entity of the same name in the wrong account.
+    fn in_account(mut self, state: &AccountState, caller: &Caller) -> Self {
+        if state.id() != caller.account {
+            self.command = format!("# in account {}: {}", state.id(), self.command);
+        }
+        self
     }
 }
 
@@ -75,7 +83,8 @@ impl Link {
         if is_created_by(quarantine, account, creators) {
             return Some(Self::Traced);
         }
-        let target = quarantine.target.as_ref().filter(|_| account == quarantine.account)?;
+        let is_home = account == quarantine.account && quarantine.tenant().is_none();
+        let target = quarantine.target.as_ref().filter(|_| is_home)?;
         let is_possible =
             creators.iter().any(|c| c == UNTRACED) || state.may_derive_from(creators, &target.id);
         is_possible.then_some(Self::Possible)
@@ -237,6 +246,7 @@ fn credentials<'a>(
     )
     .chain(sign_in_credentials(quarantine, caller, state, link))
     .map(move |found| {
+        let found = found.map(|found| found.in_account(state, caller));
         found.map(|found| ResidualAccess { description: found.description + link.note(), ..found })
     })
 }
@@ -268,10 +278,10 @@ fn sinks<'a>(
         } else {
             return None;
         };
-        Some(check(caller, "cloudtrail:DescribeTrails", "*").is_ok().then(|| ResidualAccess {
-            description: format!("audit sink {name} ({} at {}), {status}", sink.kind, sink.host),
-            command: Command::new("tidegate sink delete").arg(name).to_string(),
-        }))
+        let description = format!("audit sink {name} ({} at {}), {status}", sink.kind, sink.host);
+        let command = Command::new("tidegate sink delete").arg(name);
+        let found = ResidualAccess::new(description, &command).in_account(state, caller);
+        Some(check(caller, "cloudtrail:DescribeTrails", "*").is_ok().then_some(found))
     })
 }
 
@@ -331,11 +341,11 @@ pub fn residual_access(
     caller: &Caller,
     quarantine: &Quarantine,
 ) -> Vec<ResidualAccess> {
-    if quarantine.tenant().is_some() {
-        return Vec::new();
-    }
     let accounts = view.directory.accounts().filter_map(|a| AccountId::from_u64(a.account).ok());
     let is_in_scope = |account: &AccountId| {
+        if let Some(tenant) = quarantine.tenant() {
+            return sponsor_of(view, *account) == tenant.as_u64();
+        }
         *account == caller.account
             || account.as_u64() == quarantine.account
             || is_operator(view, caller)
@@ -386,7 +396,7 @@ pub fn residual_access(
 
 /// Returns a note if the target is a long-term key that this node does not have.
 fn unknown_key(view: &View, quarantine: &Quarantine) -> Option<ResidualAccess> {
-    let id = &quarantine.target.as_ref()?.id;
+    let id = &quarantine.target.as_ref().filter(|t| t.kind == target_kind::ACCESS_KEY)?.id;
     let state = view.account(AccountId::from_u64(quarantine.account).ok()?).ok()?;
     (is_long_term_key_id(id) && state.access_key(id).is_none()).then(|| {
         let description =

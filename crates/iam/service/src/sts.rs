@@ -21,7 +21,7 @@ use tidegate_model::{
 };
 use tidegate_policy::{
     Action, Context, Decision, PolicyType, Principal, PrincipalKind, Request, ResourceFacts,
-    SessionContext, WorkLimit,
+    SessionContext,
 };
 
 use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};
@@ -130,24 +130,26 @@ fn principal_with_mfa(caller: &Caller, mfa_at: Option<u64>, now: UnixMillis) -> 
 
 /// Fails unless the trust policy and the caller's own policies allow `action`.
 fn enforce(
+    caller: &Caller,
     trust: &TrustCheck<'_>,
     action: &str,
     steps: u64,
     record: impl FnOnce(&str, &Decision),
 ) -> Result<(), ServiceError> {
     let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
-    let limit = WorkLimit::new(steps);
-    let request = trust.request(&parsed, limit.budget());
-    let decision = trust.authorize(&request);
-    limit.budget().check()?;
-    let is_granted = is_granted(&decision);
-    if is_granted || !decision.is_allowed() {
-        record(request.resource, &decision);
-    }
-    if is_granted {
-        return Ok(());
-    }
-    Err(denied_by(&request, &decision))
+    caller.metered(steps, |budget| {
+        let request = trust.request(&parsed, budget);
+        let decision = trust.authorize(&request);
+        budget.check()?;
+        let is_granted = is_granted(&decision);
+        if is_granted || !decision.is_allowed() {
+            record(request.resource, &decision);
+        }
+        if is_granted {
+            return Ok(());
+        }
+        Err(denied_by(&request, &decision))
+    })
 }
 
 /// Returns the error for a denied request. It gives a reason only if that is an SCP or an RCP.
@@ -173,13 +175,15 @@ fn opaque_denial(
 ) -> ServiceError {
     let error = denied(&principal.arn, action, role_arn);
     let Ok(action) = Action::parse(action) else { return error };
-    let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    let request =
-        Request { budget: limit.budget(), ..Request::new(principal, &action, role_arn, context) };
     let memberships = Memberships::new(view, Some(caller), AccountId::in_arn(role_arn));
     let guardrails = memberships.guardrails().without_foreign_rcps();
-    let decision = guardrails.authorize(&caller.resolved.policies, &request);
-    if limit.budget().is_exhausted() { error } else { denied_by(&request, &decision) }
+    let detailed = caller.metered(ENFORCEMENT_STEPS, |budget| {
+        let request = Request { budget, ..Request::new(principal, &action, role_arn, context) };
+        let decision = guardrails.authorize(&caller.resolved.policies, &request);
+        budget.check()?;
+        Ok(denied_by(&request, &decision))
+    });
+    detailed.unwrap_or(error)
 }
 
 /// Returns the error for a role ARN that does not parse. AWS does not validate the account field:
@@ -284,7 +288,7 @@ pub fn assume_role(
     let is_same_account = account == caller.account;
     let steps = if is_same_account { ENFORCEMENT_STEPS } else { u64::from(CROSS_ACCOUNT_STEPS) };
     for action in required_actions(&attributes) {
-        enforce(&trust, action, steps, |role, decision| match &caller.checks {
+        enforce(caller, &trust, action, steps, |role, decision| match &caller.checks {
             Some(checks) if is_same_account => checks.record(action, role, decision),
             // The caller's audit record reveals nothing about another account's trust policy.
             Some(checks) => checks.add_to_history(action, role, decision),

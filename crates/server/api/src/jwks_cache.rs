@@ -21,11 +21,11 @@ use tidegate_net::{
 /// Maximum cached issuers per node. Beyond it, the tenant with the most loses its oldest one.
 const ISSUERS_MAX: usize = 4_096;
 
-/// Maximum requests waiting for keys, per issuer and in total. A slow provider must not use up the
-/// node's roughly 1,000 request slots.
+/// Maximum requests waiting for keys, per issuer and in total.
 const WAITERS_MAX: (usize, usize) = (32, 256);
-/// Maximum requests of one tenant waiting for keys.
-const WAITERS_PER_TENANT_MAX: usize = 64;
+/// At most this fraction (1/n) of `limits.requests_max` may wait for keys, so that slow providers
+/// cannot block the node. One tenant may use the same fraction of those places.
+const WAITERS_FRACTION: usize = 4;
 /// Maximum concurrent fetches per tenant, so that its slow providers cannot block other tenants.
 const FETCHES_PER_TENANT_MAX: usize = 4;
 /// Maximum concurrent fetches of keys, and of sign-in requests. Together they fit the limit of the
@@ -89,6 +89,7 @@ impl JwksCache {
     /// Creates an empty cache.
     pub(crate) fn new(
         settings: &config::FederationConfig,
+        requests_max: usize,
         platform: Arc<dyn Platform>,
         reloader: &Reloader,
     ) -> Result<Self, TlsError> {
@@ -103,12 +104,14 @@ impl JwksCache {
             Arc::clone(&platform),
             reloader,
         )?);
+        // A single place would be reserved for the operator.
+        let waiters_max = (requests_max / WAITERS_FRACTION).clamp(2, WAITERS_MAX.1);
         Ok(Self {
             fetcher,
             times,
             platform,
             entries: Mutex::default(),
-            waiters: FairLimiter::with_total(WAITERS_PER_TENANT_MAX, WAITERS_MAX.1),
+            waiters: FairLimiter::with_total(waiters_max / WAITERS_FRACTION, waiters_max),
             fetches: FairLimiter::with_total(FETCHES_PER_TENANT_MAX, FETCHES_MAX),
             sign_in_requests: FairLimiter::with_total(FETCHES_PER_TENANT_MAX, FETCHES_MAX),
         })

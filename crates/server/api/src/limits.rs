@@ -6,6 +6,8 @@ mod queues;
 mod requests;
 mod searches;
 pub(crate) mod sign_in_queue;
+mod steps;
+pub(crate) mod streams;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -32,6 +34,10 @@ use crate::error::ApiError;
 const TENANT_FRACTION: usize = 4;
 /// Requests of the operator that a node admits beyond `limits.requests_max`.
 const OPERATOR_REQUESTS_MAX: usize = 64;
+/// Large results that are waiting to be read by one tenant.
+const TENANT_RESULTS_MAX: usize = 2;
+/// Large results that are waiting to be read by all tenants.
+const RESULTS_MAX: usize = 16;
 /// How long the body of a signed request may take to arrive.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the body of an unsigned request may take to arrive.
@@ -56,6 +62,12 @@ pub struct Limits {
     pub(crate) registry_lookups: FairLimiter,
     /// Anonymous requests that gateways relay, by the tenant that owns the resource.
     pub(crate) anonymous_clients: FairLimiter,
+    /// Open gRPC streams, by method and tenant.
+    pub(crate) streams: streams::StreamLimiter,
+    /// Large results that stay in memory until their clients have read them, by tenant.
+    pub(crate) large_results: FairLimiter,
+    /// Expensive permission checks, by tenant.
+    pub(crate) steps: Arc<steps::StepLimiter>,
     /// CPU-bound work.
     pub queues: WorkQueues,
     /// Recent searches for administrators.
@@ -87,6 +99,9 @@ impl Limits {
             registry_calls: FairLimiter::new(tenant_max),
             registry_lookups: FairLimiter::new(tenant_max),
             anonymous_clients: FairLimiter::new(tenant_max),
+            streams: streams::StreamLimiter::default(),
+            large_results: FairLimiter::with_total(TENANT_RESULTS_MAX, RESULTS_MAX),
+            steps: steps::StepLimiter::new(Arc::clone(&cluster.platform)),
             queues: WorkQueues::new(Arc::clone(&cluster.platform)),
             searches: Arc::default(),
             backups: FairQueue::default(),

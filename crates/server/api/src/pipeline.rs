@@ -130,7 +130,11 @@ async fn attempt<C: Codec>(
     codec: Arc<C>,
 ) -> Attempt<C::Output> {
     let authenticated = async {
-        admit::admit(&api, &cx).await?;
+        if admit::uses_operator_reserve(&api, cx.head()) {
+            admit::admit_to_reserve(&api, &cx)?;
+        } else {
+            admit::admit(&api, &cx).await?;
+        }
         authenticate(&api, &cx, &mut payload).await
     };
     if let Err(error) = authenticated.await {
@@ -178,7 +182,7 @@ async fn authenticate(api: &Api, cx: &Context, payload: &mut Payload) -> Result<
     let identified = cx.audit().identify(&mut caller);
     identified.map_err(|error| ApiError::new(Code::Throttling, error.message))?;
     if let Some(connection) = &head.source.connection {
-        connection.assign_to_tenant(api.tenancy(caller.account));
+        connection.assign_to_tenant(api.tenancy(api.payer(&caller)));
     }
     if head.protocol == Protocol::Grpc {
         let mut read = pin!(authenticate::read_grpc_body(api, head, signature.as_ref(), payload));
@@ -206,7 +210,8 @@ fn limit(api: &Api, cx: &Context) -> Result<Option<Permit>, ApiError> {
     api.usage.record_credentials(caller, operation.namespace, None, cx.now());
     let acquire = || {
         let is_administrator = || facts::is_administrator(&facts::identity(caller), &caller.state);
-        let permit = api.limits.requests.try_acquire(api.tenancy(caller.account), is_administrator);
+        let tenancy = api.tenancy(api.payer(caller));
+        let permit = api.limits.requests.try_acquire(tenancy, is_administrator);
         permit.ok_or_else(ApiError::throttled)
     };
     let permit = (!operation.has(Flag::Delegated)).then(acquire).transpose()?;

@@ -9,7 +9,7 @@ use tidegate_base::{AccountId, Tenancy};
 use tidegate_cluster::Cluster;
 use tidegate_controllers::Controllers;
 use tidegate_net::tls::TlsError;
-use tidegate_service::{Reason, ServiceError};
+use tidegate_service::{Caller, Reason, ServiceError, paying_account};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use crate::{
@@ -67,6 +67,7 @@ impl Api {
             relayed_signing_keys: SigningKeyCache::default(),
             jwks: JwksCache::new(
                 &cluster.config.federation,
+                cluster.config.limits.requests_max,
                 Arc::clone(&cluster.platform),
                 &cluster.health().certificates,
             )?,
@@ -87,6 +88,11 @@ impl Api {
     /// Returns the key under which limits count the work of `account`.
     pub fn tenancy(&self, account: AccountId) -> Tenancy {
         self.cluster.views.load().directory.tenancy(account.as_u64())
+    }
+
+    /// Returns the account that pays for the caller's connections, requests and audit records.
+    pub(crate) fn payer(&self, caller: &Caller) -> AccountId {
+        paying_account(&self.cluster.views.load(), caller.account, &caller.reference.lineage)
     }
 
     /// Admits a request to a full listener if it names an access key of the operator's account.

@@ -11,6 +11,8 @@ use tidegate_files::{Entry, InputDir};
 use tidegate_policy::{PolicyDocument, PolicyError, PolicyKind};
 use tidegate_policy_analysis::cases;
 
+use crate::commands::output::notice;
+
 /// Maximum directory depth.
 const DEPTH_MAX: usize = 32;
 
@@ -38,6 +40,11 @@ pub(crate) fn read(path: &Path) -> Result<String, ReadFileError> {
         tidegate_files::read_text(path)
     };
     text.map_err(|source| ReadFileError { path: path.to_owned(), source })
+}
+
+/// Writes a `JUnit` report. `path` can be stdout, where `##` would start a command to a CI runner.
+pub(super) fn write_junit(path: &Path, xml: &str) -> Result<(), String> {
+    crate::files::write(path, &xml.replace("##", "&#35;&#35;"))
 }
 
 /// Returns the name to show for `path` in output.
@@ -148,8 +155,12 @@ impl Search<'_> {
             entries.retain(|entry| is_policy_file(&entry.path) || entry.path.is_dir());
             // A Kubernetes volume has each file in `..data` too. Report only its visible name.
             entries.sort_by_key(|entry| entry.name.starts_with(".."));
-            for Entry { path, .. } in entries {
-                if let Err(error) = self.visit(input, &path, depth + 1) {
+            for Entry { path, file_type, .. } in entries {
+                // Build tools leave such links, for example `result` and `bazel-out`.
+                if file_type.is_symlink() && path.is_dir() && input.resolve(&path).is_err() {
+                    let link = path.display();
+                    notice!("skipped `{link}`: it links to an outside or hidden directory");
+                } else if let Err(error) = self.visit(input, &path, depth + 1) {
                     self.add(&path, path.clone(), Err(error));
                 }
             }

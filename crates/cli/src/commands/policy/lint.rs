@@ -146,7 +146,7 @@ pub(crate) fn run(
         }
     }
     if let Some(path) = &args.junit {
-        crate::files::write(path, &report::junit(&results, args.fail_on.into()))?;
+        files::write_junit(path, &report::junit(&results, args.fail_on.into()))?;
     }
     if !print_structured(globals.output, &report::to_json(&results))? {
         print(&report::to_text(&results))?;

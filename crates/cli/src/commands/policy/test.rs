@@ -38,22 +38,37 @@ fn is_case_file(path: &Path, text: &str) -> bool {
     yaml && text.lines().any(|line| line.starts_with("cases:"))
 }
 
+/// Returns `true` if YAML or JSON text has a top-level `cases` key.
+fn has_cases(text: &str) -> bool {
+    text.lines().any(|line| line.starts_with("cases:"))
+        || serde_json::from_str(text)
+            .is_ok_and(|json: serde_json::Value| json.get("cases").is_some())
+}
+
+/// Reads a policy in the current Git working tree, or else in the working directory. Reports no
+/// error, because other files must not be quoted.
+fn read_from_working_tree(path: &Path) -> Option<String> {
+    let current = std::env::current_dir().ok()?;
+    let tree = current.ancestors().find(|dir| dir.join(".git").exists()).unwrap_or(&current);
+    let text = files::to_policy(path, &read_in(tree, &current.join(path)).ok()?).ok()?;
+    let json: serde_json::Value = serde_json::from_str(&text).ok()?;
+    json.get("Statement").is_some().then_some(text)
+}
+
 /// Loads the policy that `case_file`, which was found in `root`, refers to as `name`.
 fn load_policy(root: &Path, case_file: &Path, name: &Path) -> Result<String, String> {
     if name.iter().any(InputDir::is_hidden) {
         return Err(format!("a test cannot refer to the hidden file `{}`", name.display()));
     }
     let path = case_file.with_file_name(name);
-    let read = |dir| files::to_policy(&path, &read_in(dir, &path)?);
-    let is_policy = |text: &String| {
-        serde_json::from_str(text)
-            .is_ok_and(|json: serde_json::Value| json.get("Statement").is_some())
-    };
-    match read(root) {
-        // Policies are often next to the directory of tests. Other files must not be quoted.
-        Err(error) if name.starts_with("..") => {
-            read(Path::new(".")).ok().filter(is_policy).ok_or(error)
-        }
+    match read_in(root, &path).and_then(|text| files::to_policy(&path, &text)) {
+        // Policies are often next to the directory of tests.
+        Err(error) if name.starts_with("..") => read_from_working_tree(&path).ok_or_else(|| {
+            format!(
+                "{error}; check that the file is a policy, and run the command in a directory or \
+                 Git working tree that contains it"
+            )
+        }),
         result => result,
     }
 }
@@ -65,10 +80,16 @@ pub(crate) fn run(args: &PolicyTestArgs, format: OutputFormat) -> Result<ExitCod
         files::find_each(&args.paths, "test case", is_case_file)?
     {
         let loader = |name: &str| load_policy(&root, &path, Path::new(name));
-        reports.push(cases::run(&path.display().to_string(), &text?, &loader)?);
+        let (file, text) = (path.display().to_string(), text?);
+        let report = cases::run(&file, &text, &loader);
+        // The parser's error quotes the file, which can be a link to a secret.
+        if report.is_err() && !has_cases(&text) {
+            return Err(format!("{file}: expected YAML or JSON with a valid `cases` list").into());
+        }
+        reports.push(report?);
     }
     if let Some(path) = &args.junit {
-        crate::files::write(path, &cases::junit(&reports))?;
+        files::write_junit(path, &cases::junit(&reports))?;
     }
     print_result(format, &serde_json::to_value(&reports)?, || to_text(&reports, args.all))?;
     let passed = reports.iter().all(Report::passed);

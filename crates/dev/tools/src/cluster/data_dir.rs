@@ -91,7 +91,7 @@ impl Claim {
         let entries = InputDir::open(dir).and_then(|input| input.entries(dir)).map_err(error)?;
         // A new volume has `lost+found`, and `rm -r data/*` leaves the hidden file.
         let is_harmless = |name: &str| {
-            name == "lost+found"
+            matches!(name, "lost+found" | ".gitkeep" | ".keep")
                 || name == GITIGNORE_FILE && read(dir, name).is_ok_and(|text| text == GITIGNORE)
         };
         if entries.iter().all(|entry| entry.name != marker) {

@@ -29,6 +29,8 @@ const BUCKET: &str = "tidegate_templates";
 const SOURCE_COMMENT: &str = "# TidegateSource:";
 const STACK: &str = "AWS::CloudFormation::Stack";
 const INCLUDE: &str = "AWS::Include";
+const TOPIC: &str = "AWS::SNS::Topic";
+const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
 /// The settings of cfn-lint that name local files or modules. moto runs it to validate a template.
 const LINT_FILES: [&str; 4] = ["append_rules", "custom_rules", "override_spec", "parameter_files"];
 
@@ -45,7 +47,7 @@ pub fn template_source(stored: &str) -> Option<String> {
     String::from_utf8(BASE64.decode(encoded).ok()?).ok()
 }
 
-/// Returns whether a YAML parser could find a name in `text` that makes moto read something.
+/// Returns whether a YAML parser could find a name in `text` that makes moto read or send data.
 ///
 /// This does not rely on our parser agreeing with moto's. A name without spaces is either spelled
 /// out, or has a numeric escape or an escaped line break in it.
@@ -55,7 +57,8 @@ fn may_have_references(text: &str) -> bool {
             || after.starts_with(['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'])
                 && before.ends_with(|c: char| c.is_ascii_alphabetic() || ":_".contains(c))
     };
-    [STACK, INCLUDE, SOURCE_COMMENT].iter().chain(&LINT_FILES).any(|name| text.contains(name))
+    let names = [STACK, INCLUDE, TOPIC, SUBSCRIPTION, SOURCE_COMMENT];
+    names.iter().chain(&LINT_FILES).any(|name| text.contains(name))
         || text.split('\\').zip(text.split('\\').skip(1)).any(may_hide_name)
 }
 
@@ -149,6 +152,26 @@ fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
     path.iter().try_fold(value, |value, key| value.get(key))
 }
 
+/// Returns whether a protocol at `path` could be HTTP or HTTPS. Functions are not evaluated,
+/// because moto could compute another result. It even lets a template redefine `AWS::NoValue`.
+fn may_be_http(value: &Value, path: &[&str]) -> bool {
+    let any = |items: &[Value]| items.iter().any(|item| may_be_http(item, path));
+    if has_function(value) {
+        if value.as_mapping().is_some_and(|members| members.len() > 1) {
+            return true;
+        }
+        let arguments = value.get("Fn::If").and_then(Value::as_sequence);
+        return arguments.and_then(|all| all.get(1..)).is_none_or(any);
+    }
+    match (value.as_sequence(), path.split_first()) {
+        (Some(items), _) => any(items.as_slice()),
+        (None, Some((key, rest))) => value.get(key).is_some_and(|member| may_be_http(member, rest)),
+        (None, None) => {
+            value.as_str().is_none_or(|name| name.to_ascii_lowercase().starts_with("http"))
+        }
+    }
+}
+
 /// A place in a template from which moto takes the URL of an object.
 struct Site {
     section: &'static str,
@@ -220,6 +243,26 @@ impl Template {
             }
         }
         Ok(Self { source, tree })
+    }
+
+    /// Fails unless every SNS subscription is known to use neither HTTP nor HTTPS.
+    pub fn deny_http_subscriptions(&self) -> Result<(), Error> {
+        let resources = self.tree.get("Resources").and_then(Value::as_mapping);
+        for (name, resource) in resources.into_iter().flatten() {
+            let path: &[&str] = match resource.get("Type").and_then(Value::as_str) {
+                Some(TOPIC) => &["Properties", "Subscription", "Protocol"],
+                Some(SUBSCRIPTION) => &["Properties", "Protocol"],
+                _ => continue,
+            };
+            if may_be_http(resource, path) {
+                let name = quote(name.as_str().unwrap_or_default());
+                return Err(template_error(format!(
+                    "each Protocol of {name} must be a literal other than http and https, unless \
+                     the gateway has --allow-http-subscriptions"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns what moto would read to deploy the template. `hosts` are the gateway's own names.

@@ -124,6 +124,9 @@ impl<'a> Templates<'a> {
         depth: usize,
     ) -> BoxFuture<'_, Result<Pinned, Error>> {
         Box::pin(async move {
+            if !self.call.gateway.config.services.allow_http_subscriptions {
+                template.deny_http_subscriptions()?;
+            }
             let Call { region, account, .. } = self.call;
             let scope = Scope { partition: PARTITION, region, account };
             let references = template.references(scope, &self.hosts, &parameters)?;

@@ -16,7 +16,7 @@ use tidegate_replica::{
 };
 
 use self::{
-    rules::check_quarantine,
+    rules::{Authority, check_quarantine},
     status::{Claim, ClaimFilter},
     times::{TimesByWriter, Timestamped},
 };
@@ -269,18 +269,24 @@ impl NodeLocalState {
             .map_or(0, |v| v.before)
     }
 
-    /// Returns the key under which `node` writes its next revocation of a role's sessions, or
-    /// `None` if every key holds a future time.
+    /// Returns the key under which `node` writes its next revocation of a role's sessions and the
+    /// time that the key holds, or `None` if every key holds a future time.
+    ///
+    /// Each rank has its own keys. Otherwise a lower rank could replace a revocation with one whose
+    /// issuer later fails verification.
     pub fn revocation_key(
         &self,
         account: u64,
         role: &str,
-        node: NodeId,
+        (node, rank): (NodeId, Authority),
         now: u64,
-    ) -> Option<NodeLocalKey> {
-        let slot = self.revocations.free_slot(account, role, node, now)?;
+    ) -> Option<(NodeLocalKey, u64)> {
+        let (slot, stored) = (rank as u8..=u8::MAX)
+            .step_by(Authority::Operator as usize + 1)
+            .map(|slot| (slot, self.revocations.slot(account, role, (node, slot))))
+            .find(|(_, stored)| stored.is_none_or(|v| v.is_reached(now)))?;
         let name = if slot == 0 { role.to_owned() } else { format!("{role}/{slot}") };
-        Some(NodeLocalKey::SessionRevocation(account, name))
+        Some((NodeLocalKey::SessionRevocation(account, name), stored.map_or(0, |v| v.before)))
     }
 
     /// Returns the session revocations of an account's roles that are in effect at `now`.

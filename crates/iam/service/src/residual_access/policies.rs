@@ -26,10 +26,9 @@ pub(super) fn roles<'a>(
         let (name, policy) = (&role.name, (&*role.trust_policy, &*role.trusted));
         let grantees = external_grantees(view, policy, PolicyKind::Trust, state.id())?;
         let needed = RequiredPermission::new("iam:GetRole", TargetResource::role(state, name));
-        Some(check_permissions(caller, &[needed]).is_ok().then(|| ResidualAccess {
-            description: format!("trust policy of role {name}, which trusts {grantees}{note}"),
-            command: Command::new("tidegate role get").arg(name).to_string(),
-        }))
+        let description = format!("trust policy of role {name}, which trusts {grantees}{note}");
+        let found = ResidualAccess::new(description, &Command::new("tidegate role get").arg(name));
+        Some(check_permissions(caller, &[needed]).is_ok().then(|| found.in_account(state, caller)))
     })
 }
 
@@ -48,9 +47,9 @@ pub(super) fn public_buckets<'a>(
         if !record.is_public() || resource.restricts_public_access() {
             return None;
         }
-        let found =
-            Link::of(quarantine, state, &record.policy.as_ref()?.authors)
-                .or((state.id().as_u64() == quarantine.account).then_some(Link::Possible));
+        let is_home = state.id().as_u64() == quarantine.account || quarantine.tenant().is_some();
+        let found = Link::of(quarantine, state, &record.policy.as_ref()?.authors)
+            .or(is_home.then_some(Link::Possible));
         let command =
             Command::new("aws s3api put-public-access-block").option("--bucket", bucket).flag(
                 "--public-access-block-configuration BlockPublicAcls=true,IgnorePublicAcls=true,\

@@ -144,11 +144,7 @@ fn check_allowed(
 ) -> Result<(), ServiceError> {
     let action = Action::parse("sts:AssumeRoot").map_err(|e| invalid(e.to_string()))?;
     let context = caller.context.clone().with("sts:TaskPolicyArn", request.task_policy.as_str());
-    let limit = tidegate_policy::WorkLimit::new(crate::authenticate::ENFORCEMENT_STEPS);
-    let policy_request = Request {
-        budget: limit.budget(),
-        ..Request::new(&caller.resolved.principal, &action, arn, &context)
-    };
+    let policy_request = Request::new(&caller.resolved.principal, &action, arn, &context);
     let set = PolicySet {
         resource: member_trust_policy(&caller.state),
         ..caller.resolved.policies.clone()
@@ -157,8 +153,12 @@ fn check_allowed(
     let owner = Some(request.target).filter(|id| root_access(view, caller.account, *id).is_ok());
     let memberships = Memberships::new(view, Some(caller), owner);
     // A target in another organization is rejected later, without revealing its RCPs.
-    let decision = memberships.guardrails().without_foreign_rcps().authorize(&set, &policy_request);
-    limit.budget().check()?;
+    let guardrails = memberships.guardrails().without_foreign_rcps();
+    let decision = caller.metered(crate::authenticate::ENFORCEMENT_STEPS, |budget| {
+        let decision = guardrails.authorize(&set, &Request { budget, ..policy_request });
+        budget.check()?;
+        Ok(decision)
+    })?;
     match decision.access_denied_message(&policy_request) {
         Some(message) => Err(ServiceError::new(Reason::AccessDenied, message)
             .with_denial(Denial::new(&policy_request, &decision))),

@@ -24,10 +24,9 @@ use tidegate_audit::{
     truncate_text, uuid,
 };
 use tidegate_audit_log::{
-    Payer,
+    Payer, Reservation,
     administrator::{flag_administrator_change, flag_command, flag_external_access},
     organization::flag_organization_change,
-    over_budget,
 };
 use tidegate_authn::merkle;
 use tidegate_aws_protocol::Code;
@@ -75,6 +74,8 @@ struct Draft {
     request: KeyMembers,
     response: KeyMembers,
     redactor: Redactor,
+    /// Keeps concurrent requests from being admitted to the same room in the log.
+    reservation: Option<Reservation>,
     /// The caller's account before the request.
     account: Option<Arc<AccountState>>,
     /// True once a Raft log entry contains the event.
@@ -234,29 +235,16 @@ impl AuditRecord {
         if is_recorded.is_none() {
             return Ok(());
         }
+        self.checks.set_meter(self.api.limits.steps.meter(self.api.tenancy(caller.account)));
         caller.checks = Some(self.checks.clone());
-        self.identify_as(caller.account.as_u64(), facts::identity(caller))
+        let paying = self.api.payer(caller).as_u64();
+        self.attribute(caller.account.as_u64(), paying, facts::identity(caller))
     }
 
     /// Like [`Self::identify`], for a caller whom an identity token, an instance secret or the
     /// recovery key authenticates.
     pub(crate) fn identify_as(&self, account: u64, identity: Identity) -> Result<(), ServiceError> {
-        let mut slot = self.draft.lock();
-        let Some(draft) = slot.as_deref_mut() else { return Ok(()) };
-        let payer = Payer::new(account, &identity, draft.event.time);
-        // The record of a session cannot be dropped, so its budget must have room now.
-        let operation = self.operation();
-        let is_free_session = operation.kind == Kind::Session && operation.has(Flag::NoPermission);
-        let charged = if is_free_session { payer.unprivileged() } else { payer };
-        let is_exempt = draft.is_exempt || self.serves_gateway_clients(account);
-        if !is_exempt && !self.admits(charged, &identity) {
-            draft.attribution = Attribution::Unknown;
-            return Err(over_budget());
-        }
-        draft.attribution = Attribution::Caller(payer);
-        draft.event.set_pool(Pool::Share);
-        (draft.event.account, draft.event.identity) = (account, identity);
-        Ok(())
+        self.attribute(account, account, identity)
     }
 
     /// Records the request although its client has not authenticated, as for a failed sign-in.
@@ -268,6 +256,7 @@ impl AuditRecord {
             // An event in a log entry keeps the budget that admitted it.
             if !draft.is_in_log_entry {
                 draft.attribution = Attribution::Unauthenticated;
+                draft.event.payer = 0;
                 draft.event.set_pool(if is_bounded { Pool::Lockout } else { Pool::SignIn });
             }
             describe(&mut draft.event);
@@ -322,6 +311,10 @@ impl AuditRecord {
                 Attribution::Unauthenticated | Attribution::Unknown => return None,
             }
             self.flag_command(&mut draft.event, envelope);
+            if draft.reservation.is_some() {
+                // The event has grown by its checks and resources.
+                draft.reservation = Some(Reservation::new(log, &draft.event));
+            }
             let available_bytes =
                 ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
             let audit = OutboxEvent::to_entry(&draft.event, self.api.cluster.me.0, available_bytes);
@@ -436,6 +429,7 @@ impl AuditRecord {
         if let Some(operation) = draft.second_operation.filter(|_| failure.is_none()) {
             log.append(&second_event(&draft.event, &operation), payer, true);
         }
+        draft.reservation = None;
         log.backpressure().await;
         persisted
     }

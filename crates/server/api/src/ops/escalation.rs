@@ -22,6 +22,7 @@ pub(crate) use self::administrators::find_administrators;
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
+    limits::streams::with_permit,
     ops::wire::{self, MessageStream},
 };
 
@@ -32,6 +33,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_mins(1);
 const PARAMETER_BYTES_MAX: usize = 2_048;
 /// Maximum size of each field of a response message. gRPC clients accept 4 MiB by default.
 const CHUNK_BYTES: usize = 256 << 10;
+/// A result of more than this size holds a permit until the client has read it.
+const LARGE_RESULT_BYTES: usize = 1 << 20;
 
 pub(crate) async fn find_paths(
     cx: &Context,
@@ -60,10 +63,19 @@ pub(crate) async fn find_paths(
         Bytes::new()
     };
     let mut metadata = wire::read_metadata(cx)?;
-    let messages = split(to_json(&report)?, verification).map(move |message| {
+    let json = to_json(&report)?;
+    let bytes = json.len() + verification.len();
+    let messages = split(json, verification).map(move |message| {
         Ok(pb::FindEscalationPathsResponse { consistency_metadata: metadata.take(), ..message })
     });
-    Ok(stream::iter(messages).boxed())
+    if bytes <= LARGE_RESULT_BYTES {
+        return Ok(stream::iter(messages).boxed());
+    }
+    let permit = cx.limits().large_results.try_acquire(cx.tenancy(account.id()));
+    let permit = permit.ok_or_else(|| {
+        ServiceError::new(Reason::Overloaded, "too many large results are waiting to be read")
+    })?;
+    Ok(with_permit(stream::iter(messages).boxed(), permit))
 }
 
 fn parse_goal(

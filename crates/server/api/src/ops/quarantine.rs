@@ -14,7 +14,7 @@ use tidegate_base::{AccountId, UnixMillis};
 use tidegate_cluster::clock_status;
 use tidegate_model::{
     Command,
-    node_local::{Authority, Claim, NodeLocalKey, Quarantine, target_kind},
+    node_local::{Authority, NodeLocalKey, Quarantine, target_kind},
     organization::OrganizationState,
 };
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
@@ -162,14 +162,15 @@ pub(crate) async fn revoke_sessions_before(
     let is_trusted = service::claim_validator(&view, view.account(account)?);
     let cutoff =
         revocation.before.max(view.region.revoked_before(account_id, role, now.0, &is_trusted));
-    // Another node may be revoked later, so only this node's own record makes the write redundant.
-    let is_own =
-        |claim: Claim<'_>| matches!(claim, Claim::SessionRevocation(writer, _) if writer == node);
-    if revocation.before > view.region.revoked_before(account_id, role, now.0, &is_own) {
-        let key = view.region.revocation_key(account_id, role, node, now.0).ok_or_else(|| {
-            let message = format!("{node} has too many future revocations; try another node");
-            ServiceError::new(Reason::NotReady, message)
-        })?;
+    let rank = Authority::of(&view.directory, cx.caller()?.account, account);
+    let writer = (node, rank.unwrap_or(Authority::Account));
+    let slot = view.region.revocation_key(account_id, role, writer, now.0);
+    let (key, stored) = slot.ok_or_else(|| {
+        let message = format!("{node} has too many future revocations; try another node");
+        ServiceError::new(Reason::NotReady, message)
+    })?;
+    // A record of another node or rank may become invalid, so it does not make the write redundant.
+    if revocation.before > stored {
         append(cx, key, &revocation).await?;
     }
     Ok(pb::RevokeSessionsBeforeResponse {

@@ -1,13 +1,15 @@
 //! The checks that precede authentication.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http::{HeaderName, header::AUTHORIZATION, request::Parts};
 use tidegate_authn::{Session, SessionError};
 use tidegate_cluster::{Cluster, NodeStatus};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, unknown_key_error};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     consistency::{Consistency, parse_tokens, wait_for_positions},
@@ -40,6 +42,22 @@ fn has_every_group(cluster: &Cluster) -> bool {
     cluster.status() == NodeStatus::Serving
         && view.directory.cluster().is_some()
         && groups.all(|group| view.positions.latest_of_group(group).is_some())
+}
+
+/// Returns true if the request holds a permit from [`Api::operator_permit`].
+pub(super) fn uses_operator_reserve(api: &Api, head: &RequestHead) -> bool {
+    let Some(permits) = head.source.permits.as_deref() else { return false };
+    let permit = permits.downcast_ref::<OwnedSemaphorePermit>();
+    permit.is_some_and(|permit| Arc::ptr_eq(permit.semaphore(), &api.limits.operator_requests))
+}
+
+/// Like [`admit`], for a request in the operator's reserve. Anyone can name the operator's key, so
+/// the request is throttled unless the check of its signature comes next, without a wait.
+pub(super) fn admit_to_reserve(api: &Api, cx: &Context) -> Result<(), ApiError> {
+    if cx.operation().has(Flag::Unsigned) {
+        return Err(ApiError::throttled());
+    }
+    admit(api, cx).now_or_never().ok_or_else(ApiError::throttled)?.map_err(ApiError::from)
 }
 
 /// Checks that the node is ready, reads the consistency options, and waits for the request's

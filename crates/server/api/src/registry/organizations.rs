@@ -42,7 +42,7 @@ operations! {
     ListAccountsForParent => accounts::list, Read;
     MoveAccount => accounts::move_to_parent, Write;
     RemoveAccountFromOrganization => accounts::remove, Write;
-    CloseAccount => accounts::close, Write;
+    CloseAccount => accounts::close, Write, Revocation;
 
     CreatePolicy => policies::create, Write;
     DescribePolicy => policies::describe, Read;

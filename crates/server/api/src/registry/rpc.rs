@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, future::BoxFuture};
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use prost::Message;
 use tidegate_proto::gateway::v1::{MultiplexRequest, MultiplexResponse};
 use tidegate_service::Reason;
@@ -17,6 +17,7 @@ pub use crate::ops::wire::MessageStream;
 use crate::{
     context::ClusterContext,
     error::ApiError,
+    limits::streams::with_permit,
     operation::{Flag, Kind, Operation},
     ops::{
         admin::{
@@ -98,6 +99,27 @@ fn while_authenticated(
     }))
 }
 
+/// Runs `open` if the caller's tenant has room for another stream, which then holds that place.
+fn limit_stream<'a>(
+    cx: &'a ClusterContext,
+    open: BoxFuture<'a, Result<MessageStream<Bytes>, ApiError>>,
+) -> BoxFuture<'a, Result<MessageStream<Bytes>, ApiError>> {
+    Box::pin(async move {
+        let tenancy = cx.tenancy(cx.caller()?.account);
+        match cx.limits().streams.try_acquire(cx.operation().name, tenancy) {
+            Ok(permit) => Ok(with_permit(open.await?, permit)),
+            // A revocation still takes effect and is confirmed, but its progress is not reported.
+            Err(error) if cx.operation().has(Flag::Revocation) => {
+                let mut messages = open.await?;
+                let first = messages.next().await;
+                let end: Result<Bytes, ApiError> = Err(error.into());
+                Ok(stream::iter(first.into_iter().chain([end])).boxed())
+            }
+            Err(error) => Err(ApiError::from(error)),
+        }
+    })
+}
+
 macro_rules! handler {
     (unary $handler:path) => {
         Handler::Unary(|cx, message| {
@@ -106,15 +128,17 @@ macro_rules! handler {
     };
     (streaming $handler:path) => {
         Handler::ServerStreaming(|cx, message| {
-            Box::pin(async move {
+            let open = async move {
                 while_authenticated(cx, encode_stream($handler(cx, decode(message)?).await?))
-            })
+            };
+            limit_stream(cx, Box::pin(open))
         })
     };
     (bidirectional $handler:path) => {
         Handler::Bidirectional(|cx, messages| {
             let messages = messages.map(|message| decode(message?)).boxed();
-            Box::pin(async move { $handler(cx, messages).await.map(encode_stream) })
+            let open = async move { $handler(cx, messages).await.map(encode_stream) };
+            limit_stream(cx, Box::pin(open))
         })
     };
 }

@@ -1,7 +1,7 @@
 //! gRPC's length-prefixed messages and trailers.
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll},
 };
 
@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full};
-use tidegate_api::{ApiError, ops::wire::MessageStream, request::Payload};
+use tidegate_api::{ApiError, limits::BODY_TIMEOUT, ops::wire::MessageStream, request::Payload};
 use tidegate_service::{Reason, ServiceError};
 use tonic::{Code, Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 
@@ -60,6 +60,11 @@ async fn next_message(
     buffer: &mut BytesMut,
     bytes_max: usize,
 ) -> Result<Option<Bytes>, ApiError> {
+    // The timer starts when it is first polled, which is when a partial message has to wait.
+    let mut timeout = pin!(async {
+        tokio::time::sleep(BODY_TIMEOUT).await;
+        ServiceError::new(Reason::Overloaded, "the rest of a message did not arrive in time")
+    });
     loop {
         if let Some(length) = message_length(buffer)? {
             if length > bytes_max {
@@ -71,7 +76,12 @@ async fn next_message(
                 return Ok(Some(buffer.split_to(length).freeze()));
             }
         }
-        match body.frame().await {
+        let next = tokio::select! {
+            biased;
+            next = body.frame() => next,
+            error = &mut timeout, if !buffer.is_empty() => return Err(error.into()),
+        };
+        match next {
             Some(Ok(frame)) => buffer.extend_from_slice(&frame.into_data().unwrap_or_default()),
             Some(Err(status)) if status.code() == Code::Cancelled => return Ok(None),
             Some(Err(status)) => {

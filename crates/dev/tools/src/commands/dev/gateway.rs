@@ -44,7 +44,7 @@ pub(super) struct DevGatewayArgs {
     /// Forward every known service, including those whose permissions have not been reviewed
     #[arg(long, requires = "upstream")]
     enable_all_services: bool,
-    /// Allow SNS subscriptions that make the upstream send HTTP requests, even to itself
+    /// Allow SNS subscriptions with HTTP endpoints, which let subscribers run code in moto
     #[arg(long, requires = "upstream")]
     allow_http_subscriptions: bool,
     /// Accept and ignore S3 ACLs such as public-read, instead of rejecting them

@@ -208,6 +208,7 @@ impl ApplyToDirectory for ForgetAccount {
             closing: true,
             closed: cx.time.max(1),
             sponsor: placement.sponsor,
+            creator_account: placement.creator_account,
             ..AccountPlacement::default()
         };
         cx.changes.put(Key::AccountPlacement(account), &closed);

@@ -307,14 +307,31 @@ fn latest_revocation_time_wins() {
 fn node_can_revoke_after_its_clock_was_ahead() {
     let mut local = NodeLocalState::default();
     for now in [NOW + 7_200_000, NOW + 3_600_000, NOW, NOW + 1] {
-        let key = local.revocation_key(ACCOUNT, "AROA", NodeId(1), now).unwrap();
+        let writer = (NodeId(1), Authority::Account);
+        let (key, _) = local.revocation_key(ACCOUNT, "AROA", writer, now).unwrap();
         let revoked = SessionRevocation { before: now, role: "AROA".into(), issuer: String::new() };
         local.apply_record(&write(&key, &revoked, origin(1, 1), 1)).unwrap();
         assert_eq!(local.revoked_before(ACCOUNT, "AROA", now, &|_| true), now);
     }
-    let key = |node| local.revocation_key(ACCOUNT, "AROA", NodeId(node), NOW);
-    let named = |name: &str| Some(NodeLocalKey::SessionRevocation(ACCOUNT, name.into()));
-    assert_eq!([1, 2].map(key), ["AROA/2", "AROA"].map(named));
+    let key = |node| local.revocation_key(ACCOUNT, "AROA", (NodeId(node), Authority::Account), NOW);
+    let named = |name: &str| NodeLocalKey::SessionRevocation(ACCOUNT, name.into());
+    assert_eq!([1, 2].map(key), [Some((named("AROA/6"), NOW + 1)), Some((named("AROA"), 0))]);
+}
+
+#[test]
+fn lower_rank_does_not_replace_a_revocation() {
+    let mut local = NodeLocalState::default();
+    let ranks = [Authority::Operator, Authority::Organization, Authority::Account];
+    for (rank, before) in ranks.into_iter().zip(NOW..) {
+        let (key, _) = local.revocation_key(ACCOUNT, "AROA", (NodeId(1), rank), NOW).unwrap();
+        let revoked = SessionRevocation { before, role: "AROA".into(), issuer: String::new() };
+        local.apply_record(&write(&key, &revoked, origin(1, 1), 1)).unwrap();
+    }
+    for time in [NOW, NOW + 1] {
+        let is_trusted =
+            |claim: Claim<'_>| matches!(claim, Claim::SessionRevocation(_, v) if v.before == time);
+        assert_eq!(local.revoked_before(ACCOUNT, "AROA", NOW, &is_trusted), time);
+    }
 }
 
 #[test]

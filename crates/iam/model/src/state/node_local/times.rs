@@ -22,8 +22,8 @@ pub(super) trait Timestamped: Ord {
     }
 }
 
-/// A node and one of its slots. A node uses a further slot only while the earlier ones hold future
-/// timestamps, which would mask its valid ones.
+/// A node and one of its slots. Separate slots keep a value that readers ignore, such as a future
+/// timestamp, from masking the node's valid ones.
 type Writer = (NodeId, u8);
 
 /// The latest value of each writer, ordered by writer. Most cells have one or two.
@@ -70,11 +70,10 @@ impl<T: Timestamped> TimesByWriter<T> {
         latest(self.0.get(&account)?.get(name)?, now, is_trusted)
     }
 
-    /// Returns the first of a node's slots in a cell that holds no future value.
-    pub(super) fn free_slot(&self, account: u64, name: &str, node: NodeId, now: u64) -> Option<u8> {
-        let cell = self.0.get(&account).and_then(|cells| cells.get(name));
-        let future = || cell.into_iter().flatten().filter(|(_, value)| !value.is_reached(now));
-        (0..=u8::MAX).find(|slot| !future().any(|(writer, _)| *writer == (node, *slot)))
+    /// Returns the value in one of a node's slots, even if it is in the future.
+    pub(super) fn slot(&self, account: u64, name: &str, writer: Writer) -> Option<&Arc<T>> {
+        let cell = self.0.get(&account)?.get(name)?;
+        cell.iter().find(|(other, _)| *other == writer).map(|(_, value)| value)
     }
 
     /// Like `get`, for every cell of an account.

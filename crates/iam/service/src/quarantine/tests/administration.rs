@@ -228,3 +228,18 @@ fn assume_root_decision_checks_task_and_quarantine() {
     fixture.quarantine(arn(resource));
     assert!(!allows(&fixture, "IAMAuditRootUserCredentials"));
 }
+
+#[test]
+fn lifts_a_claim_whose_issuer_cannot_be_verified() {
+    let mut fixture = Fixture::new();
+    let operator = fixture.caller(OPERATOR, "");
+    let mut dormant = fixture.request_quarantine(&operator, arn(ADA)).unwrap();
+    dormant.issuer_principal = BOB.into();
+    let origin = Origin::Node { node: NodeId(5), incarnation: 1 };
+    let key = NodeLocalKey::Quarantine(ACCOUNT, dormant.id.clone()).encode(origin).unwrap();
+    let record = fixture.record(key, &dormant, origin);
+    fixture.view.region.apply_record(&record).unwrap();
+    assert!(list_quarantines(&fixture.view, None, NOW).is_empty());
+    let account = AccountId::from_u64(ACCOUNT).unwrap();
+    lift(&fixture.view, &operator, account, &[dormant.id]).unwrap();
+}

@@ -5,7 +5,7 @@ use tidegate_model::{
     command::Attach,
     resource::{ChangeResource, InstanceProfile, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_policy::{Budget, Effect, Explanation, PolicyType};
+use tidegate_policy::{Budget, Effect, Explanation, PolicyType, WorkLimit};
 
 use super::*;
 use crate::{

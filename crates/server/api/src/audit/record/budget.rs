@@ -1,7 +1,7 @@
 //! Decides who pays for a request's record, and whether there is room for it.
 
-use tidegate_audit::{Event, Identity};
-use tidegate_audit_log::{Payer, Purpose, over_budget};
+use tidegate_audit::{Event, Identity, Pool};
+use tidegate_audit_log::{Payer, Purpose, Reservation, over_budget};
 use tidegate_base::AccountId;
 use tidegate_service::ServiceError;
 
@@ -12,14 +12,40 @@ use crate::{
 };
 
 impl AuditRecord {
+    /// Attributes the request to a caller in `account`, if the budgets of `paying` have room.
+    pub(super) fn attribute(
+        &self,
+        account: u64,
+        paying: u64,
+        identity: Identity,
+    ) -> Result<(), ServiceError> {
+        let mut slot = self.draft.lock();
+        let Some(draft) = slot.as_deref_mut() else { return Ok(()) };
+        let payer = Payer::new(paying, &identity, draft.event.time).reporting_to(account);
+        // The record of a session cannot be dropped, so its budget must have room now.
+        let operation = self.operation();
+        let is_free_session = operation.kind == Kind::Session && operation.has(Flag::NoPermission);
+        let charged = if is_free_session { payer.unprivileged() } else { payer };
+        let is_exempt = draft.is_exempt || self.serves_gateway_clients(account);
+        if !is_exempt && !self.admits(charged, &identity) {
+            draft.attribution = Attribution::Unknown;
+            return Err(over_budget());
+        }
+        draft.attribution = Attribution::Caller(payer);
+        draft.event.set_pool(Pool::Share);
+        draft.event.payer = if paying == account { 0 } else { paying };
+        (draft.event.account, draft.event.identity) = (account, identity);
+        Ok(())
+    }
+
     /// Returns true if the payer's daily budgets have room for the request.
-    pub(super) fn admits(&self, payer: Payer, identity: &Identity) -> bool {
+    fn admits(&self, payer: Payer, identity: &Identity) -> bool {
         self.api.audit_log.admits(payer, identity, self.operation().has(Flag::Revocation))
     }
 
     /// Returns true if a gateway makes this request for its clients. The gateway's own budgets do
     /// not throttle it, because that would stop every account.
-    pub(super) fn serves_gateway_clients(&self, account: u64) -> bool {
+    fn serves_gateway_clients(&self, account: u64) -> bool {
         let operation = self.operation();
         (operation.has(Flag::Delegated) || operation.has(Flag::Lookup))
             && account == self.api.audit_log.operator()
@@ -55,7 +81,8 @@ impl AuditRecord {
         self.with_draft(|draft| self.select_pool(draft, false)).unwrap_or(Ok(()))
     }
 
-    /// Fails unless this node can record the request as a change or a session.
+    /// Fails unless this node can record the request as a change or a session. The room stays
+    /// reserved until the event is queued.
     pub(crate) fn check_room(&self) -> Result<(), ServiceError> {
         self.with_draft(|draft| self.check_room_for(draft)).unwrap_or(Ok(()))
     }
@@ -74,10 +101,14 @@ impl AuditRecord {
         if draft.is_in_log_entry || !matches!(draft.attribution, Attribution::Caller(_)) {
             return Ok(());
         }
+        draft.reservation = None;
         let account = draft.event.paying_account();
         let pool =
             self.api.audit_log.select_pool(account, is_stored_here, || self.purpose(draft))?;
         draft.event.set_pool(pool);
+        if is_stored_here {
+            draft.reservation = Some(Reservation::new(&self.api.audit_log, &draft.event));
+        }
         Ok(())
     }
 
@@ -85,13 +116,14 @@ impl AuditRecord {
         let (operation, event) = (self.operation(), &draft.event);
         let view = self.api.cluster.views.load();
         let state = AccountId::from_u64(event.account).ok().and_then(|id| view.account(id).ok());
-        // A gateway's own permissions give its clients no reserve.
         let is_own = event.paying_account() == event.account;
-        let is_administrator =
-            is_own && state.is_some_and(|state| facts::is_administrator(&event.identity, state));
+        // A gateway's own permissions give its clients no reserve.
+        let is_administrator = (is_own || !operation.has(Flag::Delegated))
+            && state.is_some_and(|state| facts::is_administrator(&event.identity, state));
         Purpose {
             is_administrator,
-            is_operator: event.paying_account() == self.api.audit_log.operator()
+            is_operator: is_own
+                && event.account == self.api.audit_log.operator()
                 && (is_administrator
                     || (operation.service == Service::Tidegate && !draft.is_delegated)),
             is_revocation: operation.has(Flag::Revocation) && !draft.request.is_activation(),

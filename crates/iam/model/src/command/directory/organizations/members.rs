@@ -177,7 +177,7 @@ impl Editor<'_, '_> {
         // A closed account leaves a permanent record, so creating and closing must be bounded too.
         let quota = directory.account_quota(self.organization.management_account());
         let since = self.cx.time.saturating_sub(CLOSURE_PERIOD_MILLIS);
-        let count = directory.sponsored.closed_since(quota.sponsor, since) as usize + 1;
+        let count = directory.sponsored.closed_since(quota.sponsor, self.manager, since) + 1;
         let max = quota.limit.max(ACCOUNT_CLOSURES_MAX) as usize;
         self.check_quota("CLOSE_ACCOUNT_QUOTA_EXCEEDED", "closed accounts in 30 days", count, max)?;
         // It fails only while the account is being created or migrated.

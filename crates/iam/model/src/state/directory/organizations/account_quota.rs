@@ -37,24 +37,33 @@ pub(crate) struct SponsoredAccounts {
     by_sponsor: OrdSet<(u64, u64, u64)>,
     /// Each account's entry in `by_sponsor`.
     entries: OrdMap<u64, (u64, u64, u64)>,
+    /// The accounts that an account other than their sponsor created.
+    indirect: OrdSet<u64>,
 }
 
 impl SponsoredAccounts {
     pub(crate) fn set(&mut self, account: u64, placement: Option<&AccountPlacement>) {
         if let Some(old) = self.entries.remove(&account) {
             self.by_sponsor.remove(&old);
+            self.indirect.remove(&account);
         }
         if let Some(new) = placement.filter(|placement| placement.sponsor.is_some()) {
             let closed = if new.closing && new.closed == 0 { u64::MAX } else { new.closed };
             let entry = (new.sponsor(), closed, account);
             self.by_sponsor.insert(entry);
             self.entries.insert(account, entry);
+            if ![0, new.sponsor()].contains(&new.creator_account) {
+                self.indirect.insert(account);
+            }
         }
     }
 
     /// Counts the sponsor's accounts that are being closed, or were closed at `time` or later.
-    pub(crate) fn closed_since(&self, sponsor: u64, time: u64) -> u32 {
-        self.count(sponsor, time.max(1), u64::MAX)
+    /// If `manager` is the sponsor, only the accounts that it created count, so that a former
+    /// member cannot use up its closures.
+    pub(crate) fn closed_since(&self, sponsor: u64, manager: u64, time: u64) -> usize {
+        let all = self.by_sponsor.range((sponsor, time.max(1), 0)..=(sponsor, u64::MAX, u64::MAX));
+        all.filter(|(_, _, account)| manager != sponsor || !self.indirect.contains(account)).count()
     }
 
     fn count(&self, sponsor: u64, from: u64, to: u64) -> u32 {
@@ -76,13 +85,22 @@ impl DirectoryState {
     /// Returns the tenant whose limits apply to `account`. A closed account stays with its sponsor,
     /// because what it has stored still takes space.
     pub fn tenancy(&self, account: u64) -> Tenancy {
-        let has_own_limit =
-            || self.accounts.get(&account).is_some_and(|a| a.account_limit.is_some());
-        let entry = self.sponsored.entries.get(&account).filter(|_| !has_own_limit());
+        let entry = self.sponsored.entries.get(&account).filter(|_| !self.is_detached(account));
         Tenancy {
             account,
             sponsor: entry.map_or(account, |entry| entry.0),
             is_operator: self.cluster().is_some_and(|cluster| cluster.operator == account),
+        }
+    }
+
+    /// Returns true if an operator has made a created account a tenant of its own. A limit of 0
+    /// only restricts an account, unless it is a sponsor already.
+    fn is_detached(&self, account: u64) -> bool {
+        let members = (account, 0, 0)..=(account, u64::MAX, u64::MAX);
+        match self.accounts.get(&account).and_then(|a| a.account_limit) {
+            None => false,
+            Some(0) => self.sponsored.by_sponsor.range(members).next().is_some(),
+            Some(_) => true,
         }
     }
 

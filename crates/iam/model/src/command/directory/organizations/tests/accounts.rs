@@ -57,6 +57,24 @@ fn closures_are_limited_per_period() {
 }
 
 #[test]
+fn former_member_cannot_use_up_the_closures_of_its_sponsor() {
+    let mut f = Fixture::new();
+    assert_eq!([10, 11].map(|account| f.create_active(MANAGER, account)), ["", ""]);
+    f.change([Change::RemoveAccount(10)]);
+    assert_eq!(f.run(10, create(10).by(10)), "");
+    for account in 100..100 + u64::from(ACCOUNT_CLOSURES_MAX) {
+        let requested = AccountPlacement { creator_account: 10, ..placement(account) };
+        assert_eq!(f.run(10, create_account(10, requested)), "");
+        f.run(SYSTEM, Command::ActivateAccount(ActivateAccount { account }));
+        assert_eq!(f.run(10, Change::CloseAccount(account).by(10)), "");
+        assert_eq!(f.run(SYSTEM, forget(account)), "");
+    }
+    assert_eq!(f.create_active(10, 12), "");
+    assert_eq!(f.run(10, Change::CloseAccount(12).by(10)), "CLOSE_ACCOUNT_QUOTA_EXCEEDED");
+    f.change([Change::CloseAccount(11)]);
+}
+
+#[test]
 fn keeps_a_bounded_number_of_failures() {
     let mut f = Fixture::new();
     for account in (100..).take(ACCOUNT_CREATIONS_MAX + 1) {
