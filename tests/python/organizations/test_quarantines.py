@@ -185,7 +185,8 @@ def test_closing_an_account_does_not_release_its_sessions(org):
 
     added(org.manager, account_id=account)
     org.api.close_account(AccountId=account)
-    wait_until(lambda: "closed" in session.call("sts GetCallerIdentity", {}).message, "the closure")
+    rejected = "InvalidClientTokenId"
+    wait_until(lambda: session.call("sts GetCallerIdentity", {}).code == rejected, rejected)
     assert lift(org.operator, account, added(org.operator, tenant_account_id=account)).ok
 
 
