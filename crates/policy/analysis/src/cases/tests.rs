@@ -487,7 +487,7 @@ fn junit_escapes_special_characters() {
     <testcase classname=\"team.photos\" name=\"&lt;&amp;&gt;\">
       <failure message=\"a &amp; b: expected &lt;allowed&gt;, actual \
          de\u{fffd}nied&#10;\">FAILED: &lt;&amp;&gt;&#10;  a &amp; b&#10;    expected: \
-         &lt;allowed&gt;&#10;    actual:   de\u{fffd}nied&#10;  &#10;</failure>
+         &lt;allowed&gt;&#10;    actual:   de\\u001bnied\\n&#10;</failure>
     </testcase>
     <testcase classname=\"team.photos\" name=\"later\">
       <skipped message=\"not yet\"/>
