@@ -1,4 +1,4 @@
-//! `cargo xtask generate`: generates the Rust code in `crates/sdk/proto` from the `.proto` files.
+//! `cargo xtask generate`: generates the Rust code in `crates/base/proto` from the `.proto` files.
 
 use std::{path::Path, process::Command};
 

@@ -71,7 +71,7 @@ enum Command {
     Fix,
     /// Check the repository's conventions
     Tidy,
-    /// Generate `crates/sdk/proto` from the files in `proto/`
+    /// Generate `crates/base/proto` from the files in `proto/`
     Generate,
     /// Pack the service authorization reference into the file that the policy crate embeds
     Catalog {

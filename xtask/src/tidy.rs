@@ -22,14 +22,14 @@ const IMPURE: [&str; 7] =
     ["tidegate-files", "tokio", "tonic", "sled", "openraft", "hyper-util", "tempfile"];
 
 /// The output of `cargo xtask generate`, which is exempt from all checks.
-const GENERATED: &str = "crates/sdk/proto/src/generated";
+const GENERATED: &str = "crates/base/proto/src/generated";
 
 /// The crates that make up a running node.
 const SERVER_CRATES: [&str; 7] = [
-    "server/net",
+    "net",
     "replication/cluster",
     "audit/log",
-    "replication/controllers",
+    "server/controllers",
     "server/api",
     "server/frontend",
     "server/node",
@@ -261,7 +261,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
         page.contains(&format!("`{name}`")) || page.contains(&format!("`{name}_total`"))
     };
     let metrics =
-        text("crates/server/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
+        text("crates/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
     let metrics =
         metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
     let field = |line: &str| {
@@ -271,7 +271,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
     // Fields that serde skips are set on the command line, not in the config file.
     let file =
         text("crates/replication/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
-    let tls = text("crates/server/net/src/tls.rs")
+    let tls = text("crates/net/src/tls.rs")
         .split("pub struct TlsFiles")
         .nth(1)
         .unwrap_or_default();
@@ -287,7 +287,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
 }
 
 /// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`,
-/// with its name and its file. `crates/server/net/src/tls.rs` is written as `net/tls.rs` there.
+/// with its name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
 fn undocumented_limits(sources: &[Source]) -> Vec<String> {
     let page = sources.iter().find(|s| s.path == Path::new("docs/reference/limits.md"));
     let page = page.map_or("", |page| page.text.as_str());
@@ -364,7 +364,7 @@ fn lints(sources: &[Source]) -> Vec<String> {
         sources.iter().filter(|s| s.path.ends_with("Cargo.toml") && s.text.contains("[package]"));
     let unlinted = manifests.filter(|s| {
         !s.text.contains("[lints]\nworkspace = true")
-            && !["tests/fuzz", "tests/peers", "crates/sdk/proto"]
+            && !["tests/fuzz", "tests/peers", "crates/base/proto"]
                 .iter()
                 .any(|p| s.path.starts_with(p))
     });

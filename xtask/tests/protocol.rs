@@ -1,8 +1,8 @@
-//! Checks that the generated code in `crates/sdk/proto` matches `proto/`. With `cargo xtask
+//! Checks that the generated code in `crates/base/proto` matches `proto/`. With `cargo xtask
 //! generate`, writes the code instead.
 //!
 //! The code is checked in so that building Tidegate does not build a protobuf compiler. This test
-//! belongs to `xtask`, not `crates/sdk/proto`, because it must run even when the generated code
+//! belongs to `xtask`, not `crates/base/proto`, because it must run even when the generated code
 //! does not compile.
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
@@ -93,7 +93,7 @@ fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 #[test]
 fn generated_code_is_up_to_date() {
     let checked_in =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/sdk/proto/src/generated");
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/base/proto/src/generated");
     if env::var_os(WRITE).is_some() {
         for (name, _) in contents(&checked_in) {
             fs::remove_file(checked_in.join(name)).unwrap();

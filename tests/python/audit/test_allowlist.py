@@ -6,7 +6,7 @@ import re
 from support.permission_matrix.matrix import golden_rows
 from support.tools import REPOSITORY
 
-ALLOWLIST = set((REPOSITORY / "crates/audit/events/src/allowlist.txt").read_text().split())
+ALLOWLIST = set((REPOSITORY / "crates/protocols/audit/src/allowlist.txt").read_text().split())
 # Parameters that audit records leave out. Most can contain a secret.
 OMITTED = set(
     """
@@ -22,7 +22,7 @@ OMITTED = set(
 def aws_text_parameters():
     supported = {name for name, row in golden_rows().items() if not row.endswith("unsupported")}
     for service in ("iam", "sts", "organizations"):
-        path = REPOSITORY / f"crates/server/aws-protocol/data/{service}.json"
+        path = REPOSITORY / f"crates/protocols/aws/data/{service}.json"
         model = json.loads(path.read_text())
         shapes = model["shapes"]
         for name, operation in model["operations"].items():

@@ -42,7 +42,7 @@ SECRET_FIELD = re.compile(
     r"|^(session|web_identity|trade_in)_token$|png$"
 )
 CANARY = "CANARY-"
-ALLOWLIST = (REPOSITORY / "crates/audit/events/src/allowlist.txt").read_text().lower().split()
+ALLOWLIST = (REPOSITORY / "crates/protocols/audit/src/allowlist.txt").read_text().lower().split()
 DOCUMENT_PADDING = " \t\r\n" * 4_000
 INVALID_PADDING = "~" * 3_000
 # Operations that are also recorded in the account that they act on.
@@ -87,7 +87,7 @@ class Workload:
         operations = [*grpc_methods(), *ORGANIZATIONS_OPERATIONS]
         for service in ("iam", "sts"):
             implemented = json.loads(
-                (REPOSITORY / f"crates/server/aws-protocol/data/{service}.json").read_text()
+                (REPOSITORY / f"crates/protocols/aws/data/{service}.json").read_text()
             )
             operations += [
                 f"{service} {name}"

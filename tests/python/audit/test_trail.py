@@ -594,7 +594,7 @@ def test_verify_works_offline_with_saved_public_keys(cluster, world):
 
 
 def test_verify_reports_injected_files_with_implausible_dates(cluster):
-    vector = json.loads((REPOSITORY / "crates/audit/events/testdata/digests.json").read_text())
+    vector = json.loads((REPOSITORY / "crates/protocols/audit/testdata/digests.json").read_text())
     location, keys = cluster.folder / "vector", cluster.folder / "vector.json"
     keys.write_text(
         json.dumps({"PublicKeyList": [{"Value": vector["public_key_pkcs1_der_base64"]}]})

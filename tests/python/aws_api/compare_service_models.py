@@ -1,4 +1,4 @@
-"""Compares the service models in crates/server/aws-protocol/data with those of the installed botocore.
+"""Compares the service models in crates/protocols/aws/data with those of the installed botocore.
 
 This is a maintenance tool, not a test: the models differ whenever AWS has extended its API. It
 prints the operations and shapes that differ, and exits with 1 if there are any.
@@ -33,7 +33,7 @@ def excerpt(model: dict, ours: dict) -> dict:
 
 
 def main() -> None:
-    folder = pathlib.Path(__file__).resolve().parents[3] / "crates/server/aws-protocol/data"
+    folder = pathlib.Path(__file__).resolve().parents[3] / "crates/protocols/aws/data"
     same = True
     for service in ("iam", "sts", "accessanalyzer", "organizations"):
         ours = json.loads((folder / f"{service}.json").read_text())

@@ -44,7 +44,7 @@ fn mentions(code: &str, name: &str) -> bool {
 /// Returns one violation for each file and forbidden name.
 pub(super) fn check(sources: &[Source]) -> Vec<String> {
     let mut violations = Vec::new();
-    for source in rust_sources(sources).filter(|s| !s.path.starts_with("crates/files")) {
+    for source in rust_sources(sources).filter(|s| !s.path.starts_with("crates/base/files")) {
         let path = source.path.to_string_lossy();
         let code = source.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let reads_input = INPUT_READERS.iter().any(|prefix| path.starts_with(prefix));

@@ -53,7 +53,7 @@ fn undocumented_limits_of_server_crates_are_reported() {
     let code = "const LISTED_MAX: usize = 1;\nconst NEW_MAX: usize = 1;";
     let tree = [
         source("docs/reference/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
-        source("crates/server/net/src/a.rs", code),
+        source("crates/net/src/a.rs", code),
         source("crates/policy/engine/src/a.rs", code),
     ];
     assert_eq!(
@@ -90,7 +90,7 @@ fn reports_undocumented_metrics_and_settings() {
         source("docs/guides/monitoring.md", "`tidegate_known_total`"),
         source("docs/guides/operations.md", "`node`"),
         source(
-            "crates/server/net/src/telemetry/metrics.rs",
+            "crates/net/src/telemetry/metrics.rs",
             "registry.register(\"known\", \"\"); registry.register(\n\"new\", \"\");",
         ),
         source(

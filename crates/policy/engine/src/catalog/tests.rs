@@ -76,7 +76,7 @@ fn lists_every_checked_tidegate_action() {
         "iam/service",
         "replication/cluster",
         "audit/log",
-        "replication/controllers",
+        "server/controllers",
         "server/api",
         "server/frontend",
     ] {
