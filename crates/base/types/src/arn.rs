@@ -3,13 +3,50 @@
 use core::fmt;
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
 use crate::AccountId;
 
 /// An ARN, `arn:partition:service:region:account:resource`, stored as written.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Arn(Arc<str>);
+
+/// The fields of an ARN, or of a pattern or template with an ARN's shape. Unlike [`Arn`], it
+/// borrows its text and does not validate the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArnRef<'a> {
+    /// The partition, such as `aws` or `aws-cn`.
+    pub partition: &'a str,
+    /// The service prefix.
+    pub service: &'a str,
+    /// The region, which may be empty.
+    pub region: &'a str,
+    /// The account field, which may be empty, or `aws` for AWS managed resources.
+    pub account: &'a str,
+    /// Everything after the fifth colon.
+    pub resource: &'a str,
+}
+
+impl<'a> ArnRef<'a> {
+    /// Splits `text`. Returns `None` unless it starts with `arn:` and has six fields.
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let (partition, rest) = text.strip_prefix("arn:")?.split_once(':')?;
+        let (service, rest) = rest.split_once(':')?;
+        let (region, rest) = rest.split_once(':')?;
+        let (account, resource) = rest.split_once(':')?;
+        Some(Self { partition, service, region, account, resource })
+    }
+
+    /// Returns the account ID if the account field contains one.
+    pub fn account_id(self) -> Option<AccountId> {
+        self.account.parse().ok()
+    }
+}
+
+impl fmt::Display for ArnRef<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, service, region, account, resource } = self;
+        write!(f, "arn:{partition}:{service}:{region}:{account}:{resource}")
+    }
+}
 
 /// Error returned for an invalid ARN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,21 +74,17 @@ impl Arn {
         if text.len() > ARN_MAX {
             return invalid("longer than 2048 characters");
         }
-        let parts: SmallVec<[&str; 6]> = text.splitn(6, ':').collect();
-        match parts.as_slice() {
-            ["arn", partition, service, _, account, resource] => {
-                if partition.is_empty() || service.is_empty() || resource.is_empty() {
-                    return invalid("partition, service and resource must not be empty");
-                }
-                let is_valid_account =
-                    account.is_empty() || *account == "aws" || account.parse::<AccountId>().is_ok();
-                if !is_valid_account && !account.contains(['*', '?']) {
-                    return invalid("the account ID must be 12 digits or empty");
-                }
-                Ok(Self(text.into()))
-            }
-            _ => invalid("expected `arn:partition:service:region:account:resource`"),
+        let Some(arn) = ArnRef::parse(text) else {
+            return invalid("expected `arn:partition:service:region:account:resource`");
+        };
+        if arn.partition.is_empty() || arn.service.is_empty() || arn.resource.is_empty() {
+            return invalid("partition, service and resource must not be empty");
         }
+        let is_valid_account = matches!(arn.account, "" | "aws") || arn.account_id().is_some();
+        if !is_valid_account && !arn.account.contains(['*', '?']) {
+            return invalid("the account ID must be 12 digits or empty");
+        }
+        Ok(Self(text.into()))
     }
 
     /// Returns the ARN as written.
@@ -133,6 +166,20 @@ mod tests {
         assert_eq!(arn.region(), "");
         assert_eq!(arn.account_id().unwrap().to_string(), "123456789012");
         assert_eq!(arn.resource(), "user/team/ada:x");
+    }
+
+    #[test]
+    fn borrowed_arns_need_only_the_shape() {
+        let text = "arn:*:logs::${Account}:log-group:a:*";
+        let arn = ArnRef::parse(text).unwrap();
+        assert_eq!(
+            (arn.service, arn.account, arn.resource),
+            ("logs", "${Account}", "log-group:a:*")
+        );
+        assert_eq!(arn.to_string(), text);
+        for other in ["*", "arn:aws:s3::*", "urn:aws:s3:::a"] {
+            assert_eq!(ArnRef::parse(other), None, "{other}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub mod units;
 pub mod xml;
 
 pub use account::{AccountId, AccountIdError};
-pub use arn::{Arn, ArnError, PARTITIONS, path_and_name};
+pub use arn::{Arn, ArnError, ArnRef, PARTITIONS, path_and_name};
 pub use percent::{URI_RESERVED, has_valid_escapes, percent_decode};
 pub use tenancy::{Tenancy, TenantPart};
 pub use time::{UnixMillis, parse_date};
