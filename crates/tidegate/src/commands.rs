@@ -54,7 +54,7 @@ enum Command {
     Node(node::NodeArgs),
     /// Run a local development cluster
     ///
-    /// Starts five nodes in three regions in a single process.
+    /// Starts five nodes in three regions, or one node, in a single process.
     Dev(dev::DevArgs),
     /// Enforce policies in front of an S3 store or an AWS mock
     ///

@@ -222,7 +222,7 @@ impl DevGateways {
 /// Assigns ports to the gateway of each node. They are the same at every start.
 fn sites(layout: &DevLayout, endpoints: &[Endpoint], host: &str) -> Result<Vec<Site>, BoxError> {
     let mut sites = Vec::new();
-    for number in DevLayout::nodes() {
+    for number in layout.topology()?.nodes() {
         let name = format!("n{number}");
         let Some(endpoint) = endpoints.iter().find(|e| e.node == name) else { continue };
         let listen = layout.config(number)?.listen;

@@ -1,5 +1,4 @@
-//! The on-disk layout of a development cluster: configs, keys and the profile for five nodes in
-//! three regions.
+//! The on-disk layout of a development cluster: configs, keys and the profile.
 
 use std::{
     io,
@@ -29,6 +28,32 @@ use super::{
 pub(crate) const REGIONS: [(&str, &[u64]); 3] =
     [("eu-central-1", &[1, 2, 3]), ("us-east-1", &[4]), ("ap-southeast-2", &[5])];
 
+/// The nodes of a development cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Topology {
+    /// One voter, for tests that do not depend on replication
+    #[value(name = "1")]
+    SingleNode,
+    /// Three voters, and a read replica in each of two other regions
+    #[value(name = "5")]
+    ThreeRegions,
+}
+
+impl Topology {
+    fn regions(self) -> &'static [(&'static str, &'static [u64])] {
+        const FIRST_NODE: [(&str, &[u64]); 1] = [(REGIONS[0].0, &[1])];
+        match self {
+            Self::SingleNode => &FIRST_NODE,
+            Self::ThreeRegions => &REGIONS,
+        }
+    }
+
+    /// Returns the IDs of all nodes.
+    pub(crate) fn nodes(self) -> Vec<u64> {
+        self.regions().iter().flat_map(|(_, nodes)| nodes.iter().copied()).collect()
+    }
+}
+
 /// Number of account Raft groups. Kept low because each adds heartbeat traffic.
 pub(crate) const GROUPS: u32 = 4;
 
@@ -57,15 +82,22 @@ pub(crate) enum LayoutError {
          the address options, or choose another directory with --data"
     )]
     AddressMismatch { path: String, actual: String, requested: String },
+    #[error(
+        "`{path}` contains a cluster that was created with --nodes {actual}: omit --nodes, or \
+         choose another directory with --data"
+    )]
+    TopologyMismatch { path: PathBuf, actual: usize },
 }
 
 /// The default first port.
 const BASE_PORT: u16 = 7400;
 
-/// The cluster's client-facing addresses. `None` means the default for a new cluster and the
-/// current value for an existing one.
+/// The cluster's nodes and client-facing addresses. `None` means the default for a new cluster and
+/// the current value for an existing one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NetworkOptions {
+    /// Defaults to three regions.
+    pub(crate) topology: Option<Topology>,
     /// The first port, or 0 for any free ports.
     pub(crate) base_port: Option<u16>,
     /// Bind address of the client listeners. Defaults to loopback.
@@ -164,7 +196,7 @@ impl DevLayout {
         if self.exists() {
             data_dir::reject_links(&self.dir)?;
         }
-        for node in Self::nodes() {
+        for node in Topology::ThreeRegions.nodes() {
             tidegate_store::check_data_directory(&self.dir.join(format!("n{node}/store")))?;
         }
         if self.exists() {
@@ -217,9 +249,10 @@ impl DevLayout {
         Ok(read(&self.dir, name)?)
     }
 
-    /// Returns the IDs of all nodes.
-    pub(crate) fn nodes() -> Vec<u64> {
-        REGIONS.iter().flat_map(|(_, nodes)| nodes.iter().copied()).collect()
+    /// Returns the topology that the cluster was created with.
+    pub(crate) fn topology(&self) -> Result<Topology, LayoutError> {
+        let is_alone = self.config(1)?.peers.is_empty();
+        Ok(if is_alone { Topology::SingleNode } else { Topology::ThreeRegions })
     }
 
     /// Returns the config path of node `number`.
@@ -239,15 +272,21 @@ impl DevLayout {
         parse().map_err(|source| LayoutError::Config { path: path.display().to_string(), source })
     }
 
-    /// Creates a cluster with the default [`REGIONS`].
+    /// Creates a cluster with the requested [`Topology`].
     pub(crate) fn create(&self, network: &NetworkOptions) -> Result<(), LayoutError> {
+        let regions = network.topology.unwrap_or(Topology::ThreeRegions).regions();
         let regions: Vec<_> =
-            REGIONS.iter().map(|(region, nodes)| ((*region).to_owned(), nodes.to_vec())).collect();
+            regions.iter().map(|(region, nodes)| ((*region).to_owned(), nodes.to_vec())).collect();
         self.create_regions(&regions, network)
     }
 
-    /// Fails if the requested addresses differ from those of the existing cluster.
-    pub(crate) fn check_addresses(&self, network: &NetworkOptions) -> Result<(), LayoutError> {
+    /// Fails if the requested nodes or addresses differ from those of the existing cluster.
+    pub(crate) fn check_network(&self, network: &NetworkOptions) -> Result<(), LayoutError> {
+        let topology = self.topology()?;
+        if network.topology.is_some_and(|requested| requested != topology) {
+            let (path, actual) = (self.dir.clone(), topology.nodes().len());
+            return Err(LayoutError::TopologyMismatch { path, actual });
+        }
         let actual = self.config(1)?.listen.grpc;
         let Ok(first) = actual.parse::<SocketAddr>() else { return Ok(()) };
         let port =

@@ -1,5 +1,4 @@
-//! An in-process development cluster: five nodes in three regions, connected by gRPC with mutual
-//! TLS on loopback.
+//! An in-process development cluster. Its nodes are connected by gRPC with mutual TLS on loopback.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -49,6 +48,8 @@ pub(crate) enum DevError {
     Import(String),
     #[error("{0}")]
     ResetUnsupported(&'static str),
+    #[error("the propagation model `{0}` delays changes between regions, so it needs --nodes 5")]
+    NothingToDelay(PropagationModel),
     #[error("the gateway failed to start")]
     Gateway(#[source] BoxError),
     #[error("failed to reset moto, so the cluster was not reset either")]
@@ -86,7 +87,7 @@ impl DevCluster {
     ) -> Result<Self, DevError> {
         let layout = DevLayout::new(dir);
         if layout.exists() {
-            layout.check_addresses(network)?;
+            layout.check_network(network)?;
         } else {
             layout.create(network)?;
         }
@@ -106,9 +107,9 @@ impl DevCluster {
     /// Starts the nodes and applies the seed. Returns once the seed is visible on every node.
     async fn start_nodes(&mut self) -> Result<(), DevError> {
         // Start the first node last: it bootstraps the Raft groups and needs the others' votes.
-        let mut numbers = DevLayout::nodes();
+        let mut numbers = self.layout.topology()?.nodes();
         numbers.rotate_left(1);
-        for number in numbers {
+        for &number in &numbers {
             let mut config = self.layout.config(number)?;
             if let Some(bootstrap) = &mut config.bootstrap {
                 bootstrap.is_permitted = true;
@@ -130,7 +131,7 @@ impl DevCluster {
         let ready = async {
             for node in &self.nodes {
                 node.ready().await;
-                node.bootstrapped(&DevLayout::nodes()).await;
+                node.bootstrapped(&numbers).await;
             }
         };
         tokio::time::timeout(READY_TIMEOUT, ready).await.map_err(|_| DevError::NotReady)?;
@@ -147,8 +148,7 @@ impl DevCluster {
             gateways.start(&self.nodes).await.map_err(DevError::Gateway)?;
         }
         let (model, seed) = self.propagation;
-        self.set_propagation(model, seed);
-        Ok(())
+        self.set_propagation(model, seed)
     }
 
     /// Starts a gateway for each node. They are restarted by every reset.
@@ -191,12 +191,21 @@ impl DevCluster {
         Ok(())
     }
 
-    /// Sets the propagation model, which also applies after resets.
-    pub(crate) fn set_propagation(&mut self, model: PropagationModel, seed: u64) {
+    /// Sets the propagation model, which also applies after resets. Fails if no node would see its
+    /// delays, because a test would then pass without meeting any.
+    pub(crate) fn set_propagation(
+        &mut self,
+        model: PropagationModel,
+        seed: u64,
+    ) -> Result<(), DevError> {
+        if model.has_delay() && self.nodes.len() == 1 {
+            return Err(DevError::NothingToDelay(model));
+        }
         self.propagation = (model, seed);
         for node in &self.nodes {
             node.propagation_delay().set(model, seed);
         }
+        Ok(())
     }
 
     /// Replaces the cluster with a new one and returns its ID.

@@ -22,10 +22,10 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tokio::sync::{Mutex, watch};
 
 use crate::cluster::{
-    DevCluster, StorageMode, admin,
+    DevCluster, DevError, StorageMode, admin,
     gateway::DevGateways,
     import::Import,
-    layout::{DevLayout, NetworkOptions},
+    layout::{DevLayout, NetworkOptions, Topology},
     seed::Seed,
 };
 
@@ -38,6 +38,11 @@ pub struct DevArgs {
     /// Data directory; an existing cluster in it is resumed
     #[arg(long, default_value = DEFAULT_DATA)]
     data: PathBuf,
+    /// Number of nodes [default: 5]
+    ///
+    /// An existing cluster keeps its nodes.
+    #[arg(long, value_name = "NUMBER")]
+    nodes: Option<Topology>,
     /// First port to use, or 0 for any free ports [default: 7400]
     ///
     /// An existing cluster keeps its ports.
@@ -51,7 +56,7 @@ pub struct DevArgs {
     /// Host name for remote clients, used in certificates and the profile
     #[arg(long, value_name = "NAME", requires = "listen")]
     host: Option<String>,
-    /// Write configs, keys and certificates for five nodes, then exit
+    /// Write the nodes' configs, keys and certificates, then exit
     ///
     /// Run each node with `tidegate node`.
     #[arg(long)]
@@ -147,7 +152,12 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             layout.add_node(number.parse()?, region)?;
             return Ok(ExitCode::SUCCESS);
         }
+        // Checked before the layout is written, so that the corrected command can still create it.
+        if args.nodes == Some(Topology::SingleNode) && args.propagation.has_delay() {
+            return Err(DevError::NothingToDelay(args.propagation).into());
+        }
         let network = NetworkOptions {
+            topology: args.nodes,
             base_port: args.base_port,
             listen: args.listen,
             host: args.host.clone(),
@@ -183,13 +193,15 @@ async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError>
         if is_in_memory { StorageMode::Memory { import, seed } } else { StorageMode::Disk };
     let gateway = args.gateway.options()?;
     let mut cluster = DevCluster::start(&args.data, network, storage).await?;
-    if let Some(options) = gateway
-        && let Err(error) = cluster.start_gateways(options).await
-    {
+    let started = match gateway {
+        Some(options) => cluster.start_gateways(options).await,
+        None => Ok(()),
+    };
+    let (model, model_seed) = (args.propagation, args.propagation_seed);
+    if let Err(error) = started.and_then(|()| cluster.set_propagation(model, model_seed)) {
         cluster.shutdown().await;
         return Err(error.into());
     }
-    cluster.set_propagation(args.propagation, args.propagation_seed);
     let path = cluster.layout().profile_path();
     let mut profile = profile::read(&path)?;
     let gateways: Vec<_> =

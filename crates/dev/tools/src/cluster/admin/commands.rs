@@ -232,11 +232,12 @@ impl AdminCommand {
             Self::PropagationBody(PropagationBody { model, seed, at }) => {
                 let parsed = model.parse::<PropagationModel>();
                 let parsed = parsed.map_err(|e| FaultError::InvalidRequest(e.to_string()))?;
-                faults.set_model(&at, &model, seed).await?;
                 if at.is_empty() {
                     // A model that is set on all nodes survives a reset.
-                    state.cluster.lock().await.set_propagation(parsed, seed);
+                    let result = state.cluster.lock().await.set_propagation(parsed, seed);
+                    result.map_err(|e| FaultError::InvalidRequest(e.to_string()))?;
                 }
+                faults.set_model(&at, &model, seed).await?;
             }
             Self::Freeze(TargetBody { at }) if at.is_empty() => {
                 let message = "specify a region or node, such as {\"at\": \"us-east-1\"}";

@@ -116,7 +116,9 @@ pub(super) fn startup_banner(
     model: PropagationModel,
     gateways: Option<&str>,
 ) -> String {
-    let mut startup_banner = String::from("\nCluster ready: five nodes in three regions.\n\n");
+    let nodes =
+        if profile.endpoints.len() == 1 { "one node" } else { "five nodes in three regions" };
+    let mut startup_banner = format!("\nCluster ready: {nodes}.\n\n");
     for endpoint in &profile.endpoints {
         let _written = writeln!(
             startup_banner,
