@@ -44,16 +44,17 @@ def _stop(process: subprocess.Popen) -> None:
 
 
 class Cluster:
-    """Five nodes in three regions.
+    """Five nodes in three regions, unless it was started with `--nodes 1`.
 
-    Clients call `region` by default. It is outside `home_region`, where changes are never delayed.
+    Clients call `region` by default. With five nodes it is outside `home_region`, where changes
+    are never delayed.
     """
 
     def __init__(self, directory: pathlib.Path):
         self.directory = directory
         self.profile = tomllib.loads((directory / "profile.toml").read_text())
         self.home_region: str = self.profile["endpoints"][0]["region"]
-        self.region: str = self.profile["delayed"]["region"]
+        self.region: str = self.profile.get("delayed", {}).get("region", self.home_region)
 
     @classmethod
     @contextlib.contextmanager

@@ -21,6 +21,7 @@ _CREDENTIALS = {
 
 def pytest_addoption(parser):
     parser.addini("tidegate_seed", "Seed file of Tidegate's clusters, relative to the rootdir")
+    parser.addini("tidegate_args", "Further arguments of `tidegate dev`", "args")
     parser.addini("tidegate_services", "Further services of Tidegate's gateway, or all", "args")
     parser.addini("tidegate_audit_only", "Forward the requests that a policy denies", "bool", False)
 
@@ -92,6 +93,7 @@ def _forget_default_session(monkeypatch) -> None:
 
 
 def _start(config, tmp_path_factory, *args: str):
+    args = (*args, *config.getini("tidegate_args"))
     if seed := config.getini("tidegate_seed"):
         args = (*args, "--seed", str(config.rootpath / seed))
     return Cluster.start(tmp_path_factory.mktemp("tidegate"), *args)
