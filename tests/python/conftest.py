@@ -8,7 +8,7 @@ import pytest
 # Must precede the first import from `support`, so that its assertions report their values.
 pytest.register_assert_rewrite("support")
 
-from support.cluster import RUNNING, dev_cluster  # noqa: E402
+from support.cluster import RUNNING, module_cluster  # noqa: E402
 from support.tools import REPOSITORY  # noqa: E402
 
 
@@ -62,16 +62,16 @@ def protos() -> pathlib.Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(tidegate):
-    """A development cluster with default settings, shared by the tests of one module."""
-    with dev_cluster(tidegate) as started:
+def cluster(request):
+    """The cluster of one module. It has one node unless the module is marked `replicated`."""
+    with module_cluster(request) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def memory_cluster(tidegate):
+def memory_cluster(request):
     """Like `cluster`, but it keeps its state in memory and can be reset."""
-    with dev_cluster(tidegate, args=["--in-memory"]) as started:
+    with module_cluster(request, args=["--in-memory"]) as started:
         yield started
 
 

@@ -279,7 +279,7 @@ def missing_fields(example, record, path: str = "") -> list[str]:
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, start=False) as cluster:
+    with dev_cluster(tidegate, nodes=1, start=False) as cluster:
         sink = sink_settings("files", "folder", cluster.folder / "files")
         settings = FAST_DELIVERY + 'account_hosts = ["127.0.0.1"]\n' + sink
         cluster.start(settings, log="warn,openraft=off,tidegate=debug")

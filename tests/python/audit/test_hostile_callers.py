@@ -26,7 +26,7 @@ LONG_TAGS = [{"Key": f"{n}".ljust(128, "k"), "Value": "v" * 256} for n in range(
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster, start=False) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, start=False) as cluster:
         cluster.start("[audit]\ndaily_bytes_max = 1048576\n")
         yield cluster
 

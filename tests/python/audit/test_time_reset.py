@@ -2,7 +2,11 @@
 
 import json
 
+import pytest
+
 from support.wait import wait_until
+
+pytestmark = pytest.mark.replicated
 
 
 def test_reset_is_recorded_with_the_previous_time(cluster):

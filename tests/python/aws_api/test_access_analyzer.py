@@ -14,6 +14,9 @@ from support.cluster import HOME_REGION
 from support.tools import require
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 READ = {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/*"}
 WRITE = READ | {"Sid": "Write", "Action": "s3:PutObject"}
 ADMINISTRATOR = policy_document({"Action": "*"})

@@ -14,6 +14,9 @@ from support.cluster import ACCOUNT
 from support.tools import REPOSITORY
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 HEADER = "x-tidegate-hint"
 BROKEN = '{"Version": "2012-10-17", "Statement": {"Effect": "Alow"}}'
 DOCUMENTS = [

@@ -20,6 +20,9 @@ from support.aws import (
 from support.cluster import ACCOUNT, NODES
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 HARDWARE_SERIAL = "GAHT12345678"
 
 

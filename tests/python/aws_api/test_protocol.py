@@ -19,6 +19,9 @@ from support.aws import (
 )
 from support.cluster import ACCOUNT
 
+pytestmark = pytest.mark.replicated
+
+
 IDENTITY_REQUEST = b"Action=GetCallerIdentity&Version=2011-06-15"
 BODY_BYTES_MAX = 1 << 20
 

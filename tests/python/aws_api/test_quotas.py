@@ -12,6 +12,9 @@ from support.aws import (
 )
 from support.cluster import ACCOUNT, Profile
 
+pytestmark = pytest.mark.replicated
+
+
 MEMBER = "111122223333"
 
 

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from support.callers import Connection
-from support.cluster import dev_cluster
+from support.cluster import dev_cluster, module_cluster
 from support.sign_in import ConsoleCluster
 
 NUMBERS = itertools.count()
@@ -13,14 +13,15 @@ NUMBERS = itertools.count()
 
 @pytest.fixture(scope="package")
 def shared_cluster(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster) as started:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_cluster):
+def cluster(request):
     """The shared cluster. A module that moves the clock or sets the minimum starts its own."""
-    return shared_cluster
+    with module_cluster(request, "shared_cluster", cls=ConsoleCluster) as started:
+        yield started
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ DAY = 86400
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as started:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, args=["--in-memory"]) as started:
         yield started
 
 
@@ -71,7 +71,7 @@ def test_a_maximum_key_age_cannot_lock_out_the_last_administrator(cluster):
 
 
 def test_the_operator_can_force_a_minimum_on_other_accounts(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
         connection = Connection(cluster)
         root, account = connection.create_account("stubborn")
         connection.operator.call_ok("iam DeleteLoginProfile")

@@ -12,6 +12,9 @@ from support.sign_in_window import SignInWindow
 from support.user_status import assume
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 EXPIRED = "The page has expired"
 SEED_COOKIE = "__Host-tidegate-new-app"
 NEW_PASSWORDS = {"new": NEW_PASSWORD, "again": NEW_PASSWORD}

@@ -10,6 +10,9 @@ from support.cluster import ACCOUNT
 from support.console import Console
 from support.sign_in import Browser
 
+pytestmark = pytest.mark.replicated
+
+
 ROLE = "OrganizationAccountAccessRole"
 
 

@@ -14,6 +14,9 @@ from support.console import Console
 from support.sign_in import Browser, ConsoleCluster, Page, concurrently, policy
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 EVERYTHING = {"Action": ["*", "tidegate:*"], "Resource": "*"}
 NUMBERS = itertools.count()
 

@@ -15,6 +15,9 @@ from support.pki import Pki
 from support.sign_in import PASSWORD, Browser, Page, concurrently
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 EVERYTHING = {"Action": ["*", "tidegate:*"]}
 READ = policy_document({"Action": "s3:GetObject"})
 NO_USERS = policy_document({"Effect": "Deny", "Action": "iam:ListUsers"})

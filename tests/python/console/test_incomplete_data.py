@@ -13,7 +13,7 @@ STATUS = ("tidegate:DescribeCluster", "tidegate:DescribeNode", "tidegate:GetRepl
 @pytest.fixture(scope="module")
 def cluster(tidegate):
     """A cluster with a delay on one link."""
-    with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
         cluster.tidegate("cluster", "set-link", "eu-central-1", "us-east-1", "--delay", "1ms")
         yield cluster
 

@@ -27,7 +27,7 @@ BUCKETS = [f"bulk-{number:03}" for number in range(251)]
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, args=["--in-memory"]) as cluster:
         iam, connection = cluster.iam, Connection(cluster)
         for name in ("Zebra-keeper", "worker", *(f"a-worker-{n}" for n in range(11))):
             iam.create_user(UserName=name)

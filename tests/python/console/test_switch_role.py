@@ -14,6 +14,9 @@ from support.controlled_account import ControlledAccount
 from support.sign_in import PASSWORD, Browser, Page, policy, totp
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 ROLE_COOKIE = "__Host-tidegate-role"
 ENDED = "Your role session has ended"
 DENIED = "You cannot switch to this role"

@@ -11,6 +11,9 @@ import pytest
 from support.grpc import GrpcClient, generate_stubs
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated(timeout_factor=1)
+
+
 CLUSTER = "/tidegate.cluster.v1.ClusterService/"
 IAM = "/tidegate.iam.v1.IamService/"
 AUTHORIZE = "/tidegate.decision.v1.DecisionService/Authorize"

@@ -14,6 +14,9 @@ import pytest
 from support.grpc import GrpcClient, generate_stubs
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated(timeout_factor=1)
+
+
 FOLLOW = "/tidegate.follower.v1.FollowerService/Follow"
 PROPAGATION = "/tidegate.propagation.v1.PropagationService/"
 

@@ -25,7 +25,7 @@ WEB_IDENTITY = "sts:AssumeRoleWithWebIdentity"
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, start=False) as started:
+    with dev_cluster(tidegate, nodes=1, start=False) as started:
         settings = '\n[audit]\ndecisions = [{ resource = "arn:aws:audited:*" }]\n'
         started.start(settings, args=["--in-memory"])
         yield started

@@ -2,7 +2,11 @@
 
 import datetime
 
+import pytest
+
 from support.escalation import OpenCall, both_protocols, boto3_only, deny, grpc_only
+
+pytestmark = pytest.mark.replicated
 
 
 @both_protocols

@@ -7,6 +7,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
+import pytest
 from botocore.auth import SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
@@ -15,6 +16,9 @@ from support.callers import Caller
 from support.cluster import NODES
 from support.escalation import ADMIN, EVERYTHING, SESSION_NAME, both_protocols, boto3_only
 from support.pki import Pki
+
+pytestmark = pytest.mark.replicated
+
 
 WRONG_CODES = {"AuthenticationCode1": "000000", "AuthenticationCode2": "000001"}
 

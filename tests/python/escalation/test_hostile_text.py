@@ -150,7 +150,7 @@ PAGES = (
 @pytest.fixture(scope="module")
 def cluster(tidegate):
     with dev_cluster(
-        tidegate, cls=ConsoleCluster, log="warn,tidegate_api=debug,tidegate_service=debug"
+        tidegate, nodes=1, cls=ConsoleCluster, log="warn,tidegate_api=debug,tidegate_service=debug"
     ) as started:
         yield started
 

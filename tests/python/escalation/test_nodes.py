@@ -10,6 +10,7 @@ import time
 import tomllib
 
 import grpc
+import pytest
 
 from support.callers import Connection
 from support.escalation import ADMIN, QUARANTINE, SESSION_NAME, grpc_only
@@ -17,6 +18,8 @@ from support.escalation import protobuf_field as field
 from support.grpc import generate_stubs
 from support.tools import REPOSITORY
 from support.wait import wait_until
+
+pytestmark = pytest.mark.replicated
 
 
 def connect_as_n5(env):

@@ -247,7 +247,7 @@ def test_quarantine_lists_an_uploaded_ssh_key(env):
 
 def test_an_account_cannot_exhaust_the_room_for_session_revocations(tidegate):
     values = {"local_log_bytes_max": 65_536}
-    with dev_cluster(tidegate, args=["--in-memory"], values=values) as cluster:
+    with dev_cluster(tidegate, nodes=1, args=["--in-memory"], values=values) as cluster:
         connection = Connection(cluster)
 
         def revoke(tenant: Tenant) -> bool:

@@ -17,6 +17,9 @@ from support.cluster import ACCOUNT
 from support.identity_providers import federated_trust
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 REQUEST = {"Audience": ["https://api.example.com"], "SigningAlgorithm": "ES384"}
 
 

@@ -24,7 +24,7 @@ KEYS = {"one": "RS256", "two": "ES256", "three": "PS384", "four": "ES512"}
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, values={"keys_retry_ms": 100}) as started:
+    with dev_cluster(tidegate, nodes=1, values={"keys_retry_ms": 100}) as started:
         yield started
 
 
@@ -180,7 +180,7 @@ def test_new_key_is_fetched_once_and_cached(cluster):
 
 
 def test_unknown_keys_cause_no_fetch_within_the_retry_interval(tidegate):
-    with dev_cluster(tidegate, values={"keys_retry_ms": 3_600_000}) as cluster:
+    with dev_cluster(tidegate, nodes=1, values={"keys_retry_ms": 3_600_000}) as cluster:
         federation = Federation(cluster, "ci", {"one": "ES256"})
         with contextlib.closing(federation.issuer) as issuer:
             federation.assume(issuer.token())

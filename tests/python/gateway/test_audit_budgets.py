@@ -27,7 +27,7 @@ decisions = [{ resource = "arn:aws:s3:::cards*" }]
 def small_log(tidegate, store, more=""):
     with (
         dev_cluster(
-            tidegate, cls=ConsoleCluster, settings=SETTINGS + more, args=["--in-memory"]
+            tidegate, nodes=1, cls=ConsoleCluster, settings=SETTINGS + more, args=["--in-memory"]
         ) as cluster,
         running_gateway(cluster, store) as gateway,
     ):

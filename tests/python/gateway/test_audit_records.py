@@ -168,7 +168,7 @@ def test_a_gateway_key_cannot_record_an_event_of_iam(gateway, tenant):
 
 def test_a_change_with_a_dormant_key_raises_an_alarm(tidegate, stores):
     with (
-        dev_cluster(tidegate, args=["--in-memory"]) as cluster,
+        dev_cluster(tidegate, nodes=1, args=["--in-memory"]) as cluster,
         running_gateway(cluster, stores("moto")) as gateway,
     ):
         tenant = Tenant(cluster)

@@ -12,6 +12,9 @@ from support.cluster import ACCOUNT, NODES
 from support.gateway import Identity, Tenant, policy, unique
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 EVERYTHING = {"Action": "*"}
 SECRET = "pass w\u00f6rd/+="
 

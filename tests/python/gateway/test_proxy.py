@@ -27,6 +27,8 @@ from support.gateway import (
 )
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
 
 def admin(gateway: Gateway, path: str) -> tuple[int, str]:
     address = gateway.admin_url.removeprefix("http://")

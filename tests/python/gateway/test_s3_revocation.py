@@ -6,7 +6,7 @@ from support.aws import assert_error
 from support.gateway import Identity, on_stores, policy, unique
 from support.s3_clients import SMALL, Team
 
-pytestmark = on_stores("garage", "seaweedfs")
+pytestmark = [on_stores("garage", "seaweedfs"), pytest.mark.replicated]
 
 ALLOWED = {None}
 DENIED = {"AccessDenied"}

@@ -26,7 +26,7 @@ TRUST = {
 @pytest.fixture(scope="module")
 def dev(tidegate, stores):
     args = ["--upstream", stores("moto").url]
-    with dev_cluster(tidegate, cls=DevGateway, args=args) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=DevGateway, args=args) as cluster:
         yield cluster
 
 

@@ -20,7 +20,7 @@ def shared(tidegate):
     # A reset deletes moto's data, so this module cannot use the shared one.
     with running_store("moto") as moto:
         args = ["--upstream", moto.url, "--in-memory"]
-        with dev_cluster(tidegate, cls=DevGateway, args=args) as cluster:
+        with dev_cluster(tidegate, nodes=1, cls=DevGateway, args=args) as cluster:
             yield cluster
 
 

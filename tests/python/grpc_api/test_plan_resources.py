@@ -20,7 +20,7 @@ NEVER, ALWAYS = {"constant": False}, {"constant": True}
 @pytest.fixture(scope="module")
 def env(tidegate):
     settings = '\n[[audit.decisions]]\nresource = "arn:aws:docs:::audited/secret-*"\n'
-    with dev_cluster(tidegate, settings=settings, args=["--in-memory"]) as cluster:
+    with dev_cluster(tidegate, nodes=1, settings=settings, args=["--in-memory"]) as cluster:
         yield Environment(Connection(cluster), "grpc")
 
 

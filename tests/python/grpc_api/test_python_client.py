@@ -14,6 +14,8 @@ from support.aws import (
 from support.grpc import GrpcClient, Signer, generate_stubs
 from support.tools import REPOSITORY
 
+pytestmark = pytest.mark.replicated
+
 
 @pytest.fixture(scope="module", autouse=True)
 def stubs(protos):

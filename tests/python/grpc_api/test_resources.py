@@ -8,6 +8,9 @@ from support.callers import Connection
 from support.escalation import Environment
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 STRONG = {"consistency": {"strong": True}}
 
 

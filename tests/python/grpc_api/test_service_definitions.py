@@ -31,7 +31,7 @@ READ = {"Action": "docs:Read", "Resource": DOCUMENTS}
 
 @pytest.fixture(scope="module")
 def cluster(tidegate):
-    with dev_cluster(tidegate, cls=ConsoleCluster) as cluster:
+    with dev_cluster(tidegate, nodes=1, cls=ConsoleCluster) as cluster:
         yield cluster
 
 

@@ -10,6 +10,9 @@ import pytest
 from support.cluster import NODES
 from support.tools import REPOSITORY, require
 
+pytestmark = pytest.mark.replicated
+
+
 # The status of an unsigned request. Receiving it proves that the handshake succeeded.
 UNSIGNED_STATUS = "403"
 # A certificate that did not sign the cluster's certificates.

@@ -22,6 +22,9 @@ from support.permission_matrix.organization import (
 )
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 FULL_ACCESS = "p-FullAWSAccess"
 
 

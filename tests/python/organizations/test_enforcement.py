@@ -94,7 +94,7 @@ class Organization:
 @pytest.fixture(scope="module")
 def org(tidegate):
     with (
-        dev_cluster(tidegate, cls=ConsoleCluster, args=["--in-memory"]) as cluster,
+        dev_cluster(tidegate, nodes=1, cls=ConsoleCluster, args=["--in-memory"]) as cluster,
         running_store("moto") as store,
         running_gateway(cluster, store) as gateway,
     ):

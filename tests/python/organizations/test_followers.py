@@ -13,6 +13,9 @@ from support.permission_matrix.organization import RCP
 from support.tenant_organization import TenantOrganization
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated(timeout_factor=1)
+
+
 SEND = "sqs:SendMessage"
 
 

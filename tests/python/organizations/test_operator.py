@@ -15,6 +15,9 @@ from support.gateway import Tenant, unique
 from support.production import ONE_VOTER, production_cluster
 from support.wait import wait_until
 
+pytestmark = pytest.mark.replicated
+
+
 ROLE = "OrganizationAccountAccessRole"
 SCP = "SERVICE_CONTROL_POLICY"
 NO_GROUPS = policy_document({"Effect": "Deny", "Action": "iam:CreateGroup"})

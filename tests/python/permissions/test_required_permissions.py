@@ -15,6 +15,9 @@ from support.permission_matrix.matrix import GOLDEN, golden_rows
 from support.permission_matrix.organization import ORGANIZATIONS_OPERATIONS
 from support.permission_matrix.parameters import access_analyzer, aws_name, in_chains
 
+pytestmark = pytest.mark.replicated
+
+
 OPERATIONS = {*grpc_methods(), *access_analyzer(), *ORGANIZATIONS_OPERATIONS} | {
     f"{service} {name}"
     for service in ("iam", "sts")

@@ -1,4 +1,4 @@
-"""Development clusters: five nodes in three regions on loopback."""
+"""Development clusters on loopback: one node, or five nodes in three regions."""
 
 import contextlib
 import json
@@ -20,6 +20,8 @@ ACCOUNT = "000000000001"
 HOME_REGION = "eu-central-1"
 NODES = ("n1", "n2", "n3", "n4", "n5")
 LOG_FILTER = "info,openraft=off"
+# How much longer a cluster waits if its tests do not depend on time. The machine may be busy.
+TIMEOUT_FACTOR = 4
 
 # The clusters and other servers whose logs are attached to the report of a failed test.
 RUNNING: list = []
@@ -90,12 +92,14 @@ class Profile:
 class Cluster(Profile):
     """A cluster in `folder`. The constructor writes its configuration and starts nothing."""
 
-    def __init__(self, program: str, folder: pathlib.Path):
-        self.program, self.folder = program, folder
+    def __init__(self, program: str, folder: pathlib.Path, nodes: int = 5):
+        self.program, self.folder, self.node_names = program, folder, NODES[:nodes]
         self.data, self.log = folder / "data", folder / "log"
         self.process: subprocess.Popen | None = None
         self.nodes: list[subprocess.Popen] = []
-        self.tidegate("dev", "--data", self.data, "--base-port", "0", "--write-configs-only")
+        self.timeout_factor = 1
+        layout = ["--data", self.data, "--base-port", "0", "--nodes", str(nodes)]
+        self.tidegate("dev", *layout, "--write-configs-only")
         super().__init__(self.data / "profile.toml")
 
     def start(self, settings: str = "", log: str = LOG_FILTER, args=(), values=None) -> None:
@@ -111,6 +115,7 @@ class Cluster(Profile):
                 assert count == 1, f"{config} has {count} settings named {name}"
             config.write_text(text + settings)
         command = [self.program, "dev", "--data", self.data, "--print-ready", "--log", log, *args]
+        # TF command += ["--timeout-factor", str(self.timeout_factor)]
         with self.log.open("a") as file:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file, text=True)
         ready = self.process.stdout.readline()
@@ -119,7 +124,7 @@ class Cluster(Profile):
     def spawn_nodes(self) -> None:
         """Runs each node in its own process. Does not wait until they are ready."""
         with self.log.open("a") as file:
-            for node in NODES:
+            for node in self.node_names:
                 command = [self.program, "node", "--config", self.data / f"{node}.toml"]
                 self.nodes.append(subprocess.Popen(command, stderr=file))
 
@@ -148,7 +153,7 @@ class Cluster(Profile):
             args = ["authorize", "s3:GetObject", "--at", node, "--consistency", "bounded:1h"]
             return self.tidegate(*args, code=None).returncode == 0
 
-        for node in NODES:
+        for node in self.node_names:
             wait_until(lambda: has_bound(node), f"{node} has a staleness bound")
 
     def log_tail(self, lines: int = 60) -> str:
@@ -186,10 +191,17 @@ class Cluster(Profile):
 
 
 @contextlib.contextmanager
-def dev_cluster(program: str, *, start=True, cls=Cluster, **options) -> Iterator[Cluster]:
-    """Yields a cluster in a temporary folder. `options` are those of `Cluster.start`."""
+def dev_cluster(
+    program: str, *, nodes=5, timeout_factor=None, start=True, cls=Cluster, **options
+) -> Iterator[Cluster]:
+    """Yields a cluster in a temporary folder. `options` are those of `Cluster.start`.
+
+    `timeout_factor` defaults to `TIMEOUT_FACTOR` for one node. For five it defaults to 1, because
+    tests of partitions and failovers wait for timeouts.
+    """
     with tempfile.TemporaryDirectory(prefix="tidegate-") as folder:
-        cluster = cls(program, pathlib.Path(folder))
+        cluster = cls(program, pathlib.Path(folder), nodes)
+        cluster.timeout_factor = timeout_factor or (TIMEOUT_FACTOR if nodes == 1 else 1)
         RUNNING.append(cluster)
         try:
             if start:
@@ -202,3 +214,19 @@ def dev_cluster(program: str, *, start=True, cls=Cluster, **options) -> Iterator
         finally:
             RUNNING.remove(cluster)
             cluster.stop()
+
+
+@contextlib.contextmanager
+def module_cluster(request, shared: str | None = None, **options) -> Iterator[Cluster]:
+    """Yields the cluster of a module-scoped fixture. `options` are those of `dev_cluster`.
+
+    A module that is marked `replicated` gets five nodes. Any other module gets one node, or the
+    fixture that `shared` names.
+    """
+    marker = request.node.get_closest_marker("replicated")
+    if shared and not marker:
+        yield request.getfixturevalue(shared)
+        return
+    size = {"timeout_factor": TIMEOUT_FACTOR} | marker.kwargs if marker else {"nodes": 1}
+    with dev_cluster(request.getfixturevalue("tidegate"), **size, **options) as cluster:
+        yield cluster

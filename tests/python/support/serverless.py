@@ -72,7 +72,7 @@ def dev_with_moto(tidegate: str) -> Iterator[DevGateway]:
     """Runs a cluster with its own moto, because resets and findings cover all of moto's data."""
     with running_store("moto") as moto:
         args = ["--in-memory", "--upstream", moto.url]
-        with dev_cluster(tidegate, cls=DevGateway, args=args) as dev:
+        with dev_cluster(tidegate, nodes=1, cls=DevGateway, args=args) as dev:
             yield dev
 
 

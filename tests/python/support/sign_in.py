@@ -37,8 +37,8 @@ def totp(seed: str, now: float) -> str:
 class ConsoleCluster(Cluster):
     """A cluster with shortcuts for the operator. Pass it to `dev_cluster` as `cls`."""
 
-    def __init__(self, program: str, folder: pathlib.Path):
-        super().__init__(program, folder)
+    def __init__(self, program: str, folder: pathlib.Path, nodes: int = 5):
+        super().__init__(program, folder, nodes)
         self.clock_offset = 0
         self.iam = self.client("iam", path="/read-your-writes")
 
@@ -55,7 +55,7 @@ class ConsoleCluster(Cluster):
                 )
             return False
 
-        for node in NODES:
+        for node in self.node_names:
             wait_until(lambda: serves(node), f"{node} serves sign-ins")
 
     def console_url(self, node: str = "n1") -> str:

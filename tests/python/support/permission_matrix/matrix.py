@@ -7,7 +7,6 @@ that come close but must not suffice are tried as well.
 
 import contextlib
 import fnmatch
-import os
 import re
 from collections.abc import Iterator
 
@@ -22,8 +21,6 @@ from support.pki import Pki
 from support.tools import REPOSITORY
 
 GOLDEN = REPOSITORY / "tests/python/permissions/required_permissions.txt"
-# The node under test. At n5, a read replica, every write is forwarded to a voter.
-NODE = os.environ.get("MATRIX_NODE", "n1")
 TIDEGATE_ACTIONS = [
     f"tidegate:{line.split()[1]}"
     for line in (REPOSITORY / "crates/policy/engine/data/tidegate.txt").read_text().splitlines()
