@@ -6,15 +6,12 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
-    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use rand::RngCore;
 use tidegate_base::UnixMillis;
 use tidegate_replica::{NodeId, until_next_period};
-pub use tidegate_store::Engine;
-use tidegate_store::MemoryEngine;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
@@ -99,12 +96,6 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn node_at(&self, _address: IpAddr) -> Option<NodeId> {
         None
     }
-    /// Returns the storage engine for a diskless node (simulator and development mode), or `None`
-    /// to use the configured data directory. The engine outlives the node, and commits do not run
-    /// on a separate thread.
-    fn engine(&self) -> Option<Arc<dyn Engine>> {
-        None
-    }
 }
 
 /// Returns 16 bytes from the platform's secure random source.
@@ -115,27 +106,15 @@ pub fn random_id(platform: &dyn Platform) -> [u8; 16] {
 }
 
 /// The production platform: TCP, the system clocks and the operating system's randomness.
+#[derive(Debug)]
 pub struct TokioPlatform {
     start: tokio::time::Instant,
-    /// The storage engine of a diskless node.
-    memory: Option<Arc<MemoryEngine>>,
 }
 
 impl TokioPlatform {
     /// Creates a platform whose monotonic clock starts now.
     pub fn new() -> Self {
-        Self { start: tokio::time::Instant::now(), memory: None }
-    }
-
-    /// Creates a platform with in-memory storage that is lost on exit, for development.
-    pub fn in_memory() -> Self {
-        Self { memory: Some(Arc::default()), ..Self::new() }
-    }
-}
-
-impl fmt::Debug for TokioPlatform {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokioPlatform").finish_non_exhaustive()
+        Self { start: tokio::time::Instant::now() }
     }
 }
 
@@ -196,9 +175,5 @@ impl Platform for TokioPlatform {
 
     fn entropy(&self, buffer: &mut [u8]) {
         rand::rngs::ThreadRng::default().fill_bytes(buffer);
-    }
-
-    fn engine(&self) -> Option<Arc<dyn Engine>> {
-        self.memory.clone().map(|engine| engine as Arc<dyn Engine>)
     }
 }

@@ -220,9 +220,11 @@ async fn run_node(
     alerts: Alerts,
 ) -> turmoil::Result {
     let observer = platform.disk.observer.get().cloned();
+    let disk = Arc::clone(&platform.disk);
     let platform: Arc<dyn Platform> = Arc::new(platform);
     loop {
-        match Box::pin(Node::start(config.clone(), Arc::clone(&platform))).await {
+        let disk = Arc::clone(&disk);
+        match Node::start_diskless(config.clone(), Arc::clone(&platform), disk).await {
             Ok(running) => {
                 tokio::select! {
                     biased;

@@ -139,13 +139,23 @@ impl core::fmt::Debug for AuditLog {
 
 impl AuditLog {
     /// Opens or creates this node's archive. `key` signs the blocks that the node writes.
-    pub fn open(cluster: Arc<Cluster>, key: Arc<NodeKey>) -> Result<Self, OpenError> {
+    /// A node without a disk keeps the archive in memory.
+    pub fn open(
+        cluster: Arc<Cluster>,
+        key: Arc<NodeKey>,
+        has_disk: bool,
+    ) -> Result<Self, OpenError> {
+        // Export zeros: Prometheus sees no increase in a counter that first appears at 1.
+        for rule in Rule::ALL {
+            let label = RuleLabel { rule: format!("{rule:?}") };
+            cluster.metrics.audit_alarms.get_or_create(&label).inc_by(0);
+        }
         let (config, platform) = (&cluster.config, &cluster.platform);
         let settings = &config.audit;
         let directory = settings.directory_of(config.node).unwrap_or_else(|| config.data.clone());
         let path = directory.join(FILE);
         let open_error = |reason: String| OpenError::Archive { path: path.clone(), reason };
-        let folder = platform.engine().is_none().then_some(directory);
+        let folder = has_disk.then_some(directory);
         let archive = if let Some(folder) = &folder {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
             created.map_err(|e| open_error(e.to_string()))?;

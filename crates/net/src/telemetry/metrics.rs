@@ -436,10 +436,6 @@ impl Metrics {
             "1 while delivery to an operator sink is failing",
             self.audit_sink_failing.clone(),
         );
-        // Export zeros: Prometheus sees no increase in a counter that first appears at 1.
-        for rule in tidegate_audit::alarms::Rule::ALL {
-            self.audit_alarms.get_or_create(&RuleLabel { rule: format!("{rule:?}") }).inc_by(0);
-        }
     }
 
     /// Encodes the metrics in Prometheus text format.

@@ -18,7 +18,6 @@ use parking_lot::RwLock;
 use tidegate_base::UnixMillis;
 use tidegate_model::record::{Cluster, VirtualClock};
 use tidegate_replica::NodeId;
-use tidegate_store::Engine;
 
 use tidegate_net::platform::{BoxFuture, BoxedIo, InjectedBug, Listener, Platform};
 
@@ -146,10 +145,6 @@ impl Platform for ClusterClock {
 
     fn has_threads(&self) -> bool {
         self.inner.has_threads()
-    }
-
-    fn engine(&self) -> Option<Arc<dyn Engine>> {
-        self.inner.engine()
     }
 }
 

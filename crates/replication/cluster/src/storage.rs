@@ -86,13 +86,21 @@ impl core::fmt::Debug for Storage {
 }
 
 impl Storage {
-    /// Reads the keys and the store that `config` names.
-    pub async fn open(mut config: NodeConfig, platform: &dyn Platform) -> Result<Self, OpenError> {
+    /// Reads the keys and the store that `config` names. A diskless node passes an `engine`, which
+    /// replaces the data directory.
+    pub async fn open(
+        mut config: NodeConfig,
+        platform: &dyn Platform,
+        engine: Option<Arc<dyn Engine>>,
+    ) -> Result<Self, OpenError> {
         let region = RegionName::new(&config.region)?;
         let cluster_key = read_keys(&config)?;
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
         let started_at = platform.monotonic();
-        let store = open_store(&config, platform)?;
+        let store = match engine {
+            Some(engine) => NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?,
+            None => open_store(&config, platform)?,
+        };
         let opened_at = platform.monotonic();
         claim(&config, &cluster_key, &store).await?;
         if store.was_wiped()? {
@@ -138,10 +146,6 @@ fn read_recovery_key(path: &Path) -> Result<[u8; PUBLIC_KEY_BYTES], OpenError> {
 
 /// Opens the store. One that is marked for wiping is copied to `set-aside/TIME`, then emptied.
 fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore, StoreError> {
-    if let Some(engine) = platform.engine() {
-        let committer = Committer::inline(Arc::clone(&engine));
-        return NodeStore::open(engine, committer);
-    }
     if let Some(audit) = config.audit.directory_of(config.node) {
         // Neither directory is written unless both have the current format.
         check_data_directory(&config.data)?;

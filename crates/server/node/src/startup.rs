@@ -22,6 +22,7 @@ use tidegate_frontend::{console, grpc};
 use tidegate_net::{platform::Platform, tls::NodeTls};
 use tidegate_policy::catalog;
 use tidegate_replica::NodeId;
+use tidegate_store::Engine;
 
 use crate::{
     error::StartError,
@@ -36,18 +37,37 @@ impl Node {
         config: NodeConfig,
         platform: Arc<dyn Platform>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::start_with(config, platform, None)
+    }
+
+    /// Starts a node that does not use its data directory, for the simulator and development mode.
+    /// Its store is `engine`, its audit log is in memory, and commits run on the calling thread.
+    pub fn start_diskless(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+        engine: Arc<dyn Engine>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::start_with(config, platform, Some(engine))
+    }
+
+    fn start_with(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+        engine: Option<Arc<dyn Engine>>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             config.check()?;
             let load = || NodeTls::load(&config.tls, &config.cluster, NodeId(config.node));
             let tls = platform.tls().then(load).transpose()?;
             let console_handshake = console::handshake(&config.console, tls.clone())?;
-            let storage = Storage::open(config, platform.as_ref()).await?;
+            let has_disk = engine.is_none();
+            let storage = Storage::open(config, platform.as_ref(), engine).await?;
             check_stored_state(&storage)?;
 
             let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
             let controllers = Arc::new(Controllers::open(&cluster).await?);
             let node_key = Arc::clone(cluster.attestation().key());
-            let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
+            let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key, has_disk)?);
             tidegate_api::pipeline::initialize_metrics(&cluster.metrics);
             let api =
                 Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;

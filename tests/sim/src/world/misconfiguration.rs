@@ -46,7 +46,8 @@ impl Misconfiguration {
             Self::WrongKey => config.cluster_key.set_file_name("wrong.key"),
         }
         let node = config.node;
-        match Box::pin(Node::start(config, Arc::new(platform))).await {
+        let disk = Arc::clone(&platform.disk);
+        match Node::start_diskless(config, Arc::new(platform), disk).await {
             Ok(_) => alerts.lock().push((node, HostAlert::BadStart)),
             Err(error) => {
                 tracing::info!(node, %error, "misconfigured node failed to start, as expected");

@@ -9,7 +9,6 @@ use rand_chacha::ChaCha8Rng;
 use tidegate_base::UnixMillis;
 use tidegate_net::platform::{AcceptFuture, BoxFuture, BoxedIo, InjectedBug, Listener, Platform};
 use tidegate_replica::NodeId;
-use tidegate_store::Engine;
 use turmoil::net::{TcpListener, TcpStream};
 
 use super::{NodeBug, disk::SimDisk};
@@ -154,11 +153,6 @@ impl Platform for SimPlatform {
         // The hosts `n2` and `n2-copy` both have the certificate of n2.
         let host = turmoil::reverse_lookup(address)?;
         host.strip_prefix('n')?.split('-').next()?.parse().ok().map(NodeId)
-    }
-
-    fn engine(&self) -> Option<Arc<dyn Engine>> {
-        let disk: Arc<dyn Engine> = Arc::clone(&self.disk) as Arc<dyn Engine>;
-        Some(disk)
     }
 }
 

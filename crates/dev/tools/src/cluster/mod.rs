@@ -7,6 +7,7 @@ use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_model::Command;
 use tidegate_net::platform::TokioPlatform;
 use tidegate_node::{Node, NodeFailure, SeedAccount, StartError};
+use tidegate_store::MemoryEngine;
 use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
@@ -114,13 +115,14 @@ impl DevCluster {
             if let Some(bootstrap) = &mut config.bootstrap {
                 bootstrap.is_permitted = true;
             }
-            let platform = match self.storage {
-                StorageMode::Disk => TokioPlatform::new(),
-                StorageMode::Memory { .. } => TokioPlatform::in_memory(),
+            let platform = Arc::new(TokioPlatform::new());
+            let start = match self.storage {
+                StorageMode::Disk => Node::start(config, platform),
+                StorageMode::Memory { .. } => {
+                    Node::start_diskless(config, platform, Arc::new(MemoryEngine::default()))
+                }
             };
-            let node = Node::start(config, Arc::new(platform))
-                .await
-                .map_err(|source| DevError::Start { node: number, source })?;
+            let node = start.await.map_err(|source| DevError::Start { node: number, source })?;
             let (failed, failure) = (node.failed(), self.failure.clone());
             self.monitors.spawn(async move {
                 failure.send_replace(Some((number, failed.await)));

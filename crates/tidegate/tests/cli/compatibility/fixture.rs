@@ -89,7 +89,7 @@ impl Fixture {
     }
 
     pub(super) async fn open(&self) -> Storage {
-        Storage::open(self.config(), &self.platform()).await.unwrap()
+        Storage::open(self.config(), &self.platform(), None).await.unwrap()
     }
 
     /// Runs a command that must succeed, and returns its output.
