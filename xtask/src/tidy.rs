@@ -260,10 +260,12 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
     let is_listed = |page: &str, name: &str| {
         page.contains(&format!("`{name}`")) || page.contains(&format!("`{name}_total`"))
     };
-    let metrics =
-        text("crates/net/src/telemetry/metrics.rs").split("registry.register(").skip(1);
-    let metrics =
-        metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
+    let metrics = rust_sources(sources)
+        .filter(|s| s.path.starts_with("crates/net/src/telemetry"))
+        .filter_map(|s| s.text.split_once("\nmetric_set! {"))
+        .flat_map(|(_, fields)| fields.split("=> \"").skip(1))
+        .filter_map(|rest| rest.split('"').next())
+        .map(|name| ("metric", format!("tidegate_{name}")));
     let field = |line: &str| {
         let (name, _) = line.strip_prefix("    pub ")?.split_once(": ")?;
         (!name.contains(' ')).then(|| name.to_owned())
@@ -271,10 +273,7 @@ fn undocumented_metrics_and_settings(sources: &[Source]) -> Vec<String> {
     // Fields that serde skips are set on the command line, not in the config file.
     let file =
         text("crates/replication/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
-    let tls = text("crates/net/src/tls.rs")
-        .split("pub struct TlsFiles")
-        .nth(1)
-        .unwrap_or_default();
+    let tls = text("crates/net/src/tls.rs").split("pub struct TlsFiles").nth(1).unwrap_or_default();
     let file = file + tls.split("\n}").next().unwrap_or_default();
     let settings = file.lines().filter_map(field).map(|s| ("setting", s));
     let metrics = metrics.map(|metric| ("docs/guides/monitoring.md", metric));

@@ -91,7 +91,7 @@ fn reports_undocumented_metrics_and_settings() {
         source("docs/guides/operations.md", "`node`"),
         source(
             "crates/net/src/telemetry/metrics.rs",
-            "registry.register(\"known\", \"\"); registry.register(\n\"new\", \"\");",
+            "\nmetric_set! { a: Counter => \"known\", b: Gauge\n=> \"new\", }",
         ),
         source(
             "crates/replication/cluster/src/config.rs",

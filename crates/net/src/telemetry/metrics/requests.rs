@@ -7,8 +7,9 @@ use prometheus_client::{
         family::Family,
         histogram::{Histogram, exponential_buckets},
     },
-    registry::Registry,
 };
+
+use super::declare::metric_set;
 
 /// An operation, and how a request for it ended.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -30,33 +31,19 @@ pub struct KindLabel {
     pub kind: &'static str,
 }
 
-/// The metrics of the request pipeline.
-#[derive(Debug)]
-pub struct RequestMetrics {
-    /// Finished requests.
-    pub count: Family<RequestLabels, Counter>,
-    /// Latency at the node that the client called, including forwarding.
-    pub duration: Family<KindLabel, Histogram>,
-}
-
-/// Returns a histogram from 0.25 ms to 33 s.
-fn histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.000_25, 2.0, 18))
-}
-
-impl RequestMetrics {
-    pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            count: Family::default(),
-            duration: Family::new_with_constructor(histogram as fn() -> Histogram),
-        };
-        let registry = registry.sub_registry_with_prefix("tidegate");
-        registry.register("requests", "Requests, by operation and outcome", metrics.count.clone());
-        registry.register(
-            "request_duration_seconds",
-            "Time until a response starts, including forwarding",
-            metrics.duration.clone(),
-        );
-        metrics
+metric_set! {
+    /// The metrics of the request pipeline.
+    pub struct RequestMetrics {
+        /// Requests, by operation and outcome.
+        pub count: Family<RequestLabels, Counter> => "requests",
+        /// Time until a response starts, including forwarding.
+        pub duration: Family<KindLabel, Histogram> = latency_histograms()
+            => "request_duration_seconds",
     }
+}
+
+/// Returns histograms from 0.25 ms to 33 s.
+fn latency_histograms() -> Family<KindLabel, Histogram> {
+    let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_25, 2.0, 18));
+    Family::new_with_constructor(histogram)
 }
