@@ -134,7 +134,7 @@ impl Listener for TcpListener {
     }
 
     fn local_address(&self) -> String {
-        self.local_addr().map(|a| a.to_string()).unwrap_or_default()
+        self.local_addr().map_or_else(|_| "unknown".to_owned(), |address| address.to_string())
     }
 }
 

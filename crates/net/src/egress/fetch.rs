@@ -146,7 +146,7 @@ impl Fetcher {
         let tls = url.scheme_str() != Some("http");
         let port = url.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let destination = Destination {
-            host: url.host().unwrap_or_default().to_owned(),
+            host: url.host().ok_or("the URL has no host")?.to_owned(),
             port,
             tls,
             target: String::new(),
@@ -224,7 +224,11 @@ impl Fetcher {
         development: bool,
     ) -> Vec<SocketAddr> {
         let host = destination.host.trim_start_matches('[').trim_end_matches(']');
-        let all = self.platform.resolve(host, destination.port).await.unwrap_or_default();
+        // The caller must not learn which internal names exist, so only the log has the cause.
+        let all = self.platform.resolve(host, destination.port).await.unwrap_or_else(|error| {
+            tracing::debug!(host, %error, "failed to resolve an external host");
+            Vec::new()
+        });
         let is_permitted = |address: &SocketAddr| match classify(address.ip()) {
             AddressClass::Public => true,
             AddressClass::Private => {

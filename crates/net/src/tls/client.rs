@@ -49,7 +49,7 @@ impl GrpcConnector {
 
     /// Connects to `url` and verifies the server's certificate for its host.
     pub async fn connect(&self, url: &Uri) -> io::Result<BoxedIo> {
-        let host = url.host().unwrap_or_default();
+        let host = url.host().ok_or_else(|| io::Error::other(format!("`{url}` has no host")))?;
         // An IPv6 address has brackets in a URL but not in a certificate.
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(io::Error::other)?;
