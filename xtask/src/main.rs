@@ -56,7 +56,7 @@ enum Command {
     /// Compare Tidegate with other systems, and update the performance page
     #[command(disable_help_flag = true)]
     Bench {
-        /// Arguments of `tests/bench`; see `cargo xtask bench --help`
+        /// Arguments of `tests/bench/run`; see `cargo xtask bench --help`
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         args: Vec<String>,
     },
@@ -113,7 +113,7 @@ fn main() -> ExitCode {
             let runner = Runner { root: &root, fail_fast: true, deny_skips };
             return runner.simulate(&args).map_or(ExitCode::FAILURE, ExitCode::from);
         }
-        Command::Bench { args } => runner::run_script(&root.join("tests/bench"), &args),
+        Command::Bench { args } => runner::run_script(&root.join("tests/bench/run"), &args),
         Command::Dist { args } => runner::run_script(&root.join("deploy/dist"), &args),
         Command::Fix => run(&[tiers::FIX], &[], true),
         Command::Tidy => tidy::report(&root),

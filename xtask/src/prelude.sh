@@ -24,7 +24,7 @@ use_release() {
 
 # Builds the benchmark driver, and the binary that it measures.
 use_bench() {
-  cargo build --quiet --profile dist --package tidegate --package tidegate-tests
+  cargo build --quiet --profile dist --package tidegate --package tidegate-bench
   BENCH=$TARGET/dist/bench
 }
 

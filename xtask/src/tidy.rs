@@ -216,7 +216,7 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     let known: BTreeSet<String> = rows.iter().map(|(name, ..)| name.clone()).collect();
     let mut violations = Vec::new();
     for name in
-        actual.keys().filter(|n| !known.contains(*n) && !["xtask", "tests"].contains(&n.as_str()))
+        actual.keys().filter(|n| !known.contains(*n) && !["xtask", "bench"].contains(&n.as_str()))
     {
         violations
             .push(format!("docs/reference/crates.md: the crate `{name}` is not in the table"));
@@ -363,7 +363,7 @@ fn lints(sources: &[Source]) -> Vec<String> {
         sources.iter().filter(|s| s.path.ends_with("Cargo.toml") && s.text.contains("[package]"));
     let unlinted = manifests.filter(|s| {
         !s.text.contains("[lints]\nworkspace = true")
-            && !["tests/fuzz", "tests/peers", "crates/base/proto"]
+            && !["tests/fuzz", "tests/engine-comparison", "crates/base/proto"]
                 .iter()
                 .any(|p| s.path.starts_with(p))
     });

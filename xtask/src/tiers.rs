@@ -132,7 +132,11 @@ pub(crate) const RELEASE: &[Step] = &[
         script: "check_crate tests/fuzz",
         requires: &[Requirement { description: "a C++ compiler", probe: "hash c++" }],
     },
-    Step { name: "peers", script: "check_crate tests/peers", requires: &[] },
+    Step {
+        name: "engine-comparison",
+        script: "check_crate tests/engine-comparison",
+        requires: &[],
+    },
     Step {
         name: "policy-analysis",
         script: "cargo test --profile integration -p tidegate-policy-analysis --lib -- \
@@ -274,7 +278,7 @@ pub(crate) const SOAK: &[Step] = &[
     },
     Step {
         name: "comparison",
-        script: "tests/bench --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
+        script: "tests/bench/run --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
         requires: &[Requirement {
             description: "micromamba, npm and strace",
             probe: "hash micromamba npm strace",

@@ -62,8 +62,8 @@ fn main() -> ExitCode {
     let flags =
         if cfg!(feature = "rustfs") { " --ignore-rust-version --features rustfs" } else { "" };
     let command = format!(
-        "cargo run --release{flags} --manifest-path tests/peers/Cargo.toml -- --requests {} \
-         --rounds {} --seconds {} --seed {}",
+        "cargo run --release{flags} --manifest-path tests/engine-comparison/Cargo.toml -- \
+         --requests {} --rounds {} --seconds {} --seed {}",
         plan.requests, plan.rounds, options.seconds, plan.seed
     );
     report::print(&cells, &command, plan.requests);

@@ -8,12 +8,12 @@ use std::{
 use futures::StreamExt as _;
 use tidegate_archive::Archive;
 use tidegate_audit::{Block, Check, Event, Identity, uuid};
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Client;
 use tidegate_proto::{
     audit::v1::{LookupAttribute, LookupEventsRequest},
     sts::v1::GetCallerIdentityRequest,
 };
-use tidegate_tests::{BoxError, Cluster};
 
 use crate::stats::{millis, percentile};
 

@@ -13,9 +13,9 @@ use aws_sigv4::{
     sign::v4,
 };
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Credentials;
 use tidegate_proto::iam::v1::{CreateUserRequest, iam_service_client::IamServiceClient};
-use tidegate_tests::{BoxError, Cluster};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

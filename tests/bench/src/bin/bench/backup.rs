@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tidegate_tests::{BoxError, Cluster};
+use tidegate_bench::{BoxError, Cluster};
 
 use crate::compare::accounts::fill;
 

@@ -24,7 +24,7 @@ use std::{
 };
 
 use clap::ValueEnum;
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 /// Options for the comparison.
 #[derive(Debug, clap::Args)]

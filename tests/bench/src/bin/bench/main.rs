@@ -1,7 +1,7 @@
 //! Benchmarks that need a running cluster.
 //!
 //! `cargo xtask bench` runs `compare`. For the others, run
-//! `cargo build --release -p tidegate -p tidegate-tests`, then `target/release/bench <benchmark>`.
+//! `cargo build --release -p tidegate -p tidegate-bench`, then `target/release/bench <benchmark>`.
 //! Each prints Markdown tables. Baselines are measured in the same run, in alternating rounds.
 
 mod audit;
@@ -16,7 +16,7 @@ mod urgent;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 /// Run Tidegate's cluster benchmarks
 #[derive(Debug, Parser)]

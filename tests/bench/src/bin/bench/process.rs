@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 /// The unit of CPU time in `/proc`.
 const TICK: Duration = Duration::from_millis(10);

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Client;
 use tidegate_cluster::config::NodeConfig;
 use tidegate_net::fault_injection::{Link, Region};
@@ -17,7 +18,6 @@ use tidegate_proto::{
         propagation_service_client::PropagationServiceClient, wait_for_propagation_response::Event,
     },
 };
-use tidegate_tests::{BoxError, Cluster};
 
 use crate::stats::percentile;
 

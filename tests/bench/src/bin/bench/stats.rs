@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 /// The result of one round.
 #[derive(Clone, Copy, Debug)]

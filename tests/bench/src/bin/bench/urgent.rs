@@ -16,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::{Client, QuarantineEvent};
 use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
@@ -23,7 +24,6 @@ use tidegate_proto::{
     iam::v1::{CreateUserRequest, PutUserPolicyRequest},
     region::v1::{LiftQuarantineRequest, QuarantineRequest, Target, target},
 };
-use tidegate_tests::{BoxError, Cluster};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::{

@@ -7,13 +7,13 @@ use std::{
 
 use futures::future::try_join_all;
 use serde_json::json;
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::{Client, Credentials, Operation, Retries, request_id};
 use tidegate_proto::iam::v1::{
     AddUserToGroupRequest, CreateAccessKeyRequest, CreateAccountRequest, CreateGroupRequest,
     CreateUserRequest, CreatedAccessKey, PutGroupPolicyRequest, PutUserPolicyRequest,
     SetQuotaRequest,
 };
-use tidegate_tests::{BoxError, Cluster};
 
 use super::workload::{TEAMS, project_name, team_name, user_name};
 

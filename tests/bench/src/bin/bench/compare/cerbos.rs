@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::Arc};
 
 use prost_types::Value;
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 use tonic::{
     Request,
     transport::{Channel, Endpoint},

@@ -7,10 +7,10 @@ use std::{
 };
 
 use prost::Message;
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Client;
 use tidegate_follower::Follower;
 use tidegate_proto::decision::v1::{AuthorizeRequest, BatchAuthorizeRequest};
-use tidegate_tests::{BoxError, Cluster};
 use tonic::transport::Endpoint;
 
 use super::{

@@ -5,13 +5,13 @@ use std::{fs, path::PathBuf};
 
 use futures::{StreamExt, stream::Empty};
 use prost::Message;
+use tidegate_bench::BoxError;
 use tidegate_proto::decision::v1::{
     AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, AuthorizeStreamResponse,
     BatchAuthorizeRequest, BatchAuthorizeResponse, ExplainRequest, ExplainResponse,
     PlanResourcesRequest, PlanResourcesResponse,
     decision_service_server::{DecisionService, DecisionServiceServer},
 };
-use tidegate_tests::BoxError;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{
     Request, Response, Status, Streaming,

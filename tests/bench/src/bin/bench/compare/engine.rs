@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 use tonic::{Request, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
 

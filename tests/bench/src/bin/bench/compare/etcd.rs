@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command, time::Duration};
 
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 use tonic::{
     Request,
     transport::{Channel, Endpoint},

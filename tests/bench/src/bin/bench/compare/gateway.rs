@@ -8,7 +8,7 @@ mod servers;
 
 use std::time::Duration;
 
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 use self::{
     client::{Endpoint, Readers},

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use tidegate_bench::{BoxError, status};
 use tidegate_client::Client;
-use tidegate_tests::{BoxError, status};
 use tokio::time::sleep;
 
 use super::{Run, accounts::start_cluster, etcd::Etcd};

@@ -11,7 +11,7 @@ use hyper_util::{
 use prost::bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tidegate_tests::BoxError;
+use tidegate_bench::BoxError;
 
 use super::{
     engine::{Call, Engine},

@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Client;
 use tidegate_proto::{common::v1::consistency::Mode, decision::v1::AuthorizeRequest};
-use tidegate_tests::{BoxError, Cluster};
 
 use super::{
     Run,

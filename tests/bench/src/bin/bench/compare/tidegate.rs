@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::{Client, Operation};
 use tidegate_proto::decision::v1::{
     AuthorizationRequest, AuthorizeRequest, BatchAuthorizeRequest, ContextEntry, Decision, Effect,
 };
-use tidegate_tests::{BoxError, Cluster};
 use tonic::{Request, transport::Channel};
 
 use super::{

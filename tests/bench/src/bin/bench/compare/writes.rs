@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
+use tidegate_bench::{BoxError, Cluster, status};
 use tidegate_client::Client;
-use tidegate_tests::{BoxError, Cluster, status};
 use tonic::transport::Channel;
 
 use super::{

@@ -9,8 +9,8 @@ use aws_sigv4::{
     http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
+use tidegate_bench::BoxError;
 use tidegate_client::Credentials;
-use tidegate_tests::BoxError;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
-use tidegate_tests::{BoxError, Cluster};
+use tidegate_bench::{BoxError, Cluster};
 
 use super::{
     Run, SMALL_BYTES,

@@ -3,8 +3,8 @@
 use std::{fs, path::Path, process::Command};
 
 use serde_json::json;
+use tidegate_bench::{BoxError, Cluster};
 use tidegate_client::Credentials;
-use tidegate_tests::{BoxError, Cluster};
 
 use super::client::Endpoint;
 use crate::process::{Process, free_ports};
