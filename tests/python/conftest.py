@@ -9,16 +9,11 @@ import pytest
 pytest.register_assert_rewrite("support")
 
 from support.cluster import RUNNING, module_cluster  # noqa: E402
-from support.tools import REPOSITORY  # noqa: E402
+from support.tools import REPOSITORY, isolate_environment  # noqa: E402
 
 
 def pytest_configure():
-    """Keeps the developer's AWS and Tidegate settings away from every client."""
-    kept = "TIDEGATE_GOLDEN", "TIDEGATE_TEST_SEED"
-    for name in list(os.environ):
-        if name.startswith(("AWS_", "TIDEGATE_")) and name not in kept:
-            del os.environ[name]
-    os.environ["AWS_CONFIG_FILE"] = os.environ["AWS_SHARED_CREDENTIALS_FILE"] = os.devnull
+    isolate_environment()
 
 
 def fail_if_skipped_in_ci(report) -> None:

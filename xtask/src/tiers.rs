@@ -277,6 +277,14 @@ pub(crate) const SOAK: &[Step] = &[
         requires: &[],
     },
     Step {
+        name: "python-benchmarks",
+        script: "use_release; cd tests/python
+                 for name in reset console-viewer; do
+                   each python -m benchmarks $name $TIDEGATE
+                 done",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
         name: "comparison",
         script: "tests/bench/run --no-update $([ $SOAK_PERCENT -ge 100 ] || echo --quick)",
         requires: &[Requirement {

@@ -1,5 +1,6 @@
 """The environment of the tests: the repository, external programs and ports."""
 
+import os
 import pathlib
 import shutil
 import socket
@@ -26,3 +27,12 @@ def free_port() -> int:
             # The side that closes first enters TIME_WAIT.
             server.accept()[0].close()
         return server.getsockname()[1]
+
+
+def isolate_environment() -> None:
+    """Keeps the developer's AWS and Tidegate settings away from every client."""
+    kept = "TIDEGATE_GOLDEN", "TIDEGATE_TEST_SEED"
+    for name in list(os.environ):
+        if name.startswith(("AWS_", "TIDEGATE_")) and name not in kept:
+            del os.environ[name]
+    os.environ["AWS_CONFIG_FILE"] = os.environ["AWS_SHARED_CREDENTIALS_FILE"] = os.devnull
