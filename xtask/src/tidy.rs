@@ -1,9 +1,11 @@
 //! Repository conventions that the compiler does not check. Each check returns its violations.
 
+mod cargo;
 mod cycles;
 mod docs;
 mod file_access;
 mod imports;
+mod layers;
 mod public_docs;
 mod wording;
 
@@ -11,8 +13,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
-    process::Command,
 };
+
+use cargo::Package;
 
 /// Maximum lines per file. A longer file probably does more than one thing.
 const LINES_MAX: usize = 600;
@@ -184,35 +187,14 @@ fn parse_crate_table(text: &str) -> Vec<(String, String, String)> {
     text.lines().filter_map(row).collect()
 }
 
-/// Returns each crate's direct dependencies, excluding dev and build dependencies.
-fn dependencies(root: &Path) -> Option<BTreeMap<String, BTreeSet<String>>> {
-    let output = Command::new("cargo")
-        .args(["metadata", "--no-deps", "--format-version", "1"])
-        .current_dir(root)
-        .output()
-        .ok()?;
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
-    let mut all = BTreeMap::new();
-    for package in metadata.get("packages")?.as_array()? {
-        let name = package.get("name")?.as_str()?;
-        let normal = package
-            .get("dependencies")?
-            .as_array()?
-            .iter()
-            .filter(|d| d.get("kind").is_some_and(serde_json::Value::is_null));
-        let names = normal.filter_map(|d| d.get("name")?.as_str().map(str::to_owned)).collect();
-        all.insert(name.strip_prefix("tidegate-").unwrap_or(name).to_owned(), names);
-    }
-    Some(all)
-}
-
 /// Requires the crate graph to match docs/reference/crates.md, and pure crates to avoid I/O
 /// dependencies.
-fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
-    let Some(actual) = dependencies(root) else {
-        return vec!["`cargo metadata` failed".to_owned()];
-    };
-    let rows = parse_crate_table(architecture);
+fn crate_graph(packages: &[Package], table: &str) -> Vec<String> {
+    let actual: BTreeMap<String, &BTreeSet<String>> = packages
+        .iter()
+        .map(|p| (p.name.trim_start_matches("tidegate-").to_owned(), &p.dependencies))
+        .collect();
+    let rows = parse_crate_table(table);
     let known: BTreeSet<String> = rows.iter().map(|(name, ..)| name.clone()).collect();
     let mut violations = Vec::new();
     for name in
@@ -436,7 +418,8 @@ fn unselected_tests(sources: &[Source]) -> Vec<String> {
 /// Runs all checks and returns one line per violation.
 fn violations(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
-    let architecture = fs::read_to_string(root.join("docs/reference/crates.md"))?;
+    let packages = cargo::packages(root)?;
+    let crate_table = fs::read_to_string(root.join("docs/reference/crates.md"))?;
     let mut all = file_headers_and_length(&sources);
     all.extend(leftover_markers(&sources));
     all.extend(dead_files(&sources));
@@ -446,7 +429,9 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(wording::retired_words(&sources));
     all.extend(wording::long_lines(&sources));
     all.extend(excerpts(&sources));
-    all.extend(crate_graph(root, &architecture));
+    all.extend(crate_graph(&packages, &crate_table));
+    all.extend(layers::check(&packages));
+    all.extend(layers::documented(&fs::read_to_string(root.join("ARCHITECTURE.md"))?));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
     all.extend(task_locals(&sources));
     all.extend(file_access::check(&sources));
