@@ -7,6 +7,7 @@ mod file_access;
 mod imports;
 mod layers;
 mod public_docs;
+mod shipped_features;
 mod wording;
 
 use std::{
@@ -441,6 +442,7 @@ fn violations(root: &Path) -> io::Result<Vec<String>> {
     all.extend(lints(&sources));
     all.extend(disabled_tests(&sources));
     all.extend(unselected_tests(&sources));
+    all.extend(shipped_features::check(root)?);
     Ok(all)
 }
 
