@@ -33,9 +33,7 @@ def documented_errors() -> dict[tuple[str, str], tuple[str, int]]:
     }
     errors = {}
     for service in ("iam", "sts"):
-        model = json.loads(
-            (REPOSITORY / f"crates/protocols/aws/data/{service}.json").read_text()
-        )
+        model = json.loads((REPOSITORY / f"crates/protocols/aws/data/{service}.json").read_text())
         for name, operation in model["operations"].items():
             if f"{service} {name}" in unsupported:
                 continue
