@@ -7,10 +7,16 @@ import importlib.resources
 import pathlib
 import sys
 
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
 from grpc_tools import protoc
 
+# The client does not read method options. Leaving them out keeps a second descriptor.proto, whose
+# version can differ from the installed runtime's, out of its descriptor pool.
+OPTION_FILES = {"tidegate/options/v1/options.proto", "google/protobuf/descriptor.proto"}
+
 here = pathlib.Path(__file__).resolve().parent
-output = sys.argv[1] if len(sys.argv) > 1 else here / "src/tidegate/_descriptors.binpb"
+committed = here / "src/tidegate/_descriptors.binpb"
+output = pathlib.Path(sys.argv[1]) if len(sys.argv) > 1 else committed
 arguments = [
     f"-I{here.parents[1] / 'proto'}",
     f"-I{here}",
@@ -21,4 +27,14 @@ arguments = [
     "tidegate/propagation/v1/propagation.proto",
     "internal.proto",
 ]
-sys.exit(protoc.main(["protoc", *arguments]))
+if status := protoc.main(["protoc", *arguments]):
+    sys.exit(status)
+
+compiled = FileDescriptorSet.FromString(output.read_bytes())
+files = [file for file in compiled.file if file.name not in OPTION_FILES]
+for file in files:
+    file.dependency[:] = [name for name in file.dependency if name not in OPTION_FILES]
+    for service in file.service:
+        for method in service.method:
+            method.ClearField("options")
+output.write_bytes(FileDescriptorSet(file=files).SerializeToString())

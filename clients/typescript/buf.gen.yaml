@@ -6,6 +6,7 @@ inputs:
     paths:
       - ../../proto/tidegate/common
       - ../../proto/tidegate/decision
+      - ../../proto/tidegate/options
       - ../../proto/tidegate/propagation
 plugins:
   - local: protoc-gen-es
