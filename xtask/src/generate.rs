@@ -1,4 +1,5 @@
-//! `cargo xtask generate`: generates the Rust code in `crates/base/proto` from the `.proto` files.
+//! `cargo xtask generate`: derives the Rust code in `crates/base/proto`, the action catalog and the
+//! permissions reference from the `.proto` files.
 
 use std::{path::Path, process::Command};
 

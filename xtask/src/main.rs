@@ -71,7 +71,7 @@ enum Command {
     Fix,
     /// Check the repository's conventions
     Tidy,
-    /// Generate `crates/base/proto` from the files in `proto/`
+    /// Generate `crates/base/proto`, the action catalog and the permissions reference from `proto/`
     Generate,
     /// Pack the service authorization reference into the file that the policy crate embeds
     Catalog {

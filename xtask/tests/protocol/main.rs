@@ -1,5 +1,5 @@
-//! Checks that the generated code in `crates/base/proto` matches `proto/`. With `cargo xtask
-//! generate`, writes the code instead.
+//! Checks that everything derived from `proto/` is current: the code in `crates/base/proto`, the
+//! action catalog and the permissions reference. With `cargo xtask generate`, writes them instead.
 //!
 //! The code is checked in so that building Tidegate does not build a protobuf compiler. This test
 //! belongs to `xtask`, not `crates/base/proto`, because it must run even when the generated code
@@ -7,15 +7,32 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod actions;
+mod declarations;
+mod rust;
+mod validation;
+
 use std::{
     env, fs,
     path::{Path, PathBuf},
 };
 
 use prost::Message;
+use protox::Compiler;
+
+use crate::declarations::Api;
 
 /// Set by `cargo xtask generate` to write the files instead of checking them.
 const WRITE: &str = "TIDEGATE_GENERATE";
+
+const CODE: &str = "crates/base/proto/src/generated";
+const CATALOG: &str = "crates/policy/engine/data/tidegate.txt";
+const REFERENCE: &str = "docs/reference/permissions.md";
+
+/// The files that only define options. prost drops custom options from descriptors, so neither the
+/// generated code nor server reflection needs them.
+const OPTION_FILES: [&str; 2] =
+    ["tidegate/options/v1/options.proto", "google/protobuf/descriptor.proto"];
 
 /// Messages that contain signatures, secrets or signing keys. They get no derived `Debug`, so that
 /// they cannot be logged.
@@ -56,9 +73,13 @@ fn proto_files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Generates the code and the descriptors into a directory.
-fn generate(out_dir: &Path) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto");
-    let descriptors = protox::compile(proto_files(&root), [&root]).unwrap();
+fn generate(compiler: &Compiler, api: &Api, out_dir: &Path) {
+    fs::write(out_dir.join("operations.rs"), rust::operations(api)).unwrap();
+    let mut descriptors = compiler.file_descriptor_set();
+    descriptors.file.retain(|file| !OPTION_FILES.contains(&file.name()));
+    for file in &mut descriptors.file {
+        file.dependency.retain(|name| !OPTION_FILES.contains(&name.as_str()));
+    }
     fs::write(out_dir.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
     let compile = |out_dir: &Path, with_servers| {
         tonic_prost_build::configure()
@@ -92,23 +113,36 @@ fn contents(dir: &Path) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn generated_code_is_up_to_date() {
-    let checked_in =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/base/proto/src/generated");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let (protos, checked_in) = (root.join("proto"), root.join(CODE));
+    let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
+    let mut compiler = Compiler::new([&protos]).unwrap();
+    compiler.include_source_info(true).include_imports(true);
+    compiler.open_files(proto_files(&protos)).unwrap();
+    let api = Api::read(&compiler.descriptor_pool()).unwrap();
+    let texts = [
+        (CATALOG, actions::catalog(&api).unwrap()),
+        (REFERENCE, actions::reference(&api, &read(REFERENCE)).unwrap()),
+    ];
     if env::var_os(WRITE).is_some() {
         for (name, _) in contents(&checked_in) {
             fs::remove_file(checked_in.join(name)).unwrap();
         }
-        generate(&checked_in);
+        generate(&compiler, &api, &checked_in);
+        for (path, text) in &texts {
+            fs::write(root.join(path), text).unwrap();
+        }
         return;
     }
     let fresh = tempfile::tempdir().unwrap();
-    generate(fresh.path());
+    generate(&compiler, &api, fresh.path());
     let (old, new) = (contents(&checked_in), contents(fresh.path()));
     let changed: Vec<&str> = new
         .iter()
         .filter(|file| !old.contains(file))
         .chain(old.iter().filter(|(name, _)| new.iter().all(|(other, _)| other != name)))
         .map(|(name, _)| name.as_str())
+        .chain(texts.iter().filter(|(path, text)| read(path) != *text).map(|(path, _)| *path))
         .collect();
     assert!(changed.is_empty(), "run `cargo xtask generate`; out of date: {changed:?}");
 }

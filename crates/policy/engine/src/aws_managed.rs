@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use crate::{
-    Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource,
+    Arn, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, catalog,
     json::{self, Json},
 };
 
@@ -16,37 +16,6 @@ const INFLATED_MAX: usize = 64 << 20;
 /// Name prefix of AWS's policies for compromised keys. They deny actions that create credentials or
 /// incur costs.
 const COMPROMISED_KEY_PREFIX: &str = "AWSCompromisedKeyQuarantine";
-/// Statement added to those policies to deny every mutating `tidegate:` action.
-const COMPROMISED_KEY_EXTRA_DENY: &str = concat!(
-    r#""Statement":[{"Sid":"TidegateChanges","Effect":"Deny","Resource":"*","Action":["#,
-    r#""tidegate:AddGroup","tidegate:ChangeVoters","tidegate:ChooseAccountId","#,
-    r#""tidegate:ConfigureLinkModel","tidegate:CreateAccount","tidegate:CreateJoinToken","#,
-    r#""tidegate:CreateSink","tidegate:DeleteSink","tidegate:ResumeSinks","#,
-    r#""tidegate:DeleteAccount","tidegate:DeleteHardwareToken","tidegate:DrainNode","#,
-    r#""tidegate:DeregisterInstance","tidegate:EvictNode","tidegate:ImportHardwareToken","#,
-    r#""tidegate:SetControls","tidegate:SetControlMinimum","#,
-    r#""tidegate:CreateControlException","tidegate:DeleteControlException","#,
-    r#""tidegate:StartAccessReview","tidegate:AssignAccessReviewItems","#,
-    r#""tidegate:DecideAccessReviewItems","tidegate:SignOffAccessReview","#,
-    r#""tidegate:CancelAccessReview","tidegate:PutAccessReviewSchedule","#,
-    r#""tidegate:LiftQuarantine","tidegate:MigrateAccount","#,
-    r#""tidegate:Quarantine","tidegate:RecoverCluster","tidegate:RegisterInstance","#,
-    r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,
-    r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:SetQuota","tidegate:ResetGroupTime","#,
-    r#""tidegate:PutSignInProvider","tidegate:DeleteSignInProvider","#,
-    r#""tidegate:PutServiceDefinition","tidegate:DeleteServiceDefinition","#,
-    r#""tidegate:RevokeSessions","tidegate:UnlockUser","#,
-    r#""tidegate:DisableUser","tidegate:EnableUser","tidegate:UpdateUserStatus","#,
-    r#""tidegate:SetUserMfaRequirement","tidegate:ImportAccessKey","#,
-    r#""tidegate:BypassClientSignature","tidegate:OverrideDenials","#,
-    r#""tidegate:ClaimResource","tidegate:ConfirmResourceClaim","tidegate:ActivateResource","#,
-    r#""tidegate:ReleaseResource","tidegate:AdoptResource","tidegate:PutResourcePolicy","#,
-    r#""tidegate:DeleteResourcePolicy","tidegate:PutPublicAccessBlock","#,
-    r#""tidegate:AddOrganizationMember","tidegate:RemoveOrganizationMember","#,
-    r#""tidegate:PutCorsConfiguration","#,
-    r#""tidegate:TransferLeader","tidegate:RevokeSessionsBefore""#,
-    r#"]},"#,
-);
 
 /// A built-in, read-only managed policy.
 #[derive(Debug)]
@@ -104,7 +73,7 @@ fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
     let document = member("document")?.span();
     let mut document = line.get(document.start..document.end)?.to_owned();
     if name.starts_with(COMPROMISED_KEY_PREFIX) && !document.contains("\"TidegateChanges\"") {
-        document = document.replacen(r#""Statement":["#, COMPROMISED_KEY_EXTRA_DENY, 1);
+        document = deny_tidegate_changes(&document);
     }
     Some(ManagedPolicy {
         arn: Arn::parse(&format!("arn:aws:iam::aws:policy{path}{name}")).ok()?,
@@ -116,6 +85,15 @@ fn parse_line(line: &[u8]) -> Option<ManagedPolicy> {
         document: document.into(),
         compiled: OnceLock::new(),
     })
+}
+
+/// Adds a statement that denies every mutating `tidegate:` action to a policy document.
+fn deny_tidegate_changes(document: &str) -> String {
+    const START: &str = r#""Statement":["#;
+    let actions: serde_json::Value = catalog::mutating_tidegate_actions().collect();
+    let statement =
+        format!(r#"{{"Sid":"TidegateChanges","Effect":"Deny","Resource":"*","Action":{actions}}}"#);
+    document.replacen(START, &format!("{START}{statement},"), 1)
 }
 
 /// Compresses a policy for storage, because the largest ones do not fit in a record otherwise.

@@ -33,7 +33,6 @@ mod error;
 mod follow;
 mod members;
 mod multiplex;
-mod operation;
 mod propagation;
 mod quarantine;
 mod raw;
@@ -49,13 +48,13 @@ pub use decision::{EvaluationError, into_result};
 pub use error::{CallError, ClientError, reason};
 pub use members::{Member, Members};
 pub use multiplex::Multiplexer;
-pub use operation::Operation;
 pub use propagation::{
     Progress, PropagationEvent, PropagationResult, PropagationWait, followers_scope,
 };
 pub use quarantine::{QuarantineEvent, QuarantineStream};
 pub use retries::Retries;
 pub use sign::Credentials;
+pub use tidegate_proto::Operation;
 pub use tokens::token_covers;
 
 use std::{

@@ -3,6 +3,8 @@
 //! A row reads `Name => handler, Kind, Flag...;`. See [`Kind`](crate::Kind) and
 //! [`Flag`](crate::Flag) for what the pipeline does with each. `testdata/operations.txt` lists all
 //! rows, so a review shows every change to how an operation is authenticated or audited.
+//!
+//! Tidegate's own gRPC methods declare their kind and flags in `proto/` instead; see [`rpc`].
 
 pub mod access_analyzer;
 pub mod authzen;

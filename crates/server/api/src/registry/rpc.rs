@@ -1,4 +1,6 @@
 //! Tidegate's own gRPC methods, whose handlers take and return protobuf messages.
+//!
+//! A row only names the handler. Everything else comes from the method's declaration in `proto/`.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +11,10 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use prost::Message;
-use tidegate_proto::gateway::v1::{MultiplexRequest, MultiplexResponse};
+use tidegate_proto::{
+    DeclaredMethod,
+    gateway::v1::{MultiplexRequest, MultiplexResponse},
+};
 use tidegate_service::Reason;
 
 use super::{Route, operation};
@@ -143,209 +148,195 @@ macro_rules! handler {
     };
 }
 
-/// A block is headed by the package's area and the gRPC service. A row begins with the service
-/// that its audit records are attributed to.
-macro_rules! operations {
-    ($($area:ident . $rpc_service:ident {
-        $($service:ident $name:ident => $shape:ident $handler:path,
-            $kind:ident $(, $flag:ident $(($queue:ident))?)*;)*
-    })*) => {
-        /// Every method with its path.
-        pub static ROUTES: &[(&str, Route<Handler>)] = &[$($((
-            concat!(
-                "/tidegate.", stringify!($area), ".v1.", stringify!($rpc_service),
-                "/", stringify!($name),
-            ),
+/// Builds an entry of [`ROUTES`] from a method's declaration and its handler.
+macro_rules! route {
+    ($path:literal, $area:literal, $shape:ident $handler:path, $($columns:tt)*) => {
+        (
+            $path,
             Route {
-                operation: Operation {
-                    namespace: stringify!($area),
-                    ..operation!($service, $name, $kind $(, $flag $(($queue))?)*)
-                },
+                operation: Operation { namespace: $area, ..operation!($($columns)*) },
                 handler: handler!($shape $handler),
             },
-        ),)*)*];
+        )
     };
 }
 
-operations! {
-    decision.DecisionService {
-        Tidegate Authorize => unary decision::authorize, Decision, UnsignedPayload;
-        Tidegate BatchAuthorize => unary decision::batch_authorize, Decision, UnsignedPayload;
-        Tidegate AuthorizeStream => bidirectional decision::authorize_stream,
-            Decision, UnsignedPayload, StreamingInput;
-        Tidegate Explain => unary decision::explain,
-            Read, UnsignedPayload, CustomAuthorization, Expensive(Simulations);
-        Tidegate PlanResources => unary decision::plan_resources, Decision, UnsignedPayload;
-    }
-    follower.FollowerService {
-        Tidegate Follow => bidirectional follower::follow, Read, UnsignedPayload, StreamingInput;
-    }
-    gateway.GatewayService {
-        Tidegate AuthorizeSignedRequest => unary gateway::authorize_signed_request,
-            Decision, Delegated;
-        Tidegate VerifySignatures => unary gateway::verify_signatures, Decision, Delegated;
-        Tidegate Multiplex => bidirectional multiplex,
-            Decision, Delegated, UnsignedPayload, StreamingInput;
-    }
-    iam.AccountService {
-        Tidegate CreateAccount => unary accounts::create, Write;
-        Tidegate GetAccount => unary accounts::get, Read;
-        Tidegate ListAccounts => unary accounts::list, Read;
-        Tidegate DeleteAccount => unary accounts::delete, Write;
-        Tidegate AddOrganizationMember => unary organization_members::add, Write;
-        Tidegate RemoveOrganizationMember => unary organization_members::remove, Write;
-        Tidegate ListQuotas => unary quotas::list, Read;
-        Tidegate SetQuota => unary quotas::set, Write;
-        Tidegate ImportAccessKey => unary access_keys::import, Write;
-    }
-    iam.AnalysisService {
-        Tidegate FindEscalationPaths => streaming escalation::find_paths, Read, Expensive(Searches);
-    }
-    iam.IamService {
-        Tidegate ImportHardwareToken => unary hardware_tokens::import, Write;
-        Tidegate DeleteHardwareToken => unary hardware_tokens::delete, Write;
-    }
-    iam.SignInService {
-        Tidegate GetSignInProfile => unary sign_in::get_profile, Read;
-        Tidegate ListSessions => unary sign_in::list_sessions, Read;
-        Tidegate RevokeSessions => unary sign_in::revoke_sessions, Write, Revocation;
-        Tidegate UnlockUser => unary sign_in::unlock_user, Write;
-        Tidegate SetRootPassword => unary sign_in::set_root_password, Write;
-        Tidegate CancelRootRecovery => unary sign_in::cancel_root_recovery, Write;
-        Tidegate GetSignInSettings => unary sign_in::get_settings, Read;
-        Tidegate SetSignInRules => unary sign_in::set_rules, Write;
-        Tidegate PutSignInProvider => unary sign_in::put_provider, Write;
-        Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
-    }
-    compliance.UserStatusService {
-        Tidegate DisableUser => unary compliance::users::disable, Write, Revocation;
-        Tidegate EnableUser => unary compliance::users::enable, Write;
-        Tidegate UpdateUserStatus => unary compliance::users::update, Write;
-        Tidegate SetUserMfaRequirement => unary compliance::users::set_mfa_requirement, Write;
-        Tidegate GetUserStatus => unary compliance::users::get, Read;
-        Tidegate ListUserStatuses => unary compliance::users::list, Read;
-    }
-    audit.AuditService {
-        CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;
-        Tidegate FollowEvents => streaming audit::follow_events, Read, CustomAuthorization;
-        Tidegate ListDigests => unary audit::list_digests, Read, CustomAuthorization, Status;
-        Tidegate ListSinks => unary audit::list_sinks, Read, CustomAuthorization;
-        Tidegate CreateSink => unary audit::create_sink, Write;
-        Tidegate DeleteSink => unary audit::delete_sink, Write;
-        Tidegate ResumeSinks => unary audit::resume_sinks, Write;
-    }
-    propagation.PropagationService {
-        Tidegate WaitForPropagation => streaming propagation::wait, Read, Lookup;
-        Tidegate WatchPropagation => streaming propagation::watch, Read, Lookup;
-        Tidegate GetReplicationStatus => unary propagation::get_replication_status, Read, Status;
-        Tidegate ListFollowers => unary propagation::list_followers, Read;
-    }
-    region.QuarantineService {
-        Tidegate Quarantine =>
-            streaming quarantine::create, Write, CustomAuthorization, Revocation;
-        Tidegate ListQuarantines => unary quarantine::list, Read, CustomAuthorization;
-        Tidegate LiftQuarantine => unary quarantine::lift, Write, CustomAuthorization;
-        Tidegate RevokeSessionsBefore =>
-            unary quarantine::revoke_sessions_before, Write, CustomAuthorization, Revocation;
-    }
-    compliance.ControlService {
-        Tidegate GetControls => unary compliance::controls::get, Read;
-        Tidegate PreviewControls => unary compliance::controls::preview, Read, Expensive(Reports);
-        Tidegate SetControls => unary compliance::controls::set, Write;
-        Tidegate GetControlMinimum => unary compliance::controls::get_minimum, Read;
-        Tidegate PreviewControlMinimum =>
-            unary compliance::controls::preview_minimum, Read, Expensive(Reports);
-        Tidegate SetControlMinimum => unary compliance::controls::set_minimum, Write;
-        Tidegate CreateControlException => unary compliance::exceptions::create, Write;
-        Tidegate ListControlExceptions => unary compliance::exceptions::list, Read;
-        Tidegate DeleteControlException => unary compliance::exceptions::delete, Write;
-    }
-    compliance.AccessReviewService {
-        Tidegate StartAccessReview => unary compliance::reviews::start, Write;
-        Tidegate ListAccessReviews => unary compliance::reviews::list, Read;
-        Tidegate GetAccessReview => unary compliance::reviews::get,
-            Read, Expensive(Reports);
-        Tidegate ListAccessReviewItems => unary compliance::reviews::list_items,
-            Read, Expensive(Reports);
-        Tidegate AssignAccessReviewItems => unary compliance::reviews::assign, Write;
-        Tidegate DecideAccessReviewItems => unary compliance::reviews::decide, Write;
-        Tidegate SignOffAccessReview => unary compliance::reviews::sign_off, Write;
-        Tidegate CancelAccessReview => unary compliance::reviews::cancel, Write;
-        Tidegate ExportAccessReview => unary compliance::reviews::export,
-            Read, Expensive(Reports);
-        Tidegate PutAccessReviewSchedule => unary compliance::reviews::put_schedule, Write;
-    }
-    workload.InstanceService {
-        Tidegate RegisterInstance => unary workload::register_instance, Write;
-        Tidegate ListInstances => unary workload::list_instances, Read;
-        Tidegate DeregisterInstance => unary workload::deregister_instance, Write, Revocation;
-    }
-    workload.WorkloadService {
-        Tidegate GetRoleCredentials => unary workload::get_role_credentials,
-            Session, Unsigned, AuditedAsRead;
-    }
-    resource.ResourceService {
-        Tidegate ClaimResource => unary resources::claim, Write, Delegated;
-        Tidegate ConfirmResourceClaim => unary resources::confirm_claim, Write, Delegated;
-        Tidegate ActivateResource => unary resources::activate, Write, Delegated;
-        Tidegate ReleaseResource => unary resources::release, Write, Delegated;
-        Tidegate AdoptResource => unary resources::adopt, Write, Delegated;
-        Tidegate PutResourcePolicy => unary resources::put_policy, Write, Delegated;
-        Tidegate DeleteResourcePolicy =>
-            unary resources::delete_policy, Write, Delegated, Revocation;
-        Tidegate PutPublicAccessBlock =>
-            unary resources::put_public_access_block, Write, Delegated, Revocation;
-        Tidegate PutCorsConfiguration =>
-            unary resources::put_cors_configuration, Write, Delegated;
-        Tidegate GetResource => unary resources::get, Read, Delegated, Lookup;
-        Tidegate ListResources => unary resources::list, Read, Delegated, Lookup;
-    }
-    compliance.InactivityService {
-        Tidegate ListInactiveIdentities => unary compliance::inactivity::list,
-            Read, Expensive(Reports);
-    }
-    definition.DefinitionService {
-        Tidegate PutServiceDefinition => unary service_definitions::put, Write;
-        Tidegate GetServiceDefinition => unary service_definitions::get, Read;
-        Tidegate ListServiceDefinitions => unary service_definitions::list, Read;
-        Tidegate DeleteServiceDefinition => unary service_definitions::delete, Write;
-    }
-    compliance.ReportService {
-        Tidegate GetComplianceReport => unary compliance::report::get, Read, Expensive(Reports);
-    }
-    membership.MembershipService {
-        Tidegate DescribeMembership => unary membership::describe, Read, Status;
-        Tidegate ListEndpoints => unary membership::list_endpoints, Decision;
-        Tidegate CreateJoinToken => unary membership::create_join_token, Session;
-        Tidegate DrainNode => unary membership::drain_node, Write;
-        Tidegate RetireNode => unary membership::retire_node, Write;
-        Tidegate EvictNode => unary membership::evict_node, Write;
-        Tidegate TransferLeader => unary membership::transfer_leader, Write;
-        Tidegate ResetGroupTime => unary group_time::reset, Write;
-        Tidegate AddGroup => unary membership::add_group, Write;
-        Tidegate MigrateAccount => unary membership::migrate_account, Write;
-        Tidegate RecoverCluster => unary recovery::recover_cluster, Write, Revocation;
-        Tidegate RecoverClusterWithKey =>
-            unary recovery::recover_cluster_with_key, Write, Unsigned, Recovery;
-    }
-    cluster.ClusterService {
-        Tidegate DescribeCluster => unary cluster::describe, Read, Status;
-        Tidegate DescribeNode => unary node::describe, Read, Status;
-        Tidegate RegisterNode => unary cluster::register_node, Write;
-        Tidegate ChangeVoters => unary cluster::change_voters, Write;
-        Tidegate RemoveNode => unary cluster::remove_node, Write;
-        Tidegate SetIssuing => unary cluster::set_issuing, Write, Revocation;
-        Tidegate CreateBackup => streaming backup::create, Write, OmitResponse;
-        Tidegate RecordBackup => unary backup::record, Write;
-        Tidegate SetClock => unary development::set_clock, Write;
-        Tidegate SetLink => unary development::set_link, Write;
-        Tidegate ListLinks => unary development::list_links, Read;
-        Tidegate ClearLinks => unary development::clear_links, Write;
-        Tidegate SetPropagationModel => unary development::set_propagation_model, Write;
-        Tidegate FreezePropagation => unary development::freeze_propagation, Write;
-        Tidegate ThawPropagation => unary development::thaw_propagation, Write;
-        Tidegate HoldChange => unary development::hold_change, Write;
-        Tidegate ReleaseChange => unary development::release_change, Write;
-        Tidegate ListHeldChanges => unary development::list_held_changes, Read;
-    }
+macro_rules! handlers {
+    ($($name:ident => $handler:path;)*) => {
+        /// Every method with its path.
+        pub static ROUTES: &[(&str, Route<Handler>)] =
+            &[$(tidegate_proto::with_declaration!($name, route, $handler),)*];
+
+        // Does not compile unless each declared method has exactly one row.
+        #[deny(unreachable_patterns)]
+        const _: fn(DeclaredMethod) = |method| match method {
+            $(DeclaredMethod::$name)|* => {}
+        };
+    };
+}
+
+handlers! {
+    // DecisionService
+    Authorize => decision::authorize;
+    BatchAuthorize => decision::batch_authorize;
+    AuthorizeStream => decision::authorize_stream;
+    Explain => decision::explain;
+    PlanResources => decision::plan_resources;
+
+    // FollowerService
+    Follow => follower::follow;
+
+    // GatewayService
+    AuthorizeSignedRequest => gateway::authorize_signed_request;
+    VerifySignatures => gateway::verify_signatures;
+    Multiplex => multiplex;
+
+    // AccountService
+    CreateAccount => accounts::create;
+    GetAccount => accounts::get;
+    ListAccounts => accounts::list;
+    DeleteAccount => accounts::delete;
+    AddOrganizationMember => organization_members::add;
+    RemoveOrganizationMember => organization_members::remove;
+    ListQuotas => quotas::list;
+    SetQuota => quotas::set;
+    ImportAccessKey => access_keys::import;
+
+    // AnalysisService
+    FindEscalationPaths => escalation::find_paths;
+
+    // IamService
+    ImportHardwareToken => hardware_tokens::import;
+    DeleteHardwareToken => hardware_tokens::delete;
+
+    // SignInService
+    GetSignInProfile => sign_in::get_profile;
+    ListSessions => sign_in::list_sessions;
+    RevokeSessions => sign_in::revoke_sessions;
+    UnlockUser => sign_in::unlock_user;
+    SetRootPassword => sign_in::set_root_password;
+    CancelRootRecovery => sign_in::cancel_root_recovery;
+    GetSignInSettings => sign_in::get_settings;
+    SetSignInRules => sign_in::set_rules;
+    PutSignInProvider => sign_in::put_provider;
+    DeleteSignInProvider => sign_in::delete_provider;
+
+    // UserStatusService
+    DisableUser => compliance::users::disable;
+    EnableUser => compliance::users::enable;
+    UpdateUserStatus => compliance::users::update;
+    SetUserMfaRequirement => compliance::users::set_mfa_requirement;
+    GetUserStatus => compliance::users::get;
+    ListUserStatuses => compliance::users::list;
+
+    // AuditService
+    LookupEvents => audit::lookup_events;
+    FollowEvents => audit::follow_events;
+    ListDigests => audit::list_digests;
+    ListSinks => audit::list_sinks;
+    CreateSink => audit::create_sink;
+    DeleteSink => audit::delete_sink;
+    ResumeSinks => audit::resume_sinks;
+
+    // PropagationService
+    WaitForPropagation => propagation::wait;
+    WatchPropagation => propagation::watch;
+    GetReplicationStatus => propagation::get_replication_status;
+    ListFollowers => propagation::list_followers;
+
+    // QuarantineService
+    Quarantine => quarantine::create;
+    ListQuarantines => quarantine::list;
+    LiftQuarantine => quarantine::lift;
+    RevokeSessionsBefore => quarantine::revoke_sessions_before;
+
+    // ControlService
+    GetControls => compliance::controls::get;
+    PreviewControls => compliance::controls::preview;
+    SetControls => compliance::controls::set;
+    GetControlMinimum => compliance::controls::get_minimum;
+    PreviewControlMinimum => compliance::controls::preview_minimum;
+    SetControlMinimum => compliance::controls::set_minimum;
+    CreateControlException => compliance::exceptions::create;
+    ListControlExceptions => compliance::exceptions::list;
+    DeleteControlException => compliance::exceptions::delete;
+
+    // AccessReviewService
+    StartAccessReview => compliance::reviews::start;
+    ListAccessReviews => compliance::reviews::list;
+    GetAccessReview => compliance::reviews::get;
+    ListAccessReviewItems => compliance::reviews::list_items;
+    AssignAccessReviewItems => compliance::reviews::assign;
+    DecideAccessReviewItems => compliance::reviews::decide;
+    SignOffAccessReview => compliance::reviews::sign_off;
+    CancelAccessReview => compliance::reviews::cancel;
+    ExportAccessReview => compliance::reviews::export;
+    PutAccessReviewSchedule => compliance::reviews::put_schedule;
+
+    // InstanceService
+    RegisterInstance => workload::register_instance;
+    ListInstances => workload::list_instances;
+    DeregisterInstance => workload::deregister_instance;
+
+    // WorkloadService
+    GetRoleCredentials => workload::get_role_credentials;
+
+    // ResourceService
+    ClaimResource => resources::claim;
+    ConfirmResourceClaim => resources::confirm_claim;
+    ActivateResource => resources::activate;
+    ReleaseResource => resources::release;
+    AdoptResource => resources::adopt;
+    PutResourcePolicy => resources::put_policy;
+    DeleteResourcePolicy => resources::delete_policy;
+    PutPublicAccessBlock => resources::put_public_access_block;
+    PutCorsConfiguration => resources::put_cors_configuration;
+    GetResource => resources::get;
+    ListResources => resources::list;
+
+    // InactivityService
+    ListInactiveIdentities => compliance::inactivity::list;
+
+    // DefinitionService
+    PutServiceDefinition => service_definitions::put;
+    GetServiceDefinition => service_definitions::get;
+    ListServiceDefinitions => service_definitions::list;
+    DeleteServiceDefinition => service_definitions::delete;
+
+    // ReportService
+    GetComplianceReport => compliance::report::get;
+
+    // MembershipService
+    DescribeMembership => membership::describe;
+    ListEndpoints => membership::list_endpoints;
+    CreateJoinToken => membership::create_join_token;
+    DrainNode => membership::drain_node;
+    RetireNode => membership::retire_node;
+    EvictNode => membership::evict_node;
+    TransferLeader => membership::transfer_leader;
+    ResetGroupTime => group_time::reset;
+    AddGroup => membership::add_group;
+    MigrateAccount => membership::migrate_account;
+    RecoverCluster => recovery::recover_cluster;
+    RecoverClusterWithKey => recovery::recover_cluster_with_key;
+
+    // ClusterService
+    DescribeCluster => cluster::describe;
+    DescribeNode => node::describe;
+    RegisterNode => cluster::register_node;
+    ChangeVoters => cluster::change_voters;
+    RemoveNode => cluster::remove_node;
+    SetIssuing => cluster::set_issuing;
+    CreateBackup => backup::create;
+    RecordBackup => backup::record;
+    SetClock => development::set_clock;
+    SetLink => development::set_link;
+    ListLinks => development::list_links;
+    ClearLinks => development::clear_links;
+    SetPropagationModel => development::set_propagation_model;
+    FreezePropagation => development::freeze_propagation;
+    ThawPropagation => development::thaw_propagation;
+    HoldChange => development::hold_change;
+    ReleaseChange => development::release_change;
+    ListHeldChanges => development::list_held_changes;
 }

@@ -77,34 +77,15 @@ fn transcoded(method: &MethodDescriptor) -> Option<(Operation, Handler)> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_api::Flag;
-
     use super::*;
 
     #[test]
-    fn every_client_method_has_one_route_of_its_shape() {
+    fn every_client_method_has_one_route() {
         for descriptor in descriptors() {
             let path = path(&descriptor);
             let routes = [native(&descriptor), transcoded(&descriptor)].iter().flatten().count();
             let is_peer = descriptor.parent_service().name() == "PeerService";
             assert_eq!(routes, usize::from(!is_peer), "{path}");
-            let Some(method) = find(&path) else { continue };
-            let shape = match method.handler {
-                Handler::Transcoded(..) | Handler::Native(rpc::Handler::Unary(_)) => (false, false),
-                Handler::Native(rpc::Handler::ServerStreaming(_)) => (false, true),
-                Handler::Native(rpc::Handler::Bidirectional(_)) => (true, true),
-            };
-            let expected = (descriptor.is_client_streaming(), descriptor.is_server_streaming());
-            assert_eq!(shape, expected, "{path}");
-            assert_eq!(method.operation.has(Flag::StreamingInput), expected.0, "{path}");
         }
-    }
-
-    #[test]
-    fn every_row_has_its_own_method() {
-        let mut paths: Vec<&str> = rpc::ROUTES.iter().map(|(path, _)| *path).collect();
-        paths.sort_unstable();
-        let native = METHODS.iter().filter(|(_, m)| matches!(m.handler, Handler::Native(_)));
-        assert_eq!(paths, native.map(|(path, _)| path.as_str()).collect::<Vec<_>>());
     }
 }
