@@ -4,10 +4,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tidegate_gateway_protocol::{
-    Scope,
-    services::{Plan, Services, Step},
-};
+use tidegate_gateway_protocol::Scope;
+use tidegate_mock_protocol::services::{Plan, Services, Step};
 
 const SCOPE: Scope<'static> =
     Scope { partition: "aws", region: "us-east-1", account: "123456789012" };

@@ -1,6 +1,5 @@
 //! Has a node authenticate a client and decide its permissions.
 
-mod actor;
 mod upload;
 
 use std::{collections::BTreeMap, time::Instant};
@@ -24,10 +23,7 @@ use tidegate_proto::{
     gateway::v1 as pb,
 };
 
-pub(crate) use self::{
-    actor::{ActorDecision, decide_as},
-    upload::reauthorize,
-};
+pub(crate) use self::upload::reauthorize;
 use crate::{
     config::PARTITION,
     state::{Gateway, RequestContext, now, tenancy_of},
@@ -200,7 +196,7 @@ fn condition_keys(
     permissions.iter().map(|permission| cx.gateway.condition_keys.of(permission, &facts)).collect()
 }
 
-fn to_record(
+pub(crate) fn to_record(
     permission: &Permission,
     effect: Effect,
     needed: bool,
@@ -404,7 +400,7 @@ async fn audit_only_permits(
     Ok(resource.is_none_or(|resource| resource.account_id == signer.account_id))
 }
 
-fn effect(decision: &decision::Decision) -> Effect {
+pub(crate) fn effect(decision: &decision::Decision) -> Effect {
     match (&decision.error, decision.effect()) {
         (Some(error), _) if error.reason() == ErrorReason::NoSuchEntity => Effect::NoSuchResource,
         (Some(_), _) | (None, decision::Effect::Unspecified) => Effect::Error,
@@ -415,7 +411,7 @@ fn effect(decision: &decision::Decision) -> Effect {
 }
 
 /// Converts the reason why a node rejected a client to the error that AWS returns.
-fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
+pub(crate) fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
     let is_s3 = credential.service == "s3";
     let (kind, message) = match error.reason() {
         ErrorReason::InvalidClientTokenId | ErrorReason::AccountNotFound => (
@@ -459,12 +455,12 @@ fn rejection(error: &DecisionError, credential: &RequestSignature) -> Error {
     Error::new(kind, message)
 }
 
-fn undecided(error: &DecisionError) -> Error {
+pub(crate) fn undecided(error: &DecisionError) -> Error {
     let kind = if error.retryable { ErrorKind::Unavailable } else { ErrorKind::AccessDenied };
     Error::new(kind, format!("The request cannot be authorized: {}", error.message))
 }
 
-fn slow_down() -> Error {
+pub(crate) fn slow_down() -> Error {
     Error::new(ErrorKind::Unavailable, "Please reduce your request rate.")
 }
 
@@ -473,7 +469,7 @@ pub(crate) fn invalid_response() -> Error {
     Error::new(ErrorKind::Unavailable, "The authorization service returned an invalid response")
 }
 
-fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
+pub(crate) fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
     let timestamp = |time: UnixMillis| prost_types::Timestamp {
         seconds: i64::try_from(time.0 / 1000).unwrap_or(i64::MAX),
         nanos: 0,
@@ -495,11 +491,11 @@ fn to_wire_credential(credential: &RequestSignature) -> pb::Credential {
     }
 }
 
-fn to_wire_signed(signed: SignedString) -> pb::SignedString {
+pub(crate) fn to_wire_signed(signed: SignedString) -> pb::SignedString {
     pb::SignedString { string_to_sign: signed.string_to_sign, signature: signed.signature.into() }
 }
 
-fn to_wire_permission(
+pub(crate) fn to_wire_permission(
     permission: &Permission,
     keys: PermissionKeys,
     optional: bool,

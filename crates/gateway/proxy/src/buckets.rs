@@ -9,6 +9,8 @@ mod reservation;
 mod settings;
 mod upload;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use tidegate_gateway_protocol::{
@@ -38,8 +40,7 @@ use crate::{
     body::{self, Response},
     config::s3_arn,
     moto,
-    namespace::Namespace,
-    references,
+    namespace::{Namespace, only_s3},
     s3_replies::{access_denied, denial, no_such_bucket, region},
     state::{Gateway, RequestContext},
     store::status_in,
@@ -66,10 +67,9 @@ pub(crate) async fn forward(
             let resource = resource_to_change(cx, forward.head(), signature, decisions).await?;
             let owner = &resource.account_id;
             let is_owner = decisions.signer.as_ref().is_some_and(|s| s.account_id == *owner);
-            let (request, targets) =
-                moto::notification_request(&cx.gateway, &forward, owner).await?;
-            Box::pin(references::check_notifications(cx, &targets, is_owner)).await?;
-            cx.gateway.upstream.fetch(request, cx.gateway.upstream.s3()).await?
+            let gateway = Arc::clone(&cx.gateway);
+            let mock = gateway.moto().ok_or_else(only_s3)?;
+            mock.put_notifications(cx, &forward, owner, is_owner).await?
         }
         _ => list(&cx.gateway, &forward, signer(decisions)?).await?,
     };

@@ -10,10 +10,10 @@ use serde_json::json;
 use tidegate_base::AccountId;
 use tidegate_client::{Credentials, Members};
 pub(crate) use tidegate_gateway_protocol::registry::PARTITION;
-use tidegate_gateway_protocol::registry::domain_arn;
 use tidegate_gateway_protocol::{
-    access_log::Record, s3::Profile, services::Services, signature::UpstreamKey,
+    access_log::Record, registry::domain_arn, s3::Profile, signature::UpstreamKey,
 };
+use tidegate_mock_protocol::services::Services;
 use tidegate_net::{forwarded::HttpProxies, proxy_protocol::TrustedProxies};
 
 /// The actions that every gateway's own user needs. `tidegate:AdoptResource` and

@@ -7,16 +7,18 @@
 //! |--|--|
 //! | lifecycle | `config`, `server`, `state` |
 //! | clients | `listener`, `request`, `body`, `spool` |
-//! | protocols | `s3`, `form`, `buckets`, `s3_replies`, `services`, `references`, `relay` |
-//! | backends | `authorize`, `kms`, `tags`, `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
+//! | protocols | `s3`, `form`, `buckets`, `s3_replies`, `relay` |
+//! | decisions | `authorize`, `tags`, `missing_keys` |
+//! | backends | `nodes`, `relay_client`, `locks`, `upstream`, `store`, `namespace`, `moto` |
 //! | operator commands | `import` |
-//! | `tidegate dev` | `findings`, `stacks` |
+//! | AWS mocks only | `mock` |
 //! | observability | `telemetry` |
 //!
 //! # Invariants
 //!
-//! - Every decision comes from `authorize`, and none is cached. Without a decision, a
+//! - Every decision on a client comes from `authorize`, and none is cached. Without a decision, a
 //!   request fails.
+//! - Requests reach `mock` only through the trait `state::Mock`, and never with a real store.
 //! - The gateway has no user's secret and no persistent state.
 //! - Every request runs in its own task, which a disconnecting client does not cancel and which
 //!   shutdown waits for. A sequence of registry and upstream calls therefore runs to its end.
@@ -28,26 +30,23 @@ mod clock;
 mod config;
 mod cors;
 mod cors_lookups;
-mod findings;
 mod form;
 mod import;
-mod kms;
 mod listener;
 mod locks;
+mod missing_keys;
+mod mock;
 mod moto;
 mod namespace;
 mod nodes;
 mod quota;
-mod references;
 mod relay;
 mod relay_client;
 mod request;
 mod s3;
 mod s3_replies;
 mod server;
-mod services;
 mod spool;
-mod stacks;
 mod state;
 mod store;
 mod tags;
@@ -60,6 +59,6 @@ pub use config::{
     UpstreamConfig, required_policy,
 };
 pub use import::{ImportError, ImportOutcome, Importer};
+pub use mock::{AccountSessions, Omission, StackCopier};
 pub use server::Server;
-pub use stacks::{AccountSessions, Omission, StackCopier};
 pub use tidegate_import::RemarkKind;

@@ -8,20 +8,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use tidegate_gateway_protocol::{
-    Error, ErrorKind, Scope, UpstreamBody,
-    references::Reference,
-    s3::{Forward, bucket, notifications},
-};
+use tidegate_gateway_protocol::{Error, s3::bucket};
 use tidegate_proto::resource::v1::Resource;
 
 pub(crate) use crate::namespace::in_account;
-use crate::{
-    config::{PARTITION, s3_arn},
-    namespace::Namespace,
-    state::Gateway,
-    upstream::Upstream,
-};
+use crate::{config::s3_arn, namespace::Namespace, state::Gateway, upstream::Upstream};
 
 /// Returns whether the bucket was created in `account`. An adopted one usually was not.
 pub(crate) async fn is_in_account(
@@ -80,29 +71,4 @@ pub(crate) async fn route<B>(
         Some(resource) => Box::pin(route_owned(gateway, name, &resource.account_id, request)).await,
         None => Ok(request),
     }
-}
-
-/// Returns the request that sets the notification configuration of a bucket of `owner`, and the
-/// references that must be valid.
-pub(crate) async fn notification_request(
-    gateway: &Gateway,
-    forward: &Forward,
-    owner: &str,
-) -> Result<(Request<UpstreamBody>, Vec<Reference>), Error> {
-    let (upstream, name) = (&gateway.upstream, forward.head().bucket().unwrap_or_default());
-    let location = upstream.fetch(notifications::region_request(name)?, upstream.s3()).await?;
-    let region = &notifications::region(&location)?;
-    gateway.namespace.check(owner, region)?;
-    let scope = Scope { partition: PARTITION, region, account: owner };
-    let targets = forward.check_notification_targets(scope)?;
-    let mut request = forward.upstream_request()?;
-    if gateway.namespace == Namespace::Separate {
-        if !is_in_account(upstream, name, owner).await? {
-            let message = "This bucket is in another account of moto, which would receive its \
-                notifications. Delete it, and create it through the gateway.";
-            return Err(Error::new(ErrorKind::InvalidRequest, message));
-        }
-        request = in_account(request, owner)?;
-    }
-    Ok((request, targets))
 }

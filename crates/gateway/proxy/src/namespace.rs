@@ -70,12 +70,16 @@ impl Namespace {
                 format!("This gateway provides the service only in the region {served}")
             }
             Self::Separate | Self::Shared { .. } => return Ok(()),
-            Self::Unassigned => {
-                "This gateway provides only S3, because --upstream-account is not set".to_owned()
-            }
+            Self::Unassigned => return Err(only_s3()),
         };
         Err(Error::new(ErrorKind::AccessDenied, message))
     }
+}
+
+/// Returns the error for a request that needs another service than S3, if the upstream has none.
+pub(crate) fn only_s3() -> Error {
+    let message = "This gateway provides only S3, because --upstream-account is not set";
+    Error::new(ErrorKind::AccessDenied, message)
 }
 
 /// Makes moto run a request in `account`.

@@ -12,17 +12,19 @@ use tidegate_gateway_protocol::{
     Error, ErrorKind,
     access_log::{Outcome, Record},
     s3::{self as protocol, encode_error, form::Reader},
-    services::ErrorFormat,
     signature::{self, Authentication, Parsed},
 };
+use tidegate_mock_protocol::services::{BODY_BYTES_MAX, ErrorFormat};
 use tidegate_net::connection::PeerIdentity;
 use tracing::{Instrument, field::Empty};
 
 use crate::{
+    authorize,
     body::{self, ClientBody, Response},
-    cors, form, relay, s3,
+    cors, form,
+    namespace::only_s3,
+    relay, s3,
     s3_replies::version_2_region,
-    services,
     state::{Gateway, RequestContext, is_access_key_id, now},
 };
 
@@ -179,7 +181,14 @@ async fn route(
         }
         Authentication::NeedsBody(signature) => {
             cx.record.service = format!("{:.64}", signature.credential().service);
-            Box::pin(services::handle(cx, raw, &head, signature, body)).await
+            let gateway = Arc::clone(&cx.gateway);
+            if let Some(mock) = &gateway.mock {
+                return mock.serve(cx, raw, &head, signature, body).await;
+            }
+            // Only an authenticated client learns how the gateway is configured.
+            let signature = signature.with_body(&body.read_all(BODY_BYTES_MAX).await?);
+            Box::pin(authorize::authenticate(cx, &signature)).await?;
+            Err(only_s3())
         }
     }
 }

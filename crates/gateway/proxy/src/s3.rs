@@ -3,7 +3,6 @@
 //! The futures of uncommon steps are boxed. Otherwise, every request would allocate and copy the
 //! space for the largest of them.
 
-pub(crate) mod kms;
 mod multipart;
 mod payload;
 mod versions;
@@ -14,9 +13,7 @@ use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission,
     access_log::{Effect, Outcome as Logged},
     registry,
-    s3::{
-        BodyKind, Forward, Handling, Head, Operation, Outcome, Profile, Request, StreamedCopy, acl,
-    },
+    s3::{BodyKind, Forward, Handling, Head, Operation, Outcome, Request, StreamedCopy, acl},
     signature::Signature,
 };
 use tokio::time::timeout;
@@ -93,8 +90,8 @@ pub(crate) async fn handle(
     }
     forward.pin_copy_defaults();
     forward.pin_content_type();
-    if gateway.upstream.profile == Profile::Moto {
-        Box::pin(kms::check(cx, signature, &decisions, &mut forward)).await?;
+    if let Some(mock) = gateway.moto() {
+        mock.check_object_keys(cx, signature.zip(decisions.signer.as_ref()), &mut forward).await?;
     }
     let _turn = versions::check(cx, signature, &mut forward).await?;
     let operation = forward.head().operation();

@@ -6,9 +6,8 @@ mod statement;
 use std::{collections::BTreeSet, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use tidegate_gateway_protocol::condition_keys::ConditionKeys;
-use tidegate_gateway_protocol::s3::Profile;
-use tidegate_gateway_protocol::services::inventory::Finding;
+use tidegate_gateway_protocol::{condition_keys::ConditionKeys, s3::Profile};
+use tidegate_mock_protocol::services::inventory::Finding;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
     platform::{Listener, Platform, TokioPlatform},
@@ -22,13 +21,13 @@ use crate::{
     cors_lookups::CorsLookups,
     listener::{self, CLIENT_CONNECTIONS_MAX, tls},
     locks::Locks,
+    mock::{self, StackCopier},
     namespace::Namespace,
     nodes::Nodes,
     quota::Quota,
     relay_client::RelayClient,
     request::REQUESTS_MAX,
-    stacks::StackCopier,
-    state::{Gateway, StackObserver},
+    state::Gateway,
     store::Store,
     telemetry::{AccessLog, Metrics, admin},
     upstream::Upstream,
@@ -105,29 +104,29 @@ impl Server {
             let url = config.url.clone().or_else(|| urls.first()?.parse().ok());
             let upstream =
                 Upstream::connect(&config.upstream, Arc::clone(&metrics), &certificates).await?;
+            let namespace = Namespace::detect(&upstream, &config.upstream).await;
+            let service_keys = config.services.determined_keys();
             let gateway = Arc::new(Gateway {
                 url: url.ok_or_else(|| StartError::Config("the gateway needs a URL".into()))?,
                 nodes: nodes.with_writer(&config)?,
                 relay: RelayClient::new(&config.cluster, &certificates)?,
                 access_log: AccessLog::open(config.access_log.clone(), Arc::clone(&metrics))?,
-                namespace: Namespace::detect(&upstream, &config.upstream).await,
+                mock: mock::attach(upstream.profile, &namespace, copier),
+                namespace,
                 store: Store::default(),
                 locks: Locks::default(),
-                stack_observer: copier.map(|copier| copier as Arc<dyn StackObserver>),
                 cors: CorsLookups::default(),
                 verified_parts: parking_lot::Mutex::default(),
-                upload_keys: parking_lot::Mutex::default(),
-                condition_keys: ConditionKeys::new(&config.services, upstream.profile),
+                condition_keys: ConditionKeys::new(service_keys, upstream.profile),
                 upstream,
-                metrics,
+                metrics: Arc::clone(&metrics),
                 body_budget: Quota::new(BUFFERED_BYTES_MAX),
                 spool_budget: Quota::new(crate::spool::SPOOLED_MIB_MAX),
                 requests: Quota::new(REQUESTS_MAX),
                 config,
             });
 
-            admin
-                .spawn(watch_certificates(Arc::clone(&certificates), Arc::clone(&gateway.metrics)));
+            admin.spawn(watch_certificates(Arc::clone(&certificates), metrics));
             let limiter = ConnectionLimiter::new(CLIENT_CONNECTIONS_MAX);
             let (draining, mut listeners) = (watch::Sender::new(false), JoinSet::new());
             for (socket, tls) in sockets {
@@ -187,7 +186,7 @@ impl Server {
         accounts: Vec<String>,
         regions: BTreeSet<String>,
     ) -> BoxFuture<'_, Vec<Finding>> {
-        Box::pin(async move { crate::findings::search(&self.gateway, &accounts, regions).await })
+        Box::pin(async move { mock::findings(&self.gateway, &accounts, regions).await })
     }
 
     /// Waits until a node has answered for the first time.

@@ -8,12 +8,11 @@ use http::{Uri, request::Parts, uri::Authority};
 use parking_lot::Mutex;
 use tidegate_base::Tenancy;
 use tidegate_gateway_protocol::{
-    Error, Scope,
+    Error,
     access_log::Record,
     condition_keys::ConditionKeys,
-    s3::{kms::UploadKeys, multipart::VerifiedParts},
-    services::StackRequest,
-    signature::Signature,
+    s3::{Forward, Profile, multipart::VerifiedParts},
+    signature::{PendingSignature, Signature},
 };
 use tidegate_net::connection::PeerIdentity;
 use tidegate_proto::{
@@ -24,8 +23,10 @@ use tidegate_proto::{
 pub(crate) use crate::clock::now;
 use crate::{
     Config,
+    body::{ClientBody, Response},
     cors_lookups::CorsLookups,
     locks::Locks,
+    missing_keys::MissingKeys,
     namespace::Namespace,
     nodes::Nodes,
     quota::{Quota, overloaded},
@@ -38,19 +39,45 @@ use crate::{
 /// Time that a request for an unknown bucket waits for those of its tenant that came before it.
 const UNKNOWN_BUCKET_WAIT: Duration = Duration::from_secs(2);
 
-/// The upstream's response to a request that is in progress.
-pub(crate) type Execution<'a> = BoxFuture<'a, Result<http::Response<Bytes>, Error>>;
+/// A step of a request that is in progress.
+pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
-/// Acts before and after each authorized request for a stack.
-pub(crate) trait StackObserver: Send + Sync {
-    /// Runs `execution`, which sends `request` to an account and region of the upstream.
-    fn observe<'a>(
+/// The steps that only an AWS mock needs. A request reaches the `mock` module in no other way.
+pub(crate) trait Mock: Send + Sync {
+    /// Serves a request for a service other than S3. `head` is the normalized form of `raw`.
+    fn serve<'a>(
         &'a self,
-        gateway: &'a Gateway,
-        scope: Scope<'a>,
-        request: &'a StackRequest,
-        execution: Execution<'a>,
-    ) -> Execution<'a>;
+        cx: &'a mut RequestContext,
+        raw: &'a Parts,
+        head: &'a Parts,
+        signature: PendingSignature,
+        body: &'a mut ClientBody,
+    ) -> Pending<'a, Response>;
+
+    /// Looks up the missing condition keys of resources outside S3.
+    fn supply_keys<'a>(&self, gateway: &'a Gateway, missing: MissingKeys<'a>) -> Pending<'a, ()>;
+
+    /// Fails unless an authorized S3 request may use the KMS keys of the objects that it reads and
+    /// writes. `client` is `None` if it is anonymous.
+    fn check_object_keys<'a>(
+        &'a self,
+        cx: &'a mut RequestContext,
+        client: Option<(&'a Signature, &'a Signer)>,
+        forward: &'a mut Forward,
+    ) -> Pending<'a, ()>;
+
+    /// Remembers the KMS key of a multipart upload that has just been created.
+    fn note_upload(&self, forward: &Forward, created: &http::Response<Bytes>);
+
+    /// Executes an authorized `PutBucketNotificationConfiguration` request for a bucket of the
+    /// account `owner`. `is_owner` is true if the client is in that account.
+    fn put_notifications<'a>(
+        &self,
+        cx: &'a mut RequestContext,
+        forward: &'a Forward,
+        owner: &'a str,
+        is_owner: bool,
+    ) -> Pending<'a, http::Response<Bytes>>;
 }
 
 /// The state that all requests share.
@@ -64,10 +91,10 @@ pub(crate) struct Gateway {
     pub(crate) store: Store,
     pub(crate) namespace: Namespace,
     pub(crate) locks: Locks,
-    pub(crate) stack_observer: Option<Arc<dyn StackObserver>>,
+    /// `None` for a store that serves only S3.
+    pub(crate) mock: Option<Box<dyn Mock>>,
     pub(crate) cors: CorsLookups,
     pub(crate) verified_parts: Mutex<VerifiedParts>,
-    pub(crate) upload_keys: Mutex<UploadKeys>,
     pub(crate) condition_keys: ConditionKeys,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access_log: AccessLog,
@@ -80,6 +107,11 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
+    /// Returns the mock if it is moto. No other upstream connects its S3 to its other services.
+    pub(crate) fn moto(&self) -> Option<&dyn Mock> {
+        self.mock.as_deref().filter(|_| self.upstream.profile == Profile::Moto)
+    }
+
     /// Makes a strong read of a bucket that a node's view lacks. Any valid key can cause one
     /// without a permission, so the reads of a tenant take turns.
     pub(crate) async fn find_unknown_bucket(

@@ -2,9 +2,9 @@
 //!
 //! A [`Permission`] has the keys that follow from the request's parameters. AWS sets others, such
 //! as `s3:ExistingObjectTag/NAME`. Evaluating those as absent would disable a `Deny` statement, so
-//! a node is told that they are unknown. If a decision depends on one, a [`KeyLookup`] may find it.
+//! a node is told that they are unknown. If a decision depends on one, a look-up may find it.
 
-mod lookup;
+pub mod tags;
 #[cfg(test)]
 mod tests;
 
@@ -14,8 +14,10 @@ use tidegate_authn::sigv4::SignatureKind;
 use tidegate_base::UnixMillis;
 use tidegate_policy::catalog;
 
-use crate::{Permission, s3, services::Services, signature::Signature};
-pub use lookup::{KeyLookup, LookupTarget, Progress, Values};
+use crate::{Permission, s3, signature::Signature};
+
+/// The result of a look-up: tags by their key, or other values by their condition key.
+pub type Values = BTreeMap<String, Vec<String>>;
 
 /// Keys that no mapping has to determine. A final `*` stands for any suffix.
 const ALWAYS_KNOWN: [&str; 21] = [
@@ -161,15 +163,16 @@ struct Mapping {
 }
 
 impl ConditionKeys {
-    /// Compares the mappings of S3 and `services` with AWS's service authorization reference.
-    pub fn new(services: &Services, profile: s3::Profile) -> Self {
+    /// Compares the mappings of S3 and other services with AWS's service authorization reference.
+    /// Each entry of `others` is an operation, an action and the keys that its mapping determines.
+    pub fn new(others: Vec<(&'static str, &str, Vec<String>)>, profile: s3::Profile) -> Self {
         let mut mappings: BTreeMap<String, BTreeMap<_, _>> = BTreeMap::new();
         let mapping = |determined| Mapping { determined, unknown: OnceLock::new() };
         let determined = s3::determined_keys(profile);
         for action in catalog::expand("s3:*").iter().map(ToString::to_string) {
             mappings.entry(action).or_default().insert("", mapping(determined.clone()));
         }
-        for (operation, action, determined) in services.determined_keys() {
+        for (operation, action, determined) in others {
             if !action.starts_with("s3:") {
                 let operations = mappings.entry(action.to_owned()).or_default();
                 operations.insert(operation, mapping(determined));

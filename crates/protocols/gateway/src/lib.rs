@@ -1,14 +1,15 @@
-//! Reads requests for other AWS services, so that a proxy can authorize and forward them.
+//! Reads S3 requests, so that a proxy can authorize and forward them.
+//!
+//! The services that only mocks have are in `tidegate-mock-protocol`, which builds on this crate's
+//! signatures, errors and permissions.
 //!
 //! | module | task |
 //! |--|--|
 //! | [`signature`] | extract what a client signed, and sign a request for the upstream |
 //! | [`payload`] | decode and verify a streamed S3 request body |
 //! | [`s3`] | map an S3 request to permissions, and rebuild it |
-//! | [`services`] | the same for services whose parameters are in the body |
-//! | [`stacks`] | read what moto has created for a stack |
 //! | [`access_log`] | describe a request and the decisions on it |
-//! | [`condition_keys`] | tell absent condition keys from unknown ones, and look those up |
+//! | [`condition_keys`] | tell absent condition keys from unknown ones, and look up tags |
 //! | [`own_services`] | recognize a request that a node serves itself, such as one for IAM |
 //! | [`registry`] | check that a signed request asks for a change to the resource registry |
 //! | [`least_privilege`] | write the policy that allows a set of permissions |
@@ -35,16 +36,6 @@
 //!    checksum from `Done` to the response to an upload: clients need it to complete a multipart
 //!    upload.
 //!
-//! For any other service:
-//!
-//! 1. Read at most [`services::BODY_BYTES_MAX`] bytes, and call
-//!    [`signature::PendingSignature::with_body`].
-//! 2. Have a node verify the signature. This gives the account for the [`Scope`], and must precede
-//!    any look-up.
-//! 3. Call [`services::Services::parse`] and [`services::Request::resolve`]. Sign and send each
-//!    look-up.
-//! 4. Have a node decide the plan's permissions. Then sign and send its request.
-//!
 //! Decisions must take account of the [`condition_keys`] whose values are unknown.
 //!
 //! # Invariants
@@ -59,16 +50,13 @@ pub mod least_privilege;
 pub mod own_services;
 pub mod payload;
 mod permission;
-pub mod references;
 pub mod registry;
 pub mod s3;
-pub mod services;
 pub mod signature;
 #[cfg(test)]
 mod signed_requests;
 mod signed_string;
-pub mod stacks;
-mod syntax;
+pub mod syntax;
 #[cfg(test)]
 mod tests;
 mod upstream_body;

@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 
 use tidegate_policy::catalog::{self, AccessLevel};
 
+use crate::{
+    Error,
+    syntax::{invalid, quote},
+};
+
 /// The services whose writes are told apart, each with the prefixes of its actions on data.
 const DATA_ACTIONS: [(&str, &[&str]); 7] = [
     ("dynamodb", &["BatchWriteItem", "DeleteItem", "PutItem", "UpdateItem"]),
@@ -51,7 +56,7 @@ pub struct Permission {
 impl Permission {
     /// Returns false if the resource is `*`, or the placeholder that AWS uses for some actions
     /// without a resource type, such as `arn:aws:sqs:REGION:ACCOUNT:` for `sqs:ListQueues`.
-    pub(crate) fn has_resource(&self) -> bool {
+    pub fn has_resource(&self) -> bool {
         let is_placeholder = [":", ":*", "/*"].iter().any(|end| self.resource.ends_with(end))
             && catalog::action(&self.action).is_some_and(|found| found.resource_types.is_empty());
         self.resource != "*" && !is_placeholder
@@ -67,4 +72,32 @@ pub struct Scope<'a> {
     pub region: &'a str,
     /// The caller's 12-digit account ID.
     pub account: &'a str,
+}
+
+impl Scope<'_> {
+    /// Rejects a region that is malformed or in another partition. An upstream could take it for a
+    /// different region, or return ARNs other than the authorized ones.
+    pub fn check_region(self) -> Result<(), Error> {
+        let Self { partition, region, .. } = self;
+        let is_word =
+            |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase());
+        let is_number = |text: &str| text.parse::<u8>().is_ok_and(|n| n.to_string() == text);
+        let is_valid = match region.split('-').collect::<Vec<_>>().as_slice() {
+            [words @ .., number] => {
+                words.len() >= 2 && words.iter().all(is_word) && is_number(number)
+            }
+            [] => false,
+        };
+        let is_in_partition = match region {
+            _ if region.starts_with("cn-") => partition == "aws-cn",
+            _ if region.starts_with("us-gov-") => partition == "aws-us-gov",
+            _ if region.starts_with("eusc-") => partition == "aws-eusc",
+            _ if region.contains("-iso") => partition.starts_with("aws-iso"),
+            _ => partition == "aws",
+        };
+        if is_valid && is_in_partition {
+            return Ok(());
+        }
+        Err(invalid(format!("{} is not a region of the partition {partition}", quote(region))))
+    }
 }

@@ -7,7 +7,7 @@
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
 use tidegate_authn::sigv4::{SKEW_MAX_MILLIS, SignatureKind};
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 
 use crate::{
     Error, ErrorKind, Permission, Scope, SignedString,
@@ -16,7 +16,6 @@ use crate::{
         self, Head, Operation, Outcome, Profile,
         local::{self, Action, Bucket, PublicAccessBlock},
     },
-    services::{self, Plan, PolicyAction, Probe, Services, Step, key_policy},
     signature::{self, Authentication, Parsed, Signature},
 };
 
@@ -59,20 +58,34 @@ pub struct Write<'a> {
     pub change: Change<'a>,
 }
 
+/// A request for a service other than S3. It never justifies a change to a bucket.
+pub trait ServiceRequest: Sized {
+    /// Parses a normalized request that is signed for `service`.
+    fn parse(service: &str, head: &Parts, body: &Bytes) -> Result<Self, Error>;
+
+    /// Returns the operation's name.
+    fn name(&self) -> &'static str;
+
+    /// Returns the permissions that a signer in `scope` needs for `write`, or `None` if the request
+    /// does not ask for that change.
+    fn justify(self, write: &Write<'_>, scope: Scope<'_>)
+    -> Result<Option<Vec<Permission>>, Error>;
+}
+
 /// A client's request, whose signatures have not been verified yet.
 #[derive(Debug)]
-pub struct SignedRequest {
+pub struct SignedRequest<S> {
     /// The request's signature.
     pub signature: Signature,
     /// The signatures of a chunked body.
     pub chunks: Vec<SignedString>,
-    request: Request,
+    request: Request<S>,
 }
 
 #[derive(Debug)]
-enum Request {
+enum Request<S> {
     S3(Box<s3::Request>),
-    Service(Box<services::Request>),
+    Service(Box<S>),
 }
 
 /// Returns the resource of the action `tidegate:ServeDomain` for a host name.
@@ -103,7 +116,7 @@ fn mismatch() -> Error {
     denied("The request does not ask for this change to this resource")
 }
 
-impl SignedRequest {
+impl<S: ServiceRequest> SignedRequest<S> {
     /// Parses a request as it was received. `domains` are the gateway's host names.
     ///
     /// # Errors
@@ -128,7 +141,7 @@ impl SignedRequest {
             Authentication::NeedsBody(pending) => {
                 let signature = pending.with_body(body);
                 let service = &signature.credential.service;
-                let request = Services::default().parse(service, &head, body)?;
+                let request = S::parse(service, &head, body)?;
                 (signature, Vec::new(), Request::Service(Box::new(request)))
             }
         };
@@ -145,7 +158,7 @@ impl SignedRequest {
     pub fn operation(&self) -> &'static str {
         match &self.request {
             Request::S3(request) => request.head().operation().name(),
-            Request::Service(request) => request.operation(),
+            Request::Service(request) => request.name(),
         }
     }
 
@@ -154,20 +167,15 @@ impl SignedRequest {
     /// # Errors
     /// `AccessDenied` unless the request asks for this change to this resource.
     pub fn justify(self, write: &Write<'_>, account: &str) -> Result<Vec<Permission>, Error> {
+        let is_for_service = ArnRef::parse(write.arn).is_some_and(|arn| arn.service != "s3");
         match self.request {
             Request::S3(request) => justify_for_bucket(*request, write, account),
             // No policy can be changed from another account.
-            Request::Service(_) if account != write.owner => Err(mismatch()),
+            Request::Service(_) if account != write.owner || !is_for_service => Err(mismatch()),
             Request::Service(request) => {
                 let region = &self.signature.credential.region;
-                let mut step = request.resolve(Scope { partition: PARTITION, region, account })?;
-                loop {
-                    step = match step {
-                        Step::Lookup(lookup) => lookup.assume_secret(write.arn)?,
-                        Step::Failed(_) => return Err(mismatch()),
-                        Step::Ready(plan) => return justify_for_service(*plan, write, region),
-                    };
-                }
+                let scope = Scope { partition: PARTITION, region, account };
+                S::justify(*request, write, scope)?.ok_or_else(mismatch)
             }
         }
     }
@@ -236,69 +244,4 @@ fn justify_for_bucket(
         }
     };
     if is_addressed && is_asked_for { Ok(permissions) } else { Err(mismatch()) }
-}
-
-fn justify_for_service(
-    plan: Plan,
-    write: &Write<'_>,
-    region: &str,
-) -> Result<Vec<Permission>, Error> {
-    let is_asked_for = |policy: &Option<String>| match write.change {
-        Change::Claim => policy.is_some(),
-        Change::Policy(new) => new == policy.as_deref(),
-        Change::Release => policy.is_none(),
-        _ => false,
-    };
-    if !possible_policies(&plan, write, region)?.iter().any(is_asked_for) {
-        return Err(mismatch());
-    }
-    // A request's other resources may have lost their policies already.
-    let is_written = |found: &Permission| {
-        Probe::new(&found.resource).is_some_and(|probe| probe.registered_arn() == write.arn)
-    };
-    let mut permissions = plan.permissions;
-    if permissions.iter().any(is_written) {
-        permissions.retain(is_written);
-    }
-    Ok(permissions)
-}
-
-/// Returns the policies that a request can leave on the written resource.
-fn possible_policies(
-    plan: &Plan,
-    write: &Write<'_>,
-    region: &str,
-) -> Result<Vec<Option<String>>, Error> {
-    let mut policies = Vec::new();
-    for operation in &plan.policy_operations {
-        let resource = operation.resource.as_deref().and_then(Probe::new);
-        match (&operation.action, resource) {
-            (PolicyAction::CreateResource(policy), None) if is_new_key(plan, write, region)? => {
-                policies.push(Some(key_policy(write.arn, policy.as_deref())));
-            }
-            (action, Some(found)) if action.writes() && found.registered_arn() == write.arn => {
-                let next = |action| plan.parsed.next_policy(found, action, write.policy);
-                policies.push(next(action)?);
-                // A creation that fails takes its policy back.
-                if matches!(action, PolicyAction::CreateResource(_)) {
-                    policies.push(next(&PolicyAction::DeleteResource)?);
-                }
-            }
-            _ => {}
-        }
-    }
-    Ok(policies)
-}
-
-/// Returns whether the written resource can be the KMS key that a request creates.
-fn is_new_key(plan: &Plan, write: &Write<'_>, region: &str) -> Result<bool, Error> {
-    if plan.parsed.service() != "kms" || write.policy.is_some() {
-        return Ok(false);
-    }
-    Ok(match plan.parsed.replica_region()?.zip(plan.permissions.first()) {
-        Some((destination, key)) => write.arn == key.resource.replacen(region, destination, 1),
-        None => {
-            write.arn.starts_with(&format!("arn:{PARTITION}:kms:{region}:{}:key/", write.owner))
-        }
-    })
 }

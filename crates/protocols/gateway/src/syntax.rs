@@ -7,7 +7,7 @@ use crate::{Error, ErrorKind};
 pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
 
 /// Returns the value of a header that must not be repeated.
-pub(crate) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Error> {
+pub fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Error> {
     let mut values = headers.get_all(name).iter().map(HeaderValue::to_str);
     match (values.next(), values.next()) {
         (None, _) => Ok(None),
@@ -17,6 +17,11 @@ pub(crate) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'
 }
 
 /// Returns the error for a malformed or ambiguous request.
-pub(crate) fn invalid(message: impl Into<String>) -> Error {
+pub fn invalid(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidRequest, message)
+}
+
+/// Quotes the start of a client's value for an error message.
+pub fn quote(text: &str) -> String {
+    format!("{:?}", text.chars().take(200).collect::<String>())
 }

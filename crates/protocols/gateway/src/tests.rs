@@ -6,10 +6,9 @@ use tidegate_authn::{Secret, sigv4::LastSigningKey};
 use tidegate_base::UnixMillis;
 
 use crate::{
-    Error, ErrorKind, Permission, Scope, UpstreamBody,
+    Error, ErrorKind, Permission, UpstreamBody,
     payload::{Decoder, Step},
     s3::{self, Outcome, Profile},
-    services::{self, Services},
     signature::{self, Authentication, Destination, Parsed, Signature, UpstreamKey},
     signed_requests::{SECRET, head, is_valid, published_uploads},
 };
@@ -35,28 +34,17 @@ fn verify(secret: &str, signature: &Signature) -> Result<(), Error> {
 }
 
 fn is_allowed(permission: &Permission) -> bool {
-    ["arn:aws:s3:::examplebucket/chunkObject.txt", "arn:aws:sqs:us-east-1:123456789012:mine"]
-        .contains(&permission.resource.as_str())
+    permission.resource == "arn:aws:s3:::examplebucket/chunkObject.txt"
 }
 
-/// Passes an upload or an SQS request through a gateway that expects a signature with `secret`.
+/// Passes an upload through a gateway that expects a signature with `secret`.
 fn proxy(secret: &str, head: &Parts, body: &[u8]) -> Result<(Parts, Vec<u8>), Error> {
     let Parsed { authentication, head } = signature::parse(head, NOW)?;
     let body = Bytes::copy_from_slice(body);
     match authentication {
         Authentication::Anonymous => Err(Error::new(ErrorKind::MissingAuthentication, "")),
         Authentication::S3(signature) => upload(secret, &signature, &head, body),
-        Authentication::NeedsBody(pending) => {
-            let signature = pending.with_body(&body);
-            verify(secret, &signature)?;
-            let service = &signature.credential.service;
-            let scope = Scope { partition: "aws", region: REGION, account: "123456789012" };
-            let step = Services::default().parse(service, &head, &body)?.resolve(scope)?;
-            let services::Step::Ready(plan) = step else { panic!("unexpected look-up") };
-            require(plan.permissions.iter().all(is_allowed), ErrorKind::AccessDenied)?;
-            let body = plan.request.body().to_vec();
-            Ok((sign(UPSTREAM_SECRET, service, plan.request), body))
-        }
+        Authentication::NeedsBody(_) => Err(Error::new(ErrorKind::InvalidRequest, "not for S3")),
     }
 }
 
@@ -121,10 +109,7 @@ fn a_signature_reaches_only_its_own_service_and_resources() {
         ("s3", "PUT /examplebucket/other", "data", Some(AccessDenied)),
         ("s3", &format!("{put}?x-amz-copy-source=other/key"), "", Some(AccessDenied)),
         ("s3", purge, r#"{"QueueUrl":"mine"}"#, Some(NotImplemented)),
-        ("sqs", purge, r#"{"QueueUrl":"mine"}"#, None),
-        ("sqs", purge, r#"{"QueueUrl":"other"}"#, Some(AccessDenied)),
         ("sqs", put, "data", Some(InvalidRequest)),
-        ("dynamodb", purge, r#"{"QueueUrl":"mine"}"#, Some(AccessDenied)),
     ] {
         let signed = sign(SECRET, service, Request::from_parts(head(text), Bytes::from(body)));
         let result = proxy(SECRET, &signed, body.as_bytes());

@@ -1,14 +1,17 @@
-//! Requests to the upstream for the values of unknown condition keys.
+//! Requests to a mock for the values of unknown condition keys.
 
-use std::collections::BTreeMap;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use http::StatusCode;
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
-use tidegate_base::URI_RESERVED;
-
-use crate::{Permission, s3};
+use tidegate_base::{ArnRef, URI_RESERVED};
+use tidegate_gateway_protocol::{
+    Permission,
+    condition_keys::{Values, tags},
+};
 
 /// The most requests for one look-up. A resource has up to 50 tags, and a page at least 10.
 const PAGES_MAX: usize = 8;
@@ -26,15 +29,9 @@ const KEY_METADATA: [(&str, &str); 7] = [
 const ALIASES: &str = "kms:resourcealiases";
 
 /// The error codes for a resource that does not exist or has no tags.
-const NOT_FOUND: [&str; 12] = [
+const NOT_FOUND: [&str; 7] = [
     "AWS.SimpleQueueService.NonExistentQueue",
     "InvalidResourceId",
-    // S3's response for a delete marker.
-    "MethodNotAllowed",
-    "NoSuchBucket",
-    "NoSuchKey",
-    "NoSuchTagSet",
-    "NoSuchVersion",
     "NotFound",
     "NotFoundException",
     "QueueDoesNotExist",
@@ -42,15 +39,10 @@ const NOT_FOUND: [&str; 12] = [
     "ResourceNotFoundException",
 ];
 
-/// The result of a look-up: tags by their key, or other values by their condition key.
-pub type Values = BTreeMap<String, Vec<String>>;
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// The resource cannot have the key.
     Nothing,
-    /// The path and query of a `GetBucketTagging` or `GetObjectTagging` request.
-    S3Tags(String),
     /// The tags of the resource, which has this name.
     Tags(String),
     /// The path of an API Gateway resource, and optionally that of a stage that overrides its tags.
@@ -64,9 +56,9 @@ enum Subject {
 pub struct LookupTarget {
     /// The service's name in a signature.
     pub service: String,
-    /// Empty for S3.
+    /// The resource's region.
     pub region: String,
-    /// Empty for S3.
+    /// The resource's account.
     pub account: String,
 }
 
@@ -97,10 +89,10 @@ pub struct KeyLookup {
 }
 
 impl KeyLookup {
-    /// Returns the look-up for an entry of [`unknown`](super::PermissionKeys::unknown), or `None`
-    /// if the upstream cannot be asked for it.
-    pub fn new(permission: &Permission, pattern: &str, profile: s3::Profile) -> Option<Self> {
-        let is_tag = pattern.ends_with(":resourcetag/*") || pattern == "s3:buckettag/*";
+    /// Returns the look-up for the pattern of an unknown key, or `None` if the upstream cannot be
+    /// asked for it.
+    pub fn new(permission: &Permission, pattern: &str) -> Option<Self> {
+        let is_tag = tags::is_resource_tag(pattern);
         let is_metadata = KEY_METADATA.iter().any(|(key, _)| *key == pattern);
         let with = |subject, arn: &str, target| {
             Some(Self { subject, arn: arn.to_owned(), target, pages: 0, token: None, values: None })
@@ -109,24 +101,12 @@ impl KeyLookup {
         if !permission.has_resource() && (is_tag || is_metadata || pattern == ALIASES) {
             return with(Subject::Nothing, "", LookupTarget::default());
         }
-        let fields: Vec<&str> = arn.splitn(6, ':').collect();
-        let &[_, _, service, region, account, resource] = fields.as_slice() else { return None };
+        let ArnRef { service, region, account, resource, .. } = ArnRef::parse(arn)?;
         let target = LookupTarget {
             service: if service == "cloudwatch" { "monitoring" } else { service }.to_owned(),
             region: region.to_owned(),
             account: account.to_owned(),
         };
-        if service == "s3" {
-            let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-            let version = permission.context.get("s3:versionid").and_then(|all| all.first());
-            let object = match pattern {
-                _ if is_tag => None,
-                _ if version.is_none() && permission.action.contains("Version") => return None,
-                "s3:existingobjecttag/*" => Some((key, version.map(String::as_str))),
-                _ => return None,
-            };
-            return with(Subject::S3Tags(s3::tagging_target(profile, bucket, object)?), "", target);
-        }
         if service == "kms" && (is_tag || is_metadata || pattern == ALIASES) {
             let subject = match resource.strip_prefix("key/") {
                 None => Subject::Nothing,
@@ -193,7 +173,6 @@ impl KeyLookup {
         let escaped = utf8_percent_encode(arn, URI_RESERVED);
         Some(match (&self.subject, self.target.service.as_str()) {
             (Subject::Nothing, _) => return None,
-            (Subject::S3Tags(target), _) => http::Request::get(target).body(Bytes::new()),
             (Subject::ApiTags(paths), _) => {
                 http::Request::get(paths.get(self.pages)?).body(Bytes::new())
             }
@@ -271,7 +250,7 @@ impl KeyLookup {
         let page = match &self.subject {
             Subject::KeyAliases => aliases(&json, &self.arn)?,
             Subject::KeyMetadata => metadata(json.get("KeyMetadata")?),
-            _ if matches!(service, "s3" | "sns") => xml_tags(text)?,
+            _ if service == "sns" => tags::from_xml(text)?,
             _ => json_tags(&json)?,
         };
         if is_ssm && let Some(other) = &self.values {
@@ -319,27 +298,7 @@ fn error_code(text: &str, json: &Value) -> Option<String> {
     if let Some(name) = json.get("__type") {
         return name.as_str()?.rsplit('#').next().map(str::to_owned);
     }
-    let document = roxmltree::Document::parse(text).ok()?;
-    let code = document.descendants().find(|node| node.tag_name().name() == "Code")?;
-    code.text().map(str::to_owned)
-}
-
-/// Reads the tags of S3 or SNS.
-fn xml_tags(text: &str) -> Option<Values> {
-    let document = roxmltree::Document::parse(text).ok()?;
-    let root = document.root_element();
-    if !matches!(root.tag_name().name(), "Tagging" | "ListTagsForResourceResponse") {
-        return None;
-    }
-    let tags = root.descendants().filter(|node| matches!(node.tag_name().name(), "Tag" | "member"));
-    tags.map(|tag| {
-        let field = |name: &str| {
-            let child = tag.children().find(|child| child.tag_name().name() == name)?;
-            Some(child.text().unwrap_or_default().to_owned())
-        };
-        Some((field("Key")?, vec![field("Value").unwrap_or_default()]))
-    })
-    .collect()
+    tags::error_code(text)
 }
 
 /// Reads a map of tags, or a list of structures with a key and a value.

@@ -1,6 +1,6 @@
 //! References between resources, and the permissions that a service needs to follow them.
 
-use crate::Permission;
+use tidegate_gateway_protocol::Permission;
 
 /// Lambda's service principal.
 pub const LAMBDA: &str = "lambda.amazonaws.com";

@@ -14,8 +14,8 @@
 //!
 //! Upstreams often ignore the account and region in an ARN or queue URL, and act on their own
 //! resource of that name. All resources of a request must therefore be in the region of its
-//! [`Scope`](crate::Scope) and in one [account](Request::account), and the caller must make the
-//! upstream run it there. An upstream with one namespace can serve only one account and region.
+//! scope and in one [account](Request::account), and the caller must make the upstream run it
+//! there. An upstream with one namespace can serve only one account and region.
 //!
 //! # Indirect access
 //!
@@ -58,7 +58,11 @@ mod stack_services;
 mod template;
 mod value;
 
-pub(crate) use accounts::check_region;
+use tidegate_gateway_protocol::{
+    Error, ErrorKind,
+    syntax::{invalid, quote},
+};
+
 pub use catalog::Services;
 pub use cloudformation::StackRequest;
 pub(crate) use cloudformation::object_of;
@@ -73,17 +77,10 @@ pub(crate) use request::finish;
 pub use request::{BODY_BYTES_MAX, Request};
 pub use response::ErrorFormat;
 
-use crate::{Error, ErrorKind, syntax::invalid};
-
 /// Returns the error for a request whose permissions cannot be determined.
 fn unmapped(reason: impl std::fmt::Display) -> Error {
     let message = format!("The gateway cannot determine the required permissions: {reason}");
     Error::new(ErrorKind::AccessDenied, message)
-}
-
-/// Quotes the start of a client's value for an error message.
-pub(crate) fn quote(text: &str) -> String {
-    format!("{:?}", text.chars().take(200).collect::<String>())
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use roxmltree::{Document, Node};
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 pub use document::{function_statements, policy_document, with_statement};
 pub use functions::Parameters;
@@ -21,7 +22,7 @@ pub use nested::{
 };
 pub use template::{Resource, Stack};
 
-use crate::{Error, ErrorKind, services::query_request};
+use crate::services::query_request;
 
 /// The texts in one element of a list, by the names of their elements.
 #[derive(Clone, Debug, Default)]

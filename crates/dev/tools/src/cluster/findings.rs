@@ -1,6 +1,6 @@
 //! Findings: references between resources that would not work on AWS.
 
-pub(crate) use tidegate_gateway_protocol::services::inventory::Finding;
+pub(crate) use tidegate_mock_protocol::services::inventory::Finding;
 
 use super::DevCluster;
 

@@ -22,7 +22,8 @@ use tidegate_gateway::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, Server, StackCopier,
     TlsIdentity, UpstreamConfig, required_policy,
 };
-use tidegate_gateway_protocol::{s3::Profile as UpstreamKind, services::Services};
+use tidegate_gateway_protocol::s3::Profile as UpstreamKind;
+use tidegate_mock_protocol::services::Services;
 use tidegate_node::Node;
 
 use self::access_log::{AccessLog, DEV_ACCESS_LOG_BYTES_MAX};

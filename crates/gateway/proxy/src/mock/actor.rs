@@ -4,16 +4,16 @@ use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission,
     access_log::{Effect, PermissionRecord},
     condition_keys::{PermissionKeys, RequestFacts},
-    references::{ASSUME_ROLE, Reference},
     signature::Signature,
 };
+use tidegate_mock_protocol::references::{ASSUME_ROLE, Reference};
 use tidegate_proto::gateway::v1 as pb;
 
-use super::{
-    consistency, effect, invalid_response, rejection, slow_down, to_record, to_wire_credential,
-    to_wire_permission, to_wire_signed, undecided,
-};
 use crate::{
+    authorize::{
+        consistency, effect, invalid_response, rejection, slow_down, to_record, to_wire_credential,
+        to_wire_permission, to_wire_signed, undecided,
+    },
     state::{Gateway, now},
     tags,
 };

@@ -7,12 +7,10 @@ use std::{
     time::Duration,
 };
 
-use tidegate_gateway_protocol::{
-    Error,
-    services::inventory::{Finding, Item, Query},
-};
+use tidegate_gateway_protocol::Error;
+use tidegate_mock_protocol::services::inventory::{Finding, Item, Query};
 
-use crate::{namespace::Namespace, references, state::Gateway};
+use crate::{mock::references, namespace::Namespace, state::Gateway};
 
 /// The most listings and references that one search examines.
 const ITEMS_MAX: usize = 10_000;

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use tidegate_gateway_protocol::{
-    Error, ErrorKind, Scope,
-    services::kms::{KeyName, KeyProblem, KeySearch, KeyUse},
-    signature::Signature,
-};
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope, signature::Signature};
+use tidegate_mock_protocol::services::kms::{KeyName, KeyProblem, KeySearch, KeyUse};
 
 use crate::{
     authorize,

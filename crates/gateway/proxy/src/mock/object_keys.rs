@@ -3,21 +3,22 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use parking_lot::Mutex;
 use tidegate_gateway_protocol::{
     Error, Scope,
     s3::{
         Forward, bucket,
-        kms::{Encryption, Object},
+        kms::{DECRYPT, Encryption, GENERATE_DATA_KEY, Object, UploadKeys, lookup_failed},
         notifications,
     },
-    services::kms::{DECRYPT, GENERATE_DATA_KEY, lookup_failed},
     signature::Signature,
 };
+use tidegate_mock_protocol::services::kms::KeyUse;
 
 use crate::{
-    authorize::{Decisions, Signer},
+    authorize::Signer,
     config::{PARTITION, s3_arn},
-    kms,
+    mock::kms,
     s3_replies::{access_denied, no_such_bucket},
     state::RequestContext,
     upstream::Upstream,
@@ -26,17 +27,17 @@ use crate::{
 /// Fails unless an authorized request may use the keys of the objects that it reads and writes.
 pub(super) async fn check(
     cx: &mut RequestContext,
-    signature: Option<&Signature>,
-    decisions: &Decisions,
+    client: Option<(&Signature, &Signer)>,
     forward: &mut Forward,
+    upload_keys: &Mutex<UploadKeys>,
 ) -> Result<(), Error> {
     let gateway = Arc::clone(&cx.gateway);
-    let (upstream, client) = (&gateway.upstream, signature.zip(decisions.signer.as_ref()));
+    let upstream = &gateway.upstream;
     if let Some(object) = forward.decrypted_object() {
         check_read(cx, client, object).await?;
     }
     let Some((object, actions)) = forward.encrypted_object() else { return Ok(()) };
-    let remembered = gateway.upload_keys.lock().get(forward).cloned();
+    let remembered = upload_keys.lock().get(forward).cloned();
     let encryption = match remembered {
         Some(encryption) => encryption,
         None => forward.encryption(of_bucket(upstream, object.bucket).await?),
@@ -106,7 +107,8 @@ async fn authorize(
     let is_new = actions == GENERATE_DATA_KEY && !encryption.key.starts_with("arn:");
     let account = if is_new || encryption.is_requested { caller } else { &owner };
     let scope = Scope { partition: PARTITION, region: &region, account };
-    let key = encryption.key_use(object, actions, scope);
+    let context = encryption.context(object, PARTITION);
+    let key = KeyUse { service: "s3", scope, key: encryption.key.clone(), actions, context };
     if let Some(arn) = kms::authorize(cx, signature, caller, &key).await? {
         encryption.key = arn;
     }

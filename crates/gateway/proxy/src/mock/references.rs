@@ -3,18 +3,23 @@
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Scope,
     access_log::{Effect, Outcome, Record},
+    s3::kms::DECRYPT,
+    signature::Signature,
+};
+use tidegate_mock_protocol::{
     references::{ASSUME_ROLE, Reference},
     services::{
         FunctionReferences, Probe,
-        kms::{DECRYPT, KeySearch, SEND_ACTIONS},
+        kms::{KeySearch, SEND_ACTIONS},
     },
-    signature::Signature,
 };
 
 use crate::{
-    authorize::{ActorDecision, decide_as},
     config::PARTITION,
-    kms::{self, Key},
+    mock::{
+        actor::{ActorDecision, decide_as},
+        kms::{self, Key},
+    },
     state::{Gateway, RequestContext},
 };
 

@@ -14,10 +14,10 @@ use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
     registry::check_signature,
     s3::Profile,
-    services::{
-        BODY_BYTES_MAX, ErrorFormat, Plan, Probe, Request, Step, kms::KeySearch, placeholder_role,
-    },
     signature::{PendingSignature, Signature},
+};
+use tidegate_mock_protocol::services::{
+    BODY_BYTES_MAX, ErrorFormat, Plan, Probe, Request, Step, kms::KeySearch, placeholder_role,
 };
 use tidegate_proto::gateway::v1::SignedRequest;
 use tokio::sync::OwnedMutexGuard;
@@ -26,7 +26,7 @@ use crate::{
     authorize::{self, Signer},
     body::{self, ClientBody, Response},
     config::PARTITION,
-    kms, references,
+    mock::{StackObserver, kms, references},
     state::{Gateway, RequestContext, now},
 };
 
@@ -34,6 +34,7 @@ use crate::{
 struct Call<'a> {
     gateway: &'a Gateway,
     signer: &'a Signer,
+    stack_observer: Option<&'a dyn StackObserver>,
     request_id: String,
     /// The gateway's address, as the client knows it.
     origin: String,
@@ -54,6 +55,7 @@ pub(crate) async fn handle(
     head: &Parts,
     signature: PendingSignature,
     body: &mut ClientBody,
+    stack_observer: Option<&dyn StackObserver>,
 ) -> Result<Response, Error> {
     let body = body.read_all(BODY_BYTES_MAX).await?;
     let signature = signature.with_body(&body);
@@ -73,6 +75,7 @@ pub(crate) async fn handle(
     let mut call = Call {
         gateway: &gateway,
         signer: &signer,
+        stack_observer,
         request_id: cx.record.request_id.clone(),
         origin: gateway.origin(&cx.peer),
         service: &credential.service,

@@ -15,15 +15,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidegate_client::Credentials;
-use tidegate_gateway_protocol::{
-    Error, ErrorKind, Scope, s3::Profile, services::StackRequest, stacks::Stack,
-};
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope, s3::Profile};
+use tidegate_mock_protocol::{services::StackRequest, stacks::Stack};
 use tidegate_net::tls::Reloader;
 
 use crate::{
     ClusterConfig, StartError,
+    mock::{Execution, StackObserver},
     nodes::Nodes,
-    state::{Execution, Gateway, StackObserver},
+    state::Gateway,
     telemetry::Metrics,
 };
 pub(crate) use read::Place;

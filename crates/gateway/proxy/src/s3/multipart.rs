@@ -4,7 +4,7 @@ use http::Request;
 use tidegate_gateway_protocol::{
     Error, UpstreamBody,
     payload::Algorithm,
-    s3::{Forward, Profile, multipart::check_part},
+    s3::{Forward, multipart::check_part},
 };
 
 use crate::{
@@ -39,8 +39,8 @@ pub(super) async fn create(
     let upstream = &gateway.upstream;
     forward.mark_checksum_type(request.headers_mut());
     let created = upstream.fetch(request, upstream.s3()).await?;
-    if upstream.profile == Profile::Moto {
-        gateway.upload_keys.lock().insert(forward, &created);
+    if let Some(mock) = gateway.moto() {
+        mock.note_upload(forward, &created);
     }
     if let Some(request) = forward.placeholder_request(&created)? {
         let written = upstream.fetch(request, upstream.s3()).await?;

@@ -10,10 +10,8 @@ use prometheus_client::{
     },
     registry::{Metric, Registry},
 };
-use tidegate_gateway_protocol::{
-    access_log::{Outcome, Record},
-    services::Services,
-};
+use tidegate_gateway_protocol::access_log::{Outcome, Record};
+use tidegate_mock_protocol::services::Services;
 use tidegate_net::{telemetry::metrics::CertificateLabel, tls::ReloadStatus};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]

@@ -12,15 +12,22 @@ use super::{
     operation::Operation as Op,
     xml::Element,
 };
-use crate::{
-    Error, Scope,
-    services::kms::{DECRYPT, GENERATE_DATA_KEY, KeyUse, lookup_failed},
-};
+use crate::{Error, ErrorKind};
+
+/// The action that reads encrypted data.
+pub const DECRYPT: &[&str] = &["kms:Decrypt"];
+/// The action that writes an object or an advanced parameter.
+pub const GENERATE_DATA_KEY: &[&str] = &["kms:GenerateDataKey"];
 
 /// Maximum number of multipart uploads whose keys a gateway remembers.
 const UPLOADS_MAX: usize = 8192;
 /// The key of a request for `aws:kms` that names none.
 const AWS_KEY: &str = "alias/aws/s3";
+
+/// Returns the error for a look-up that has no result.
+pub fn lookup_failed() -> Error {
+    Error::new(ErrorKind::Unavailable, "The gateway could not look up the resource's KMS key")
+}
 
 /// An object that a request reads or writes.
 #[derive(Clone, Copy, Debug)]
@@ -93,17 +100,11 @@ impl Encryption {
         }))
     }
 
-    /// Returns the use of the key for `object`. `scope` has the bucket's region.
-    pub fn key_use<'a>(
-        &self,
-        object: Object<'_>,
-        actions: &'static [&'static str],
-        scope: Scope<'a>,
-    ) -> KeyUse<'a> {
-        let bucket = format!("arn:{}:s3:::{}", scope.partition, object.bucket);
+    /// Returns the encryption context that S3 passes to KMS for `object`.
+    pub fn context(&self, object: Object<'_>, partition: &str) -> Vec<(&'static str, String)> {
+        let bucket = format!("arn:{partition}:s3:::{}", object.bucket);
         let arn = if self.has_bucket_key { bucket } else { format!("{bucket}/{}", object.key) };
-        let context = vec![("aws:s3:arn", arn)];
-        KeyUse { service: "s3", scope, key: self.key.clone(), actions, context }
+        vec![("aws:s3:arn", arn)]
     }
 }
 

@@ -12,11 +12,7 @@ use super::{
     forward::{Forward, unexpected_response},
     xml::Element,
 };
-use crate::{
-    Error, Scope, UpstreamBody,
-    references::{self, Reference},
-    services::check_region,
-};
+use crate::{Error, Scope, UpstreamBody};
 
 /// The most targets of a bucket. S3 allows as many configurations.
 const TARGETS_MAX: usize = 100;
@@ -64,7 +60,7 @@ pub(super) fn new_region<'a>(
 ) -> &'a str {
     let constraint = configuration.field("LocationConstraint").filter(|name| !name.is_empty());
     let region = constraint.unwrap_or(signed_region);
-    let is_valid = check_region(Scope { partition, region, account: "" }).is_ok();
+    let is_valid = Scope { partition, region, account: "" }.check_region().is_ok();
     if is_valid { region } else { DEFAULT_REGION }
 }
 
@@ -88,8 +84,8 @@ impl Forward {
     }
 
     /// Checks that all targets of a notification configuration are in the bucket's `scope`. Returns
-    /// the references that S3 would validate.
-    pub fn check_notification_targets(&self, scope: Scope<'_>) -> Result<Vec<Reference>, Error> {
+    /// the targets that S3 would validate.
+    pub fn check_notification_targets(&self, scope: Scope<'_>) -> Result<BTreeSet<&str>, Error> {
         let mut targets = BTreeSet::new();
         for entry in &self.document.root().ok_or_else(malformed_xml)?.children {
             if entry.name == "EventBridgeConfiguration" && entry.children.is_empty() {
@@ -118,11 +114,8 @@ impl Forward {
         }
         let skip = self.head.value("x-amz-skip-destination-validation");
         if skip.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            return Ok(Vec::new());
+            targets.clear();
         }
-        let (partition, name) = (scope.partition, self.head.bucket().unwrap_or_default());
-        let bucket = format!("arn:{partition}:s3:::{name}");
-        let delivery = |target| Reference::delivery(references::S3, &bucket, scope.account, target);
-        Ok(targets.into_iter().filter_map(delivery).collect())
+        Ok(targets)
     }
 }

@@ -1,14 +1,15 @@
 //! The account and region that a request runs in, and its references to other accounts.
 
+use tidegate_gateway_protocol::{Error, Permission, Scope};
+
 use super::{
     convert::Evaluator,
-    invalid, names, quote,
+    invalid, names,
     request::Request,
     template::{Reference, pieces},
     unmapped,
     value::Value,
 };
-use crate::{Error, Permission, Scope};
 
 /// The operations that can use another account's resource. None of them changes a policy.
 const CROSS_ACCOUNT: [(&str, &str); 7] = [
@@ -78,28 +79,6 @@ fn account_in(identifier: &str) -> Option<&str> {
         (account, _) => account,
     };
     is_account_id(account).then_some(account)
-}
-
-/// Rejects a region that is malformed or in another partition. An upstream could take it for a
-/// different region, or return ARNs other than the authorized ones.
-pub(crate) fn check_region(Scope { partition, region, .. }: Scope<'_>) -> Result<(), Error> {
-    let is_word = |word: &&str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase());
-    let is_number = |text: &str| text.parse::<u8>().is_ok_and(|n| n.to_string() == text);
-    let is_valid = match region.split('-').collect::<Vec<_>>().as_slice() {
-        [words @ .., number] => words.len() >= 2 && words.iter().all(is_word) && is_number(number),
-        [] => false,
-    };
-    let is_in_partition = match region {
-        _ if region.starts_with("cn-") => partition == "aws-cn",
-        _ if region.starts_with("us-gov-") => partition == "aws-us-gov",
-        _ if region.starts_with("eusc-") => partition == "aws-eusc",
-        _ if region.contains("-iso") => partition.starts_with("aws-iso"),
-        _ => partition == "aws",
-    };
-    if is_valid && is_in_partition {
-        return Ok(());
-    }
-    Err(invalid(format!("{} is not a region of the partition {partition}", quote(region))))
 }
 
 impl Request {

@@ -3,8 +3,9 @@
 //! moto stores any attribute in the field of that name. A client could otherwise give its own
 //! resource the name or ARN of another, and receive the messages that are meant for it.
 
+use tidegate_gateway_protocol::Error;
+
 use super::{invalid, quote, request::Request};
-use crate::Error;
 
 const QUEUE: [&str; 15] = [
     "ContentBasedDeduplication",

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::OnceLock};
 
 use serde::Deserialize;
+use tidegate_gateway_protocol::Error;
 
 use super::{invalid, quote};
-use crate::Error;
 use Wire::{Ec2, Json, Query, Rest};
 
 const OPERATIONS: &str = include_str!("../../data/operations.jsonl");
@@ -220,7 +220,7 @@ impl Services {
     }
 
     /// Returns each operation and action, with the condition keys that its mapping determines.
-    pub(crate) fn determined_keys(&self) -> Vec<(&'static str, &'static str, Vec<String>)> {
+    pub fn determined_keys(&self) -> Vec<(&'static str, &'static str, Vec<String>)> {
         let services = Service::all().filter(|service| self.enabled.contains(&service.name));
         let service_of = |rule: &'static Rule| rule.action.split(':').next();
         let mut all = Vec::new();

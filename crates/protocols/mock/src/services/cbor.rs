@@ -5,13 +5,13 @@
 use bytes::Bytes;
 use ciborium::Value as Item;
 use http::{Method, header::CONTENT_TYPE, request::Parts};
+use tidegate_gateway_protocol::{Error, ErrorKind, syntax::single};
 
 use super::{
     invalid, quote,
     request::finish,
     value::{DEPTH_MAX, Map, Value, require_distinct},
 };
-use crate::{Error, ErrorKind, syntax::single};
 
 pub(super) const MEDIA_TYPE: &str = "application/cbor";
 /// The header that identifies the protocol in requests and responses.

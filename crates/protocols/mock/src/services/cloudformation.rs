@@ -1,6 +1,7 @@
 //! CloudFormation's requests: the objects and topics that they name, and what moto gets wrong.
 
 use bytes::Bytes;
+use tidegate_gateway_protocol::{Error, Permission};
 
 use super::{
     convert::Evaluator,
@@ -9,7 +10,6 @@ use super::{
     request::{Encoding, Request, form_request},
     value::Value,
 };
-use crate::{Error, Permission};
 
 /// The members that name an object in S3, and those that take its content instead.
 const DOCUMENTS: [(&str, &str); 2] =

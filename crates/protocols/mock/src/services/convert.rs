@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 
+use tidegate_gateway_protocol::{Error, Scope};
+
 use super::{
     invalid,
     lookup::{Found, Stop, Subject, key_error},
@@ -10,7 +12,6 @@ use super::{
     stack_services, unmapped,
     value::{Map, Value},
 };
-use crate::{Error, Scope};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conversion {

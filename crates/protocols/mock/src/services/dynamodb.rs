@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use tidegate_gateway_protocol::Error;
 
 use super::{
     convert::Evaluator,
@@ -13,7 +14,6 @@ use super::{
     template::{Context, Resource},
     value::Value,
 };
-use crate::Error;
 
 /// Members that map attribute names to values or conditions.
 const ATTRIBUTE_MAPS: [&str; 7] =

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_gateway_protocol::Error;
+
 use super::{invalid, quote, unmapped, value::Value};
-use crate::Error;
 
 /// The limit that AWS applies to an expression.
 const EXPRESSION_BYTES_MAX: usize = 4096;

@@ -2,12 +2,12 @@
 
 use percent_encoding::utf8_percent_encode;
 use tidegate_base::{URI_RESERVED, percent_decode};
+use tidegate_gateway_protocol::Error;
 
 use super::{
     invalid, quote,
     value::{Map, Value, require_distinct},
 };
-use crate::Error;
 
 const PARAMETERS_MAX: usize = 5_000;
 const NAME_SEGMENTS_MAX: usize = 16;

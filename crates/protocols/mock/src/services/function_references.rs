@@ -2,12 +2,10 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope};
 
 use super::{Probe, Request, form, names, request::finish, value::Value};
-use crate::{
-    Error, ErrorKind, Scope,
-    references::{ASSUME_ROLE, LAMBDA, Reference, field},
-};
+use crate::references::{ASSUME_ROLE, LAMBDA, Reference, field};
 
 /// The members that name a resource which Lambda sends events to as the function's role.
 const DESTINATIONS: [&str; 3] = [

@@ -8,6 +8,7 @@ use http::{Request, Response, StatusCode};
 use roxmltree::{Document, Node};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     form::escape,
@@ -15,10 +16,7 @@ use super::{
     request::finish,
     rewrite::child_text,
 };
-use crate::{
-    Error, ErrorKind,
-    references::{LAMBDA, Reference, S3},
-};
+use crate::references::{LAMBDA, Reference, S3};
 
 const EVENTS: &str = "events.amazonaws.com";
 const SNS: &str = "sns.amazonaws.com";

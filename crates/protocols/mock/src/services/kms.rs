@@ -8,17 +8,16 @@ mod search;
 use bytes::Bytes;
 use http::{Request, Response};
 use serde_json::Value as Json;
+use tidegate_gateway_protocol::{
+    Error, ErrorKind, Permission, Scope,
+    s3::kms::{DECRYPT, lookup_failed},
+};
 
 pub use self::search::KeySearch;
 use super::{
     accounts::is_account_id, lookup::error_code, names, request::json_request, value::Value,
 };
-use crate::{Error, ErrorKind, Permission, Scope};
 
-/// The action that reads encrypted data.
-pub const DECRYPT: &[&str] = &["kms:Decrypt"];
-/// The action that writes an object or an advanced parameter.
-pub const GENERATE_DATA_KEY: &[&str] = &["kms:GenerateDataKey"];
 /// The actions that write a message or a secret. The service verifies each new data key.
 pub const SEND_ACTIONS: &[&str] = &["kms:GenerateDataKey", "kms:Decrypt"];
 
@@ -222,11 +221,6 @@ impl KeyName<'_> {
             _ => Some(KeyProblem::InvalidState),
         })
     }
-}
-
-/// Returns the error for a look-up that has no result.
-pub fn lookup_failed() -> Error {
-    Error::new(ErrorKind::Unavailable, "The gateway could not look up the resource's KMS key")
 }
 
 /// Returns false if the upstream rejected a look-up, as it does for a missing resource.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::StatusCode;
 use roxmltree::{Document, Node};
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     invalid, probe::query_request, request::json_request, rewrite::child_text, unmapped,
     value::Value,
 };
-use crate::{Error, ErrorKind};
 
 const SNS_VERSION: &str = "2010-03-31";
 /// The key of a replicated secret's primary region in a [`Found`].

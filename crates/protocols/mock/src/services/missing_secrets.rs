@@ -4,13 +4,13 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header::CONTENT_TYPE};
 use serde_json::{Value as Json, json};
 use tidegate_base::UnixMillis;
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     lookup::{Found, Subject},
     request::Request,
     value::{Map, Value},
 };
-use crate::{Error, ErrorKind};
 
 /// The secrets of a request that do not exist. They are never forwarded, because a secret that is
 /// created after the decision could have other tags or a policy.

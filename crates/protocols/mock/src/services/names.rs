@@ -1,7 +1,8 @@
 //! Checks that a name, ARN or URL can refer to only one resource.
 
+use tidegate_gateway_protocol::{Error, Scope};
+
 use super::{invalid, quote, unmapped};
-use crate::{Error, Scope};
 
 const IDENTIFIER_BYTES_MAX: usize = 2048;
 

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use http::{Request, Response};
+use tidegate_gateway_protocol::Error;
 
 use super::{probe::Probe, request::json_request, value::Value};
-use crate::Error;
 
 /// The requests that remove the tags of a parameter `/NAME`. moto keeps them when it deletes such a
 /// parameter, and gives them to the next one.

@@ -3,6 +3,8 @@
 //! Only the start of a statement is parsed, up to its table. That part is rebuilt, so that moto
 //! finds the same table. The condition keys that depend on the rest remain unknown.
 
+use tidegate_gateway_protocol::{ErrorKind, Permission};
+
 use super::{
     convert::Evaluator,
     invalid,
@@ -13,7 +15,6 @@ use super::{
     unmapped,
     value::Value,
 };
-use crate::{ErrorKind, Permission};
 
 struct Statement<'a> {
     /// The end of the action's name.

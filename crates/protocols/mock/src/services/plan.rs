@@ -4,9 +4,10 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_gateway_protocol::{Error, Permission, Scope};
 
 use super::{
-    accounts, attributes,
+    attributes,
     convert::{Evaluator, bind_encryption_contexts},
     lookup::{Found, Stop, Subject},
     missing_secrets::MissingSecrets,
@@ -16,7 +17,6 @@ use super::{
     restrictions, unmapped,
     value::Value,
 };
-use crate::{Error, Permission, Scope};
 
 /// The most look-ups for one request. `BatchGetSecretValue` takes up to 20 secrets.
 const LOOKUPS_MAX: usize = 25;
@@ -86,7 +86,7 @@ impl Request {
     /// Determines the permissions for a caller in `scope`. The upstream must run the request and
     /// its look-ups in the scope's region and in [`Self::account`].
     pub fn resolve(self, scope: Scope<'_>) -> Result<Step<'_>, Error> {
-        accounts::check_region(scope)?;
+        scope.check_region()?;
         attributes::check(&self)?;
         restrictions::check(&self)?;
         step(self, scope, Vec::new())

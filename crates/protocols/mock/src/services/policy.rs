@@ -7,11 +7,12 @@ mod reply;
 pub use document::key_policy;
 pub(super) use document::visible;
 
+use tidegate_gateway_protocol::{Error, Permission};
+
 use super::{
     catalog::PolicyKind, convert::Evaluator, invalid, lookup::Stop, probe::Probe, request::Request,
     value::Value,
 };
-use crate::{Error, Permission};
 
 /// The effect of a request on one resource's policy.
 #[derive(Clone, Debug, PartialEq, Eq)]

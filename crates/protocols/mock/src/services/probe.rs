@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     form,
@@ -10,7 +11,6 @@ use super::{
     request::{finish, form_request, json_request},
     value::Value,
 };
-use crate::{Error, ErrorKind};
 
 /// A test for whether a resource that can have a policy exists in the upstream.
 #[derive(Clone, Copy, Debug)]

@@ -3,11 +3,14 @@
 //! A text is copied only if its member's name shows that it identifies something or selects a
 //! setting. Any other text is replaced with a placeholder, so the record shows what it lacks.
 
+use tidegate_gateway_protocol::{
+    DOCUMENT_BYTES_MAX, Error, ErrorKind, Permission, changes_configuration,
+};
+
 use super::{
     request::{Encoding, Request},
     value::{Map, Value},
 };
-use crate::{DOCUMENT_BYTES_MAX, Error, ErrorKind, Permission, changes_configuration};
 
 /// AWS's placeholder for a redacted value.
 const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";

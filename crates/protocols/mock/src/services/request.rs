@@ -5,6 +5,7 @@ use std::io::Read as _;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use http::{Method, header::CONTENT_TYPE, request::Parts};
+use tidegate_gateway_protocol::{Error, ErrorKind, syntax::single};
 
 use super::{
     catalog::{Operation, Service, Services, Wire},
@@ -15,7 +16,6 @@ use super::{
     unmapped,
     value::{Map, Value, require_distinct},
 };
-use crate::{Error, ErrorKind, syntax::single};
 
 /// The largest accepted request body, in bytes.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
@@ -48,8 +48,8 @@ impl std::fmt::Debug for Request {
 }
 
 impl Services {
-    /// Parses a [normalized head](crate::signature#the-normalized-head) and its body.
-    /// `signing_name` is the service in the signature's credential scope.
+    /// Parses a [normalized head](tidegate_gateway_protocol::signature#the-normalized-head) and
+    /// its body. `signing_name` is the service in the signature's credential scope.
     pub fn parse(&self, signing_name: &str, head: &Parts, body: &Bytes) -> Result<Request, Error> {
         if body.len() > BODY_BYTES_MAX {
             return Err(Error::new(ErrorKind::TooLarge, "The request body exceeds 16 MiB"));

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, request::Parts};
 use serde_json::json;
+use tidegate_gateway_protocol::{Error, ErrorKind, Permission};
 
 use super::{
     catalog::{Service, Wire},
     cbor,
 };
-use crate::{Error, ErrorKind, Permission};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {

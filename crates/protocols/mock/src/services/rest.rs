@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{Method, request::Parts};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, de::IgnoredAny};
+use tidegate_gateway_protocol::{Error, syntax::single};
 
 use super::{
     catalog::{Operation, Service},
@@ -13,7 +14,6 @@ use super::{
     unmapped,
     value::{Map, Value},
 };
-use crate::{Error, syntax::single};
 
 /// The parts of a REST request that are outside its JSON body.
 pub(super) struct Route {

@@ -1,12 +1,13 @@
 //! Rejects parameters with which moto would act on more than the authorized resources.
 
+use tidegate_gateway_protocol::Error;
+
 use super::{
     invalid, names,
     request::{Encoding, Request},
     unmapped,
     value::Value,
 };
-use crate::Error;
 
 /// The types of Lambda resources that can have tags.
 const TAGGED_LAMBDA_TYPES: [&str; 4] =

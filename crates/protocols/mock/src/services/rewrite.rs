@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use bytes::Bytes;
 use roxmltree::{Document, Node};
 use tidegate_base::xml::escape;
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     policy::visible,
     request::{Encoding, Request},
     value::Value,
 };
-use crate::{Error, ErrorKind};
 
 fn unreadable() -> Error {
     Error::new(ErrorKind::Unavailable, "The gateway cannot read the upstream's response")

@@ -1,7 +1,8 @@
 //! Keeps the replicas of a secret from evading its policy.
 
+use tidegate_gateway_protocol::{Error, ErrorKind};
+
 use super::value::Value;
-use crate::{Error, ErrorKind};
 
 /// Fails if the policy of a secret with replicas has a `Deny` statement. The replicas do not get
 /// the policy, so reading one would evade the statement.

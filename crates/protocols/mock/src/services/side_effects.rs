@@ -1,7 +1,8 @@
 //! Operations that can affect a resource other than the one that they name.
 
+use tidegate_gateway_protocol::{Error, ErrorKind, Permission, Scope};
+
 use super::{
-    accounts::check_region,
     convert::Evaluator,
     invalid,
     lookup::{Found, PRIMARY_REGION, Stop, Subject, is_projected},
@@ -12,7 +13,6 @@ use super::{
     unmapped,
     value::Value,
 };
-use crate::{Error, ErrorKind, Permission, Scope};
 
 impl Evaluator<'_> {
     /// Adds permissions to those of the operation's rules, or keeps the request from being
@@ -23,7 +23,7 @@ impl Evaluator<'_> {
             ("cloudformation", _) => self.check_stack_request(permissions)?,
             ("kms", "ReplicateKey") => {
                 let region = self.request.replica_region()?.unwrap_or_default();
-                check_region(Scope { region, ..self.scope })?;
+                Scope { region, ..self.scope }.check_region()?;
                 // moto would fail, but leave a copy of the key in the other region.
                 if !permissions.first().is_some_and(|key| key.resource.contains(":key/mrk-")) {
                     let kind = ErrorKind::Service(400, "UnsupportedOperationException");
@@ -210,7 +210,7 @@ impl Evaluator<'_> {
             && primary.resource.matches(self.scope.region).count() > 1;
         for value in self.request.select(path)?.into_iter().filter_map(|selected| selected.value) {
             let region = value.text()?;
-            check_region(Scope { region, ..self.scope })?;
+            Scope { region, ..self.scope }.check_region()?;
             if is_renamed {
                 let message = "A secret whose name contains its region cannot be replicated";
                 self.fail(invalid(message), ());

@@ -1,6 +1,8 @@
 //! The rules of API Gateway, CloudWatch, CloudWatch Logs, EventBridge and Step Functions that a
 //! template cannot express.
 
+use tidegate_gateway_protocol::{Error, Permission, Scope};
+
 use super::{
     convert::Evaluator,
     form, invalid, names,
@@ -8,7 +10,6 @@ use super::{
     unmapped,
     value::Value,
 };
-use crate::{Error, Permission, Scope};
 
 const TEXT_BYTES_MAX: usize = 2048;
 

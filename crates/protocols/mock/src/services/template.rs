@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use tidegate_gateway_protocol::{Error, Permission};
+
 use super::{
     catalog::Rule,
     convert::{Conversion, Evaluator},
@@ -12,7 +14,6 @@ use super::{
     unmapped,
     value::{Value, require_distinct},
 };
-use crate::{Error, Permission};
 
 /// The most permissions in one request. A DynamoDB transaction has up to 100 items.
 pub(super) const PERMISSIONS_MAX: usize = 256;

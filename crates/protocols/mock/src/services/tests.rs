@@ -7,17 +7,16 @@ use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
+use tidegate_gateway_protocol::{Error, ErrorKind, Permission, Scope};
 
 use super::{
     ErrorFormat, Failure, Plan, Services, Step,
-    accounts::check_region,
     catalog::{DEVELOPMENT, Service},
     dynamodb::canonical_number,
     form,
     template::{Reference, pieces},
     value::Value,
 };
-use crate::{Error, ErrorKind, Permission, Scope};
 
 const SCOPE: Scope<'static> =
     Scope { partition: "aws", region: "us-east-1", account: "123456789012" };
@@ -277,7 +276,7 @@ fn denials_name_the_principal_and_spell_the_action_as_aws_does() {
 
 #[test]
 fn regions_have_one_spelling_and_belong_to_the_partition() {
-    let is_valid = |region| check_region(Scope { region, ..SCOPE }).is_ok();
+    let is_valid = |region| Scope { region, ..SCOPE }.check_region().is_ok();
     assert!(is_valid("us-east-1") && is_valid("ap-southeast-12"));
     for region in ["", "aws", "US-EAST-1", "us-east-01", "us-east-+1", "cn-north-1", "a:b-c-1"] {
         assert!(!is_valid(region), "{region}");

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_gateway_protocol::Error;
+
 use super::{invalid, quote};
-use crate::Error;
 
 /// DynamoDB allows 32 levels of attributes, and each takes two levels of JSON.
 pub(super) const DEPTH_MAX: usize = 80;

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_yaml_ng::Value;
-
-use crate::Scope;
+use tidegate_gateway_protocol::Scope;
 
 /// The deepest nesting of functions and conditions.
 const DEPTH_MAX: usize = 32;

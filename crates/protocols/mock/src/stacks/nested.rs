@@ -10,15 +10,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use bytes::Bytes;
 use serde_yaml_ng::Value;
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope, syntax::quote};
 
 use super::{
     functions::{Functions, Parameters},
     yaml,
 };
-use crate::{
-    Error, ErrorKind, Scope,
-    services::{finish, object_of, quote},
-};
+use crate::services::{finish, object_of};
 
 /// The largest template, as in AWS.
 pub const TEMPLATE_BYTES_MAX: usize = 1 << 20;

@@ -9,7 +9,7 @@ use tidegate_cli::{
     },
 };
 use tidegate_gateway::UpstreamConfig;
-use tidegate_gateway_protocol::services::Services;
+use tidegate_mock_protocol::services::Services;
 
 use crate::cluster::gateway::GatewayOptions;
 

@@ -3,8 +3,8 @@
 use tidegate_gateway_protocol::{
     Error, Permission,
     access_log::{Effect, Outcome},
-    services::Probe,
 };
+use tidegate_mock_protocol::services::Probe;
 
 use super::Call;
 use crate::{authorize::Decisions, config::PARTITION, state::RequestContext};

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidegate_gateway_protocol::{
-    Error, ErrorKind,
-    s3::Profile,
-    services::{ParameterTags, Plan, PolicyAction, Probe, Request, key_policy, secret_replicas},
+use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
+use tidegate_mock_protocol::services::{
+    ParameterTags, Plan, PolicyAction, Probe, Request, key_policy, secret_replicas,
 };
 use tidegate_model::{check_resource_policy, registered_resource::ResourceArn};
 use tidegate_policy::{PolicyKind, aws};

@@ -2,10 +2,8 @@
 //! is registered.
 
 use tidegate_client::CallError;
-use tidegate_gateway_protocol::{
-    Error, ErrorKind,
-    services::{Probe, Request},
-};
+use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_mock_protocol::services::{Probe, Request};
 use tidegate_model::{registered_resource::ResourceArn, trusted::is_entity};
 use tidegate_policy::{PolicyDocument, PolicyKind};
 use tidegate_proto::{common::v1::ErrorReason, resource::v1 as pb};

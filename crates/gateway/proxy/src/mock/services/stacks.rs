@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tidegate_gateway_protocol::{
-    Error, ErrorKind, Scope,
-    s3::Profile,
+use tidegate_gateway_protocol::{Error, ErrorKind, Scope, s3::Profile};
+use tidegate_mock_protocol::{
     services::{Request, StackRequest},
     stacks::{Member, Reply},
 };
@@ -14,7 +13,7 @@ use super::{
     Call, replace_body,
     templates::{self, Templates},
 };
-use crate::{config::PARTITION, stacks::Place};
+use crate::{config::PARTITION, mock::stacks::Place};
 
 type Response = http::Response<Bytes>;
 
@@ -73,7 +72,7 @@ impl Call<'_> {
                 self.fetch(request.build()?).await
             }
         };
-        match &self.gateway.stack_observer {
+        match self.stack_observer {
             Some(observer) => {
                 let scope =
                     Scope { partition: PARTITION, region: self.region, account: &self.account };

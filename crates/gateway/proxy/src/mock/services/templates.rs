@@ -8,8 +8,10 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
     s3::{bucket, kms::Object},
-    services::{ErrorFormat, StackRequest},
     signature::{Destination, Signature},
+};
+use tidegate_mock_protocol::{
+    services::{ErrorFormat, StackRequest},
     stacks::{
         Parameters, Pinned, Reference, TEMPLATE_BYTES_MAX, Template, template_error,
         template_source,
@@ -19,8 +21,8 @@ use tidegate_gateway_protocol::{
 use super::Call;
 use crate::{
     config::{PARTITION, s3_arn},
+    mock::object_keys,
     namespace::in_account,
-    s3,
     state::RequestContext,
     upstream::Upstream,
 };
@@ -185,7 +187,7 @@ impl<'a> Templates<'a> {
         };
         let (bucket, key) = path.split_once('/').unwrap_or_default();
         let (upstream, object) = (&self.call.gateway.upstream, Object::new(bucket, key));
-        s3::kms::check_read(self.cx, Some((self.signature, self.call.signer)), object).await?;
+        object_keys::check_read(self.cx, Some((self.signature, self.call.signer)), object).await?;
         let response = upstream.send(object.request(Method::GET)?, upstream.s3()).await?;
         if !response.status().is_success() {
             return Err(invalid("does not exist or cannot be read"));

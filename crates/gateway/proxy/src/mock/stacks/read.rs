@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tidegate_gateway_protocol::{
-    Error, ErrorKind,
+use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_mock_protocol::{
     services::Probe,
     stacks::{Member, Reply, Resource, Stack, function_statements, policy_document},
 };

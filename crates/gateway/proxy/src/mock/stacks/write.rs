@@ -7,9 +7,8 @@ use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::{
     Error,
     s3::{Profile, bucket, store::MOCK_ID},
-    services::placeholder_role,
-    stacks::with_statement,
 };
+use tidegate_mock_protocol::{services::placeholder_role, stacks::with_statement};
 use tidegate_proto::{common::v1::ErrorReason, iam::v1 as iam, resource::v1 as registry};
 
 use super::{Account, Content, Entity, Entry, Item, Omission, Place};

@@ -3,20 +3,18 @@
 use bytes::Bytes;
 use http::Response;
 use serde_json::Value as Json;
-
-use super::{
-    DECRYPT, GENERATE_DATA_KEY, KeyUse, SEND_ACTIONS, call, field, is_found, items, lookup_failed,
-    read_json, text,
-};
-use crate::{
+use tidegate_gateway_protocol::{
     Error, Scope,
-    services::{
-        Plan, Request,
-        lookup::{PRIMARY_REGION, subscriptions},
-        names,
-        probe::query_request,
-        value::Value,
-    },
+    s3::kms::{DECRYPT, GENERATE_DATA_KEY, lookup_failed},
+};
+
+use super::{KeyUse, SEND_ACTIONS, call, field, is_found, items, read_json, text};
+use crate::services::{
+    Plan, Request,
+    lookup::{PRIMARY_REGION, subscriptions},
+    names,
+    probe::query_request,
+    value::Value,
 };
 
 /// The most requests for one search. A batch has 20 secrets, or 10 parameters whose history has two

@@ -2,12 +2,10 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value as Json, json};
+use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::PolicyAction;
-use crate::{
-    Error, ErrorKind,
-    services::{Probe, Request, accounts::is_account_id, invalid, quote, value::Value},
-};
+use crate::services::{Probe, Request, accounts::is_account_id, invalid, quote, value::Value};
 
 /// The parameters of Lambda's `AddPermission` that become conditions, with operator and key.
 const FUNCTION_CONDITIONS: [(&str, &str, &str); 6] = [

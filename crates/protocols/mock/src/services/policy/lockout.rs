@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use tidegate_base::AccountId;
+use tidegate_gateway_protocol::Error;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet, PolicySource,
     Principal, ResourceFacts, authorize,
 };
 
-use crate::{
-    Error,
-    services::{Request, value::Value},
-};
+use crate::services::{Request, value::Value};
 
 const ALLOW_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;

@@ -3,15 +3,13 @@
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
 use serde_json::{Value as Json, json};
+use tidegate_gateway_protocol::Error;
 
 use super::{
     PolicyAction,
     document::{revision, service_error, visible},
 };
-use crate::{
-    Error,
-    services::{Request, request::Encoding, unmapped},
-};
+use crate::services::{Request, request::Encoding, unmapped};
 
 impl Request {
     /// Returns the response to a policy operation. `stored` is the registry's document afterward.

@@ -10,8 +10,8 @@ use tidegate_gateway_protocol::{
     condition_keys::{ConditionKeys, PermissionKeys, RequestFacts},
     registry::{Change, SignedRequest, Write, domain_arn},
     s3::Profile,
-    services::Services,
 };
+use tidegate_mock_protocol::services::{self, Services};
 use tidegate_model::registered_resource::{ClaimState, Registration};
 use tidegate_proto::{decision::v1::ContextEntry, gateway::v1 as pb};
 use tidegate_service::{Caller, Reason, ServiceError, check, display_resource_policy};
@@ -31,7 +31,7 @@ const HOST_BYTES_MAX: usize = 253;
 const GATEWAY_KEYS: [&str; 2] = ["s3:TlsVersion", "s3:locationconstraint"];
 
 static CONDITION_KEYS: LazyLock<ConditionKeys> =
-    LazyLock::new(|| ConditionKeys::new(&Services::default(), Profile::Moto));
+    LazyLock::new(|| ConditionKeys::new(Services::default().determined_keys(), Profile::Moto));
 
 fn denied(problem: impl std::fmt::Display) -> ServiceError {
     let message = format!("the client's request does not authorize this change: {problem}");
@@ -50,7 +50,8 @@ pub(crate) async fn verify(
     let (head, now) = (to_head(&signed).map_err(denied)?, cx.real_now());
     let domains = domains(cx.caller()?, &head, signed.domains);
     let own = domains.as_deref().unwrap_or_default();
-    let request = SignedRequest::parse(&head, &signed.body, own, now).map_err(denied)?;
+    let request =
+        SignedRequest::<services::Request>::parse(&head, &signed.body, own, now).map_err(denied)?;
     if request.is_for_s3() {
         domains?;
     }
