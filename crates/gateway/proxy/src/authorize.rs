@@ -8,7 +8,7 @@ use tidegate_authn::{
     RequestSignature, Secret,
     sigv4::{SignatureKind, sign_probe},
 };
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, SignedString,
     access_log::{Effect, Outcome, PermissionRecord, Statement},
@@ -317,7 +317,7 @@ async fn call(
             slot.assign_to_tenant(tenancy);
         }
         // The signer's `Deny` statements would name another partition, and so would never match.
-        if signer.arn.split(':').nth(1) != Some(PARTITION) {
+        if ArnRef::parse(&signer.arn).is_none_or(|arn| arn.partition != PARTITION) {
             let message = format!("The gateway serves only accounts in the {PARTITION} partition");
             return Err(Error::new(ErrorKind::AccessDenied, message));
         }
@@ -393,8 +393,9 @@ async fn audit_only_permits(
     if !OWNER_ACTIONS.contains(&permission.action.as_str()) {
         return Ok(true);
     }
-    if let Some(owner) = permission.resource.split(':').nth(4).filter(|id| !id.is_empty()) {
-        return Ok(owner == signer.account_id);
+    let Some(arn) = ArnRef::parse(&permission.resource) else { return Ok(false) };
+    if !arn.account.is_empty() {
+        return Ok(arn.account == signer.account_id);
     }
     let resource = Box::pin(gateway.nodes.resource(&permission.resource, true)).await?;
     Ok(resource.is_none_or(|resource| resource.account_id == signer.account_id))

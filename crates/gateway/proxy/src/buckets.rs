@@ -221,7 +221,7 @@ fn signer(decisions: &Decisions) -> Result<&Signer, Error> {
 }
 
 fn bucket_arn(head: &Head) -> String {
-    s3_arn(head.bucket().unwrap_or_default())
+    s3_arn(head.bucket_name())
 }
 
 fn no_content() -> http::Response<Bytes> {

@@ -7,7 +7,7 @@ use http::{
     uri::{Authority, Scheme},
 };
 use serde_json::json;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_client::{Credentials, Members};
 pub(crate) use tidegate_gateway_protocol::registry::PARTITION;
 use tidegate_gateway_protocol::{
@@ -293,4 +293,9 @@ pub enum StartError {
 /// Returns the ARN of a bucket.
 pub(crate) fn s3_arn(name: &str) -> String {
     format!("arn:{PARTITION}:s3:::{name}")
+}
+
+/// Returns the name in a bucket's ARN. Text that is not an ARN is returned unchanged.
+pub(crate) fn bucket_name(arn: &str) -> &str {
+    ArnRef::parse(arn).map_or(arn, |arn| arn.resource)
 }

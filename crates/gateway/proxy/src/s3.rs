@@ -230,7 +230,7 @@ async fn execute(
     if let Some(copy) = forward.streamed_copy() {
         return Box::pin(stream_copy(&gateway.upstream, forward, copy)).await;
     }
-    let (upstream, bucket) = (&gateway.upstream, forward.head().bucket().unwrap_or_default());
+    let (upstream, bucket) = (&gateway.upstream, forward.head().bucket_name());
     let request = moto::route(gateway, bucket, forward.upstream_request()?).await?;
     match forward.head().operation() {
         _ if forward.head().body_kind() == BodyKind::Stream => {

@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{namespace::in_account, quota::overloaded, upstream::Upstream};
+use crate::{config::bucket_name, namespace::in_account, quota::overloaded, upstream::Upstream};
 
 /// Time that a request waits for the listings of other requests.
 const TURN_WAIT: Duration = Duration::from_secs(60);
@@ -158,7 +158,7 @@ pub(crate) fn status_in(inventory: &Inventory, resource: &Resource) -> Status {
 
 fn binding(bucket: &BucketBinding) -> Binding<'_> {
     Binding {
-        name: bucket.arn.rsplit(':').next().unwrap_or_default(),
+        name: bucket_name(&bucket.arn),
         store_id: &bucket.store_id,
         creation_date: &bucket.store_creation_date,
         is_restored: bucket.restore_date.is_some(),

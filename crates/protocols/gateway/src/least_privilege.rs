@@ -23,6 +23,7 @@ mod names;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use serde::Serialize;
+use tidegate_base::ArnRef;
 use tidegate_policy::Action;
 
 use crate::Permission;
@@ -200,29 +201,31 @@ fn borrowed((action, pattern): &(String, Pattern)) -> (&str, &Pattern) {
 
 /// Returns the key if `resource` is the ARN of an S3 object.
 fn object_key(resource: &str) -> Option<&str> {
-    let ["arn", _, "s3", "", "", path] = *resource.splitn(6, ':').collect::<Vec<_>>() else {
+    let ArnRef { service: "s3", region: "", account: "", resource: path, .. } =
+        ArnRef::parse(resource)?
+    else {
         return None;
     };
     path.split_once('/').map(|(_, key)| key)
 }
 
 fn has_generated_id(resource: &str) -> bool {
+    let Some(arn) = ArnRef::parse(resource) else { return false };
     matches!(
-        *resource.split([':', '/']).collect::<Vec<_>>(),
-        ["arn", _, "kms", _, _, "key", id] | ["arn", _, "lambda", _, _, "event-source-mapping", id]
-            if !id.contains(['*', '?'])
+        (arn.service, arn.resource.split_once([':', '/'])),
+        ("kms", Some(("key", id))) | ("lambda", Some(("event-source-mapping", id)))
+            if !id.contains(['*', '?', ':', '/'])
     )
 }
 
 /// Returns true if a policy can name `resource`. Escapes are valid only in an ARN's last field.
 fn is_expressible(resource: &str) -> bool {
-    let is_arn = || {
-        let mut fields = resource.splitn(6, ':');
-        resource.starts_with("arn:")
-            && fields.by_ref().take(5).all(|field| !field.contains(['*', '?', '$']))
-            && fields.next().is_some_and(|name| !name.is_empty())
+    let is_literal = |arn: ArnRef<'_>| {
+        let fields = [arn.partition, arn.service, arn.region, arn.account];
+        !arn.resource.is_empty() && fields.iter().all(|field| !field.contains(['*', '?', '$']))
     };
-    resource == "*" || (resource.len() <= RESOURCE_BYTES_MAX && is_arn())
+    resource == "*"
+        || (resource.len() <= RESOURCE_BYTES_MAX && ArnRef::parse(resource).is_some_and(is_literal))
 }
 
 /// A resource, or all resources with a prefix.
@@ -289,7 +292,8 @@ impl Pairs {
         let text = pattern.text.as_str();
         let directory = || {
             let depth = self.depth?;
-            let ["arn", partition, "s3", "", "", _] = *text.splitn(6, ':').collect::<Vec<_>>()
+            let ArnRef { partition, service: "s3", region: "", account: "", .. } =
+                ArnRef::parse(text)?
             else {
                 return None;
             };

@@ -1,5 +1,6 @@
 //! References between resources, and the permissions that a service needs to follow them.
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Permission;
 
 /// Lambda's service principal.
@@ -28,19 +29,30 @@ pub struct Reference {
     pub actions: Vec<&'static str>,
 }
 
-pub(crate) fn field(arn: &str, index: usize) -> &str {
-    arn.splitn(6, ':').nth(index).unwrap_or_default()
+/// Returns the service that a mock would find in `text`. Unlike [`ArnRef`], a mock also accepts a
+/// malformed ARN, which therefore must not escape the checks for its service.
+pub(crate) fn service_of(text: &str) -> Option<&str> {
+    text.split(':').nth(2)
+}
+
+/// Returns the name in a function's ARN, without a version or alias.
+pub(crate) fn function_name(arn: ArnRef<'_>) -> Option<&str> {
+    arn.resource.strip_prefix("function:")?.split(':').next()
 }
 
 impl Reference {
     /// Returns the reference to a role that `service` assumes for `source`.
     pub fn role(service: &str, source: &str, role: &str) -> Self {
+        let arn = ArnRef::parse(source);
         // Lambda assumes a role for the function, not for one of its versions.
-        let fields = if field(source, 2) == "lambda" { 7 } else { usize::MAX };
+        let function = arn.filter(|arn| arn.service == "lambda").and_then(|arn| {
+            let resource = format!("function:{}", function_name(arn)?);
+            Some(ArnRef { resource: &resource, ..arn }.to_string())
+        });
         Self {
             service: service.to_owned(),
-            source: source.split(':').take(fields).collect::<Vec<_>>().join(":"),
-            account: field(source, 4).to_owned(),
+            source: function.unwrap_or_else(|| source.to_owned()),
+            account: arn.map(|arn| arn.account.to_owned()).unwrap_or_default(),
             role: Some(role.to_owned()),
             target: role.to_owned(),
             actions: Vec::new(),
@@ -51,7 +63,7 @@ impl Reference {
     /// for another kind of event source.
     pub fn event_source(function: &str, role: &str, source: &str) -> Option<Self> {
         // AWS's error for a stream names further actions, which it does not always require.
-        let actions = match field(source, 2) {
+        let actions = match service_of(source)? {
             "sqs" => vec!["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"],
             "dynamodb" => {
                 vec!["dynamodb:DescribeStream", "dynamodb:GetRecords", "dynamodb:GetShardIterator"]
@@ -67,11 +79,9 @@ impl Reference {
     /// Returns the reference to a target that `service` sends events to, or `None` if the action
     /// for that kind of target is not known. `account` is that of `source`.
     pub fn delivery(service: &str, source: &str, account: &str, target: &str) -> Option<Self> {
-        let action = match field(target, 2) {
-            "events" if field(target, 5).starts_with("event-bus/") => "events:PutEvents",
-            "events" if field(target, 5).starts_with("api-destination/") => {
-                "events:InvokeApiDestination"
-            }
+        let action = match service_of(target)? {
+            "events" if target.contains(":event-bus/") => "events:PutEvents",
+            "events" if target.contains(":api-destination/") => "events:InvokeApiDestination",
             "firehose" => "firehose:PutRecord",
             "kinesis" => "kinesis:PutRecord",
             "lambda" => "lambda:InvokeFunction",
@@ -102,7 +112,7 @@ impl Reference {
     #[must_use]
     pub fn for_key(&self) -> Self {
         let is_hidden =
-            self.principal() == "events.amazonaws.com" && field(&self.target, 2) == "sns";
+            self.principal() == "events.amazonaws.com" && service_of(&self.target) == Some("sns");
         Self { source: if is_hidden { String::new() } else { self.source.clone() }, ..self.clone() }
     }
 
@@ -119,8 +129,8 @@ impl Reference {
 
     /// Returns the ARN of the role's session.
     pub fn session_arn(&self) -> Option<String> {
-        let role = self.role.as_deref()?;
-        let (partition, account, name) = (field(role, 1), field(role, 4), role.rsplit('/').next()?);
+        let ArnRef { partition, account, resource, .. } = ArnRef::parse(self.role.as_deref()?)?;
+        let name = resource.rsplit('/').next()?;
         Some(format!("arn:{partition}:sts::{account}:assumed-role/{name}/{}", self.session_name()))
     }
 

@@ -124,8 +124,8 @@ impl Adopter {
             ..Default::default()
         };
         let (nodes, owner) = (&self.nodes, orphan.account_id.clone());
-        let token = nodes.write(request(orphan, true)).await?.metadata.unwrap_or_default().token;
-        if nodes.has_propagated(&token, PROPAGATION_WAIT).await
+        if let Some(metadata) = nodes.write(request(orphan, true)).await?.metadata
+            && nodes.has_propagated(&metadata.token, PROPAGATION_WAIT).await
             && let Some(reserved) = self.registration(name).await?.filter(is_deleted)
             && reserved.account_id == owner
         {

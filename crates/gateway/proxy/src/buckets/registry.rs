@@ -12,16 +12,13 @@ use tidegate_proto::{
 
 use crate::{
     authorize::Signer,
+    config::bucket_name,
     nodes::Nodes,
     state::{Gateway, RequestContext},
 };
 
 /// The number of registrations that one call reads.
 const PAGE_SIZE: u32 = 500;
-
-fn name(resource: &Resource) -> &str {
-    resource.arn.rsplit(':').next().unwrap_or_default()
-}
 
 pub(super) fn is_active(resource: &Resource) -> bool {
     resource.state == "ACTIVE"
@@ -63,7 +60,7 @@ pub(super) async fn list_matching(
     loop {
         let page = nodes.read(&request).await?;
         let matching = page.resources.into_iter().filter(is_match);
-        names.extend(matching.map(|resource| (name(&resource).to_owned(), resource)));
+        names.extend(matching.map(|resource| (bucket_name(&resource.arn).to_owned(), resource)));
         if page.next_page_token.is_empty() {
             return Ok(names);
         }
@@ -106,7 +103,7 @@ impl<'a> Claim<'a> {
     }
 
     pub(super) fn bucket(&self) -> &str {
-        name(self.resource)
+        bucket_name(&self.resource.arn)
     }
 
     pub(super) fn principal(&self) -> &str {

@@ -26,7 +26,7 @@ pub(super) async fn put(
     is_owner: bool,
 ) -> Result<Response<Bytes>, Error> {
     let gateway = Arc::clone(&cx.gateway);
-    let (upstream, name) = (&gateway.upstream, forward.head().bucket().unwrap_or_default());
+    let (upstream, name) = (&gateway.upstream, forward.head().bucket_name());
     let location = upstream.fetch(notifications::region_request(name)?, upstream.s3()).await?;
     let region = &notifications::region(&location)?;
     gateway.namespace.check(owner, region)?;

@@ -1,5 +1,6 @@
 //! Checks that a service can follow a reference from one resource to another.
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Scope,
     access_log::{Effect, Outcome, Record},
@@ -80,12 +81,9 @@ async fn examine_policies(
 
 /// Returns the service and the scope of a queue, topic or function.
 fn locate(arn: &str) -> Option<(&str, Scope<'_>)> {
-    match *arn.splitn(6, ':').collect::<Vec<_>>() {
-        ["arn", PARTITION, service @ ("lambda" | "sns" | "sqs"), region, account, _] => {
-            Some((service, Scope { partition: PARTITION, region, account }))
-        }
-        _ => None,
-    }
+    let ArnRef { partition, service, region, account, .. } = ArnRef::parse(arn)?;
+    let is_known = partition == PARTITION && matches!(service, "lambda" | "sns" | "sqs");
+    is_known.then_some((service, Scope { partition, region, account }))
 }
 
 async fn is_missing(gateway: &Gateway, arn: &str) -> Result<bool, Error> {

@@ -3,6 +3,8 @@
 //! A name keeps its prefix, and only its generated suffix becomes `*`. An ID has no prefix, so each
 //! of its characters becomes `?`.
 
+use tidegate_base::ArnRef;
+
 /// The length of the timestamp and counter that Terraform appends to a `name_prefix`.
 const TERRAFORM_SUFFIX: usize = 26;
 /// Matches the characters that Secrets Manager appends to a secret's name.
@@ -31,9 +33,7 @@ pub(super) fn escape(text: &str) -> String {
 
 /// Splits off a part that the service itself adds to a name, and returns the pattern for it.
 pub(super) fn split_service_suffix(arn: &str) -> Option<(&str, &'static str)> {
-    let ["arn", _, service, _, _, resource] = *arn.splitn(6, ':').collect::<Vec<_>>() else {
-        return None;
-    };
+    let ArnRef { service, resource, .. } = ArnRef::parse(arn)?;
     let (suffix, pattern) = match (service, &*resource.split(['/', ':']).collect::<Vec<_>>()) {
         ("secretsmanager", ["secret", ..]) => {
             let suffix = resource.get(resource.rfind('-')?..)?;
@@ -48,9 +48,7 @@ pub(super) fn split_service_suffix(arn: &str) -> Option<(&str, &'static str)> {
 
 /// Returns the pattern for `arn` with wildcards for its generated parts, if it has any.
 pub(super) fn generalize(arn: &str) -> Option<String> {
-    let ["arn", _, service, _, account, resource] = *arn.splitn(6, ':').collect::<Vec<_>>() else {
-        return None;
-    };
+    let ArnRef { service, account, resource, .. } = ArnRef::parse(arn)?;
     if account == "aws" {
         return None;
     }

@@ -49,7 +49,7 @@ pub fn check_body(head: &Head, body: &[u8], owner: &str) -> Result<(), Error> {
             && grant.all("Grantee").all(is_owner)
             && grant.field("Permission") == Some("FULL_CONTROL")
     };
-    let root = Element::parse(body, "AccessControlPolicy").unwrap_or_default();
+    let root = Element::parse(body, "AccessControlPolicy").ok_or_else(not_allowed)?;
     let grants: Vec<_> = root.all("AccessControlList").flat_map(|list| &list.children).collect();
     if root.all("Owner").all(is_owner) && !grants.is_empty() && grants.into_iter().all(is_default) {
         Ok(())

@@ -102,6 +102,11 @@ impl Head {
         self.key.as_deref()
     }
 
+    /// Returns the name of the addressed bucket, for an operation other than `ListBuckets`.
+    pub fn bucket_name(&self) -> &str {
+        self.bucket().unwrap_or_default()
+    }
+
     /// Returns the addressed bucket, followed by the bucket of the copy source.
     pub fn buckets(&self) -> impl Iterator<Item = BucketRef<'_>> {
         let source = self.source.as_ref().map(|source| source.bucket.as_str());

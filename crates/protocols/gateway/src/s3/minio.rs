@@ -23,7 +23,7 @@ pub(super) fn is_upload_id(id: &str) -> bool {
     let is_name = |name: &str| {
         !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
-    let decoded = URL_SAFE_NO_PAD.decode(id).unwrap_or_default();
+    let Ok(decoded) = URL_SAFE_NO_PAD.decode(id) else { return false };
     let names = str::from_utf8(&decoded).ok().and_then(|text| text.split_once('.'));
     names.is_some_and(|(deployment, upload)| is_name(deployment) && is_name(upload))
 }

@@ -99,7 +99,7 @@ impl Forward {
             {
                 return Err(malformed_xml());
             }
-            let arn = entry.field(target).unwrap_or_default();
+            let arn = entry.field(target).ok_or_else(malformed_xml)?;
             if !is_in_scope(arn, service, scope) {
                 let Scope { region, account, .. } = scope;
                 return Err(invalid_argument(format!(

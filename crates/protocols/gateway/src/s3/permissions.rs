@@ -126,7 +126,7 @@ impl Mapper<'_> {
         let root = self.document.root().filter(|_| self.head.operation == Op::DeleteObjects);
         let bypasses = self.head.value("x-amz-bypass-governance-retention").is_some();
         let for_object = |object: &Element| {
-            let resource = self.arn(self.head.bucket().unwrap_or_default(), object.field("Key"));
+            let resource = self.arn(self.head.bucket_name(), object.field("Key"));
             let version = object.field("VersionId");
             let mut permissions = ["DeleteObject"]
                 .into_iter()
@@ -142,7 +142,7 @@ impl Mapper<'_> {
     /// Repeats the permissions to delete a directory marker for the object that it can alias.
     fn add_alias(&self, permissions: &mut Vec<Permission>, key: Option<&str>) {
         let Some(alias) = key.and_then(|key| self.head.profile.marker_alias(key)) else { return };
-        let resource = self.arn(self.head.bucket().unwrap_or_default(), Some(alias));
+        let resource = self.arn(self.head.bucket_name(), Some(alias));
         for permission in permissions.clone() {
             permissions.push(Permission { resource: resource.clone(), ..permission });
         }

@@ -45,7 +45,7 @@ impl Forward {
             return Ok(None);
         }
         let root = document(response, ROOT).ok_or_else(unexpected_response)?;
-        let bucket = head.bucket().unwrap_or_default().to_owned();
+        let bucket = head.bucket_name().to_owned();
         Ok(Some(UploadListing { bucket, root, confirmed: BTreeSet::new() }))
     }
 }

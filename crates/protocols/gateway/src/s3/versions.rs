@@ -181,7 +181,7 @@ impl Forward {
                 || (id == "null" && targets.contains(&(key, None)));
             keys.contains(key) && !is_target
         };
-        let bucket = self.head.bucket().unwrap_or_default();
+        let bucket = self.head.bucket_name();
         let to_permission = |(key, id): (&str, &str)| {
             let resource = format!("arn:{partition}:s3:::{bucket}/{key}");
             permission("DeleteObject", resource, Some(id), [].into())

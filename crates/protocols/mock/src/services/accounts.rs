@@ -1,5 +1,6 @@
 //! The account and region that a request runs in, and its references to other accounts.
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, Permission, Scope};
 
 use super::{
@@ -74,7 +75,7 @@ pub(super) fn is_account_id(text: &str) -> bool {
 /// Returns the account in an ARN, a queue URL or a function's partial ARN.
 fn account_in(identifier: &str) -> Option<&str> {
     let account = match identifier.split_once(':')? {
-        ("arn", rest) => rest.split(':').nth(3)?,
+        ("arn", _) => ArnRef::parse(identifier)?.account,
         ("http" | "https", rest) => rest.split('/').nth(3)?,
         (account, _) => account,
     };
@@ -159,19 +160,17 @@ impl Evaluator<'_> {
     pub(super) fn reference_permissions(&self) -> Result<Vec<Permission>, Error> {
         let mut permissions = Vec::new();
         for arn in self.request.references()?.iter().filter(|text| text.starts_with("arn:")) {
-            let account = account_in(arn).ok_or_else(|| names::out_of_scope(arn))?;
+            let parsed = ArnRef::parse(arn).filter(|arn| is_account_id(arn.account));
+            let ArnRef { partition, service, account, resource, .. } =
+                parsed.ok_or_else(|| names::out_of_scope(arn))?;
             // moto delivers to the queue in the last field, whatever the partition is. Another
             // spelling of the ARN would evade a condition on `sns:Endpoint`.
-            let fields: Vec<&str> = arn.split(':').collect();
-            if fields.get(1) != Some(&self.scope.partition)
-                || matches!(fields.as_slice(), [_, _, "sqs", _, _, _, _, ..])
-            {
+            if partition != self.scope.partition || (service == "sqs" && resource.contains(':')) {
                 return Err(names::ambiguous(arn));
             }
             if account == self.caller && account == self.scope.account {
                 continue;
             }
-            let service = arn.split(':').nth(2).unwrap_or_default();
             let actions: &[&str] = match service {
                 "kms" if arn.contains(":key/") => &["kms:GenerateDataKey", "kms:Decrypt"],
                 // An upstream may look for the name in the account that the request runs in.

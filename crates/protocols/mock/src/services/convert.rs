@@ -156,7 +156,7 @@ impl<'a> Evaluator<'a> {
                 let is_version = |qualifier: &str| qualifier.parse::<u64>().is_ok();
                 // moto would delete the function itself, or the version that an alias refers to.
                 if self.request.operation() == "DeleteFunction"
-                    && !arn.split(':').nth(7).is_none_or(is_version)
+                    && !names::parse_arn(&arn)?.resource.split(':').nth(2).is_none_or(is_version)
                 {
                     return Err(invalid("The qualifier must be a version number").into());
                 }

@@ -11,6 +11,7 @@ use super::{
     convert::Evaluator,
     expression, invalid,
     lookup::{Stop, Subject},
+    names,
     template::{Context, Resource},
     value::Value,
 };
@@ -44,7 +45,8 @@ pub(super) fn leading_keys(
     action: &str,
     resource: &Resource<'_>,
 ) -> Result<Vec<String>, Stop> {
-    let (_, name) = resource.arn.split_once(":table/").unwrap_or_default();
+    let (_, name) =
+        resource.arn.split_once(":table/").ok_or_else(|| names::ambiguous(&resource.arn))?;
     let (table, index) = name.split_once("/index/").unwrap_or((name, ""));
     let key = evaluator.look_up(Subject::Table(table.to_owned()), index)??;
     let request = resource.element;

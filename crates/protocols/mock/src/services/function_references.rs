@@ -5,7 +5,7 @@ use http::StatusCode;
 use tidegate_gateway_protocol::{Error, ErrorKind, Scope};
 
 use super::{Probe, Request, form, names, request::finish, value::Value};
-use crate::references::{ASSUME_ROLE, LAMBDA, Reference, field};
+use crate::references::{ASSUME_ROLE, LAMBDA, Reference};
 
 /// The members that name a resource which Lambda sends events to as the function's role.
 const DESTINATIONS: [&str; 3] = [
@@ -104,12 +104,13 @@ impl FunctionReferences {
         let (Some(function), Some(role)) = (&self.function, &self.role) else { return Vec::new() };
         let source = self.event_source.as_deref();
         let source = source.and_then(|arn| Reference::event_source(function, role, arn));
+        let trust = Reference::role(LAMBDA, function, role);
         let destinations = self.destinations.iter().filter_map(|target| {
-            Some(Reference::delivery(LAMBDA, function, field(function, 4), target)?.with_role(role))
+            Some(Reference::delivery(LAMBDA, function, &trust.account, target)?.with_role(role))
         });
         let mut all: Vec<_> = source.into_iter().chain(destinations).collect();
         if all.is_empty() {
-            all.push(Reference::role(LAMBDA, function, role));
+            all.push(trust);
         }
         all
     }

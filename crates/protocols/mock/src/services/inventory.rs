@@ -12,11 +12,12 @@ use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
     form::escape,
+    names,
     probe::{Probe, query_request},
     request::finish,
     rewrite::child_text,
 };
-use crate::references::{LAMBDA, Reference, S3};
+use crate::references::{LAMBDA, Reference, S3, function_name, service_of};
 
 const EVENTS: &str = "events.amazonaws.com";
 const SNS: &str = "sns.amazonaws.com";
@@ -176,7 +177,8 @@ impl Query {
         match &self.subject {
             Subject::Functions => lambda("/2015-03-31/functions"),
             Subject::Destinations { function, .. } => {
-                let name = escape(function.split(':').nth(6).unwrap_or_default());
+                let name = function_name(names::parse_arn(function)?);
+                let name = escape(name.ok_or_else(|| names::ambiguous(function))?);
                 lambda(&format!("/2019-09-25/functions/{name}/event-invoke-config/list"))
             }
             Subject::Mappings => lambda("/2015-03-31/event-source-mappings"),
@@ -384,7 +386,7 @@ impl Query {
             // Only the upstream has the policy of another account's event bus or stream.
             found => found
                 .filter(|_| {
-                    has_enforced_policy(target) || target.split(':').nth(4) == Some(&self.account)
+                    has_enforced_policy(target) || names::is_in_account(target, &self.account)
                 })
                 .map(|found| found.with_role(role)),
         };
@@ -421,7 +423,7 @@ impl Query {
 
 /// Returns whether a service can be allowed to deliver to `target` by a policy that Tidegate has.
 fn has_enforced_policy(target: &str) -> bool {
-    matches!(target.split(':').nth(2), Some("lambda" | "sns" | "sqs"))
+    matches!(service_of(target), Some("lambda" | "sns" | "sqs"))
 }
 
 fn bucket_arn(name: &str) -> String {

@@ -8,6 +8,7 @@ mod search;
 use bytes::Bytes;
 use http::{Request, Response};
 use serde_json::Value as Json;
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, Permission, Scope,
     s3::kms::{DECRYPT, lookup_failed},
@@ -42,13 +43,15 @@ pub struct KeyUse<'a> {
 impl KeyUse<'_> {
     /// Returns the key's name, or `None` if no key in the resource's region can have it.
     pub fn name(&self) -> Option<KeyName<'_>> {
-        let (scope, resource) = match *self.key.splitn(6, ':').collect::<Vec<_>>() {
-            ["arn", partition, "kms", region, account, resource] if is_account_id(account) => {
+        let (scope, resource) = match ArnRef::parse(&self.key) {
+            Some(ArnRef { partition, service: "kms", region, account, resource })
+                if is_account_id(account) =>
+            {
                 (Scope { partition, region, account }, resource.to_owned())
             }
-            [alias] if alias.starts_with("alias/") => (self.scope, alias.to_owned()),
-            [id] => (self.scope, format!("key/{id}")),
-            _ => return None,
+            _ if self.key.contains(':') => return None,
+            _ if self.key.starts_with("alias/") => (self.scope, self.key.clone()),
+            _ => (self.scope, format!("key/{}", self.key)),
         };
         let is_valid = match resource.split_once('/')? {
             ("alias", name) => names::check(name, "-_/").is_ok(),

@@ -1,8 +1,10 @@
 //! Checks that a name, ARN or URL can refer to only one resource.
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, Scope};
 
 use super::{invalid, quote, unmapped};
+use crate::references::service_of;
 
 const IDENTIFIER_BYTES_MAX: usize = 2048;
 
@@ -18,6 +20,16 @@ pub(super) fn out_of_scope(text: &str) -> Error {
 /// Returns an ARN in the request's partition, region and account.
 pub(super) fn arn(scope: Scope<'_>, service: &str, resource: &str) -> String {
     format!("arn:{}:{service}:{}:{}:{resource}", scope.partition, scope.region, scope.account)
+}
+
+/// Splits an ARN into its fields. Fails if it is malformed.
+pub(super) fn parse_arn(text: &str) -> Result<ArnRef<'_>, Error> {
+    ArnRef::parse(text).ok_or_else(|| ambiguous(text))
+}
+
+/// Returns whether `text` is an ARN in `account`.
+pub(super) fn is_in_account(text: &str, account: &str) -> bool {
+    ArnRef::parse(text).is_some_and(|arn| arn.account == account)
 }
 
 /// Returns the part of an ARN after `prefix`, or the text itself if it is not an ARN.
@@ -40,7 +52,7 @@ pub(super) fn check<'a>(name: &'a str, punctuation: &str) -> Result<&'a str, Err
 
 /// Returns the punctuation that a name may contain if it follows `prefix` in an ARN.
 pub(super) fn punctuation(prefix: &str) -> &'static str {
-    match prefix.split(':').nth(2).unwrap_or_default() {
+    match service_of(prefix).unwrap_or_default() {
         "dynamodb" | "lambda" | "sns" | "sqs" => "-_.",
         "s3" if prefix.ends_with(':') => "-.",
         "kms" => "-_/",

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 
 use super::{
@@ -23,8 +24,7 @@ pub struct Probe<'a> {
 impl<'a> Probe<'a> {
     /// Returns `None` if the registry cannot hold a policy for this type of resource.
     pub fn new(arn: &'a str) -> Option<Self> {
-        let fields: Vec<&str> = arn.splitn(6, ':').collect();
-        let &[_, _, service, _, _, resource] = fields.as_slice() else { return None };
+        let ArnRef { service, resource, .. } = ArnRef::parse(arn)?;
         let name = match service {
             "sns" | "sqs" => Some(resource).filter(|name| !name.contains('/')),
             "dynamodb" => resource.strip_prefix("table/"),

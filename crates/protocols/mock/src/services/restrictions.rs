@@ -1,5 +1,6 @@
 //! Rejects parameters with which moto would act on more than the authorized resources.
 
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
 use super::{
@@ -63,7 +64,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
             let (protocol, endpoint) = (text("Protocol")?, text("Endpoint")?);
             if matches!(protocol, "lambda" | "sqs")
                 && endpoint.starts_with("arn:")
-                && endpoint.split(':').nth(2) != Some(protocol)
+                && ArnRef::parse(endpoint).is_none_or(|arn| arn.service != protocol)
             {
                 return Err(invalid("The endpoint does not match the protocol"));
             }
@@ -134,7 +135,8 @@ fn check_tag_map(request: &Request) -> Result<(), Error> {
 
 /// moto reads the end of any other Lambda ARN as a function's name and qualifier.
 fn check_lambda_type(arn: &str, types: &[&str]) -> Result<(), Error> {
-    let is_known = arn.is_empty() || arn.split(':').nth(5).is_some_and(|t| types.contains(&t));
+    let kind = ArnRef::parse(arn).and_then(|arn| arn.resource.split(':').next());
+    let is_known = arn.is_empty() || kind.is_some_and(|kind| types.contains(&kind));
     if is_known { Ok(()) } else { Err(names::ambiguous(arn)) }
 }
 

@@ -10,6 +10,7 @@ use super::{
     unmapped,
     value::Value,
 };
+use crate::references::service_of;
 
 const TEXT_BYTES_MAX: usize = 2048;
 
@@ -84,7 +85,7 @@ impl Evaluator<'_> {
             ("events", "PutTargets") => {
                 for target in request.member("Targets")?.map_or(Ok(&[][..]), Value::list)? {
                     let arn = target.required("Arn")?.text()?;
-                    if arn.split(':').nth(2) == Some("events") {
+                    if service_of(arn) == Some("events") {
                         self.require_own_account(arn)?;
                     }
                 }
@@ -117,7 +118,7 @@ impl Evaluator<'_> {
     }
 
     fn require_own_account(&self, arn: &str) -> Result<(), Error> {
-        let is_own = arn.split(':').nth(4) == Some(self.scope.account);
+        let is_own = names::is_in_account(arn, self.scope.account);
         if is_own { Ok(()) } else { Err(names::out_of_scope(arn)) }
     }
 

@@ -149,8 +149,7 @@ impl<'a> Evaluator<'a> {
         if permissions.is_empty() {
             return Err(unmapped("the request does not name a resource").into());
         }
-        let is_elsewhere =
-            |p: &Permission| p.resource.split(':').nth(4) != Some(self.scope.account);
+        let is_elsewhere = |p: &Permission| !names::is_in_account(&p.resource, self.scope.account);
         if self.is_cross_account() && permissions.iter().any(is_elsewhere) {
             return Err(unmapped("the request names resources of more than one account").into());
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile};
 use tidegate_mock_protocol::services::{
     ParameterTags, Plan, PolicyAction, Probe, Request, key_policy, secret_replicas,
@@ -145,7 +146,7 @@ impl Call<'_> {
         let response = self.forward(plan).await?;
         if response.status().is_success() {
             let arn = plan.parsed.created_key(response.body())?;
-            let is_own = arn.split(':').nth(4) == Some(&self.account);
+            let is_own = ArnRef::parse(&arn).is_some_and(|arn| arn.account == self.account);
             let key = Probe::new(&arn).filter(|_| is_own).ok_or_else(|| {
                 Error::new(
                     ErrorKind::Unavailable,

@@ -104,7 +104,7 @@ impl Call<'_> {
         }
         let check = pb::PutResourcePolicyRequest {
             arn: arn.to_owned(),
-            account_id: arn.split(':').nth(4).unwrap_or_default().to_owned(),
+            account_id: self.account.clone(),
             policy: policy.to_owned(),
             validate_only: true,
             ..Default::default()

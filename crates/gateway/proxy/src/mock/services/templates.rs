@@ -185,7 +185,7 @@ impl<'a> Templates<'a> {
             let message = format!("S3 error: s3://{path} {cause}");
             Error::new(ErrorKind::Service(400, "ValidationError"), message)
         };
-        let (bucket, key) = path.split_once('/').unwrap_or_default();
+        let (bucket, key) = path.split_once('/').ok_or_else(|| invalid("is not an object"))?;
         let (upstream, object) = (&self.call.gateway.upstream, Object::new(bucket, key));
         object_keys::check_read(self.cx, Some((self.signature, self.call.signer)), object).await?;
         let response = upstream.send(object.request(Method::GET)?, upstream.s3()).await?;

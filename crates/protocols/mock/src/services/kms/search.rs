@@ -9,12 +9,15 @@ use tidegate_gateway_protocol::{
 };
 
 use super::{KeyUse, SEND_ACTIONS, call, field, is_found, items, read_json, text};
-use crate::services::{
-    Plan, Request,
-    lookup::{PRIMARY_REGION, subscriptions},
-    names,
-    probe::query_request,
-    value::Value,
+use crate::{
+    references::service_of,
+    services::{
+        Plan, Request,
+        lookup::{PRIMARY_REGION, subscriptions},
+        names,
+        probe::query_request,
+        value::Value,
+    },
 };
 
 /// The most requests for one search. A batch has 20 secrets, or 10 parameters whose history has two
@@ -92,7 +95,7 @@ impl<'a> KeySearch<'a> {
                 // The permission is also needed on each replica, and by `CreateSecret`.
                 ("secretsmanager", "secretsmanager:ReplicateSecretToRegions")
                     if request.operation() == "ReplicateSecretToRegions"
-                        && arn.split(':').nth(3) == Some(scope.region) =>
+                        && names::parse_arn(arn)?.region == scope.region =>
                 {
                     search.tasks.push(Task::ReadSecret(arn, request));
                 }
@@ -122,7 +125,7 @@ impl<'a> KeySearch<'a> {
 
     /// Starts the search for the key of a queue or topic in `scope`. Any other ARN has none.
     pub fn of_destination(scope: Scope<'a>, arn: &'a str, actions: Actions) -> Self {
-        match arn.split(':').nth(2) {
+        match service_of(arn) {
             Some("sqs") => {
                 Self { tasks: vec![Task::Queue(arn, actions)], ..Self::empty("sqs", scope) }
             }
@@ -139,7 +142,7 @@ impl<'a> KeySearch<'a> {
             None => return Ok(None),
             Some(_) if self.requests >= REQUESTS_MAX => Err(lookup_failed()),
             Some(Task::Queue(arn, _)) => {
-                let name = arn.rsplit(':').next().unwrap_or_default();
+                let name = names::parse_arn(arn)?.resource;
                 let url = format!("http://localhost/{}/{name}", self.scope.account);
                 let names = Value::List(vec![text("KmsMasterKeyId")]);
                 let members = [("QueueUrl", text(&url)), ("AttributeNames", names)];

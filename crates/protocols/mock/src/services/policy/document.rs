@@ -2,10 +2,13 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value as Json, json};
-use tidegate_gateway_protocol::{Error, ErrorKind};
+use tidegate_base::ArnRef;
+use tidegate_gateway_protocol::{Error, ErrorKind, registry::PARTITION};
 
 use super::PolicyAction;
-use crate::services::{Probe, Request, accounts::is_account_id, invalid, quote, value::Value};
+use crate::services::{
+    Probe, Request, accounts::is_account_id, invalid, names, quote, value::Value,
+};
 
 /// The parameters of Lambda's `AddPermission` that become conditions, with operator and key.
 const FUNCTION_CONDITIONS: [(&str, &str, &str); 6] = [
@@ -21,12 +24,8 @@ pub(super) fn service_error(status: u16, code: &'static str, message: impl Into<
     Error::new(ErrorKind::Service(status, code), message)
 }
 
-fn field(arn: &str, index: usize) -> &str {
-    arn.split(':').nth(index).unwrap_or_default()
-}
-
-fn root(arn: &str, account: &str) -> String {
-    format!("arn:{}:iam::{account}:root", field(arn, 1))
+fn root(account: &str) -> String {
+    format!("arn:{PARTITION}:iam::{account}:root")
 }
 
 /// Returns a revision ID, which changes whenever the text does. A policy that is read back has the
@@ -38,11 +37,12 @@ pub(super) fn revision(text: &str) -> String {
 
 /// Returns the policy that AWS gives a new key or topic. That of a topic grants nothing.
 fn default_policy(arn: &str) -> Option<String> {
-    let policy = match field(arn, 2) {
+    let ArnRef { service, account, .. } = ArnRef::parse(arn)?;
+    let policy = match service {
         "kms" => json!({"Version": "2012-10-17", "Id": "key-default-1", "Statement": [{
             "Sid": "Enable IAM User Permissions",
             "Effect": "Allow",
-            "Principal": {"AWS": root(arn, field(arn, 4))},
+            "Principal": {"AWS": root(account)},
             "Action": "kms:*",
             "Resource": "*",
         }]}),
@@ -56,7 +56,7 @@ fn default_policy(arn: &str) -> Option<String> {
                 "SNS:ListSubscriptionsByTopic", "SNS:Publish",
             ],
             "Resource": arn,
-            "Condition": {"StringEquals": {"AWS:SourceOwner": field(arn, 4)}},
+            "Condition": {"StringEquals": {"AWS:SourceOwner": account}},
         }]}),
         _ => return None,
     };
@@ -91,7 +91,7 @@ pub(in crate::services) fn visible(
     arn: &str,
     stored: Option<&str>,
 ) -> Result<Option<String>, Error> {
-    match field(arn, 2) {
+    match names::parse_arn(arn)?.service {
         "lambda" => edit(stored, |statements| {
             statements.retain(|statement| has(statement, "Resource", arn));
             Ok(())
@@ -227,7 +227,7 @@ impl Request {
             values => json!(values),
         };
         let service = self.service().to_ascii_uppercase();
-        let principals = one_or_many(accounts.iter().map(|id| root(arn, id)).collect());
+        let principals = one_or_many(accounts.iter().map(|id| root(id)).collect());
         let actions = one_or_many(actions.iter().map(|name| format!("{service}:{name}")).collect());
         Ok(json!({
             "Sid": id,
@@ -252,7 +252,7 @@ impl Request {
     fn function_statement(&self, arn: &str, id: &str) -> Result<Json, Error> {
         let principal = match self.body.required("Principal")?.text()? {
             "*" => json!("*"),
-            account if is_account_id(account) => json!({"AWS": root(arn, account)}),
+            account if is_account_id(account) => json!({"AWS": root(account)}),
             principal if principal.starts_with("arn:") => json!({"AWS": principal}),
             service => json!({"Service": service}),
         };

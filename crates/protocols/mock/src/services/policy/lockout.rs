@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_gateway_protocol::Error;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet, PolicySource,
@@ -39,8 +39,8 @@ impl Request {
 }
 
 fn principal(arn: &str, user_id: &str, policy: &str) -> Option<Principal> {
-    let (account, partition) = (AccountId::in_arn(arn)?, arn.split(':').nth(1)?);
-    let resource = arn.splitn(6, ':').nth(5)?;
+    let ArnRef { partition, account, resource, .. } = ArnRef::parse(arn)?;
+    let account: AccountId = account.parse().ok()?;
     let principal = match resource.split_once('/') {
         Some(("user", _)) => {
             let (path, name) = resource.strip_prefix("user")?.rsplit_once('/')?;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
 use serde_json::{Value as Json, json};
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::Error;
 
 use super::{
@@ -77,7 +78,7 @@ impl Request {
 }
 
 /// Returns a secret's name, which its ARN has before a random suffix.
-fn secret_name(arn: &str) -> &str {
-    let name = arn.rsplit(':').next().unwrap_or_default();
-    name.rsplit_once('-').map_or(name, |(name, _)| name)
+fn secret_name(arn: &str) -> Option<&str> {
+    let name = ArnRef::parse(arn)?.resource.strip_prefix("secret:")?;
+    Some(name.rsplit_once('-').map_or(name, |(name, _)| name))
 }
