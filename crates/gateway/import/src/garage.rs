@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_import_plan::{Outcome, Plan};
 
-use crate::{ExportError, Plan, RemarkKind, Settings, User, plan::end_date};
+use crate::plan::{Builder, ExportError, Settings, User, end_date};
 
 /// The number of buckets that fit in one policy, even if they have the longest names.
 const BUCKETS_PER_STATEMENT: usize = 32;
@@ -82,20 +83,20 @@ pub fn plan(export: &[u8], settings: &Settings<'_>) -> Result<Plan, ExportError>
     let local = own.buckets.iter().flat_map(|b| b.local_aliases.iter().map(move |n| (n, &b.id)));
     let served = global.chain(local).filter(|(name, _)| settings.buckets.contains(name)).collect();
 
-    let mut plan = Plan::new("/garage/");
+    let mut plan = Builder::new(settings.account, "/garage/");
     for key in &keys {
         let subject = format!("key {}", key.id);
         if let Some(reason) = settings.exclusion(&key.id) {
-            plan.remark(RemarkKind::LeftOut, &subject, reason);
+            plan.remark(Outcome::LeftOut, &subject, reason);
         } else if let Err(reason) = add_key(&mut plan, key, &served, settings) {
-            plan.remark(RemarkKind::Skipped, &subject, reason);
+            plan.remark(Outcome::Skipped, &subject, reason);
         }
     }
-    Ok(plan)
+    Ok(plan.finish())
 }
 
 fn add_key(
-    plan: &mut Plan,
+    plan: &mut Builder,
     key: &Key,
     served: &BTreeMap<&String, &String>,
     settings: &Settings<'_>,
@@ -103,7 +104,7 @@ fn add_key(
     let subject = format!("key {}", key.id);
     let end_date = end_date(key.expiration.as_deref())?;
     if end_date.is_some_and(|date| date <= settings.now) {
-        plan.remark(RemarkKind::LeftOut, &subject, "it has expired");
+        plan.remark(Outcome::LeftOut, &subject, "it has expired");
         return Ok(());
     }
     let secret = key.secret.as_ref().ok_or("export it with `showSecretKey`")?;
@@ -124,7 +125,7 @@ fn add_key(
             ));
         }
         for name in lost {
-            plan.remark(RemarkKind::Changed, &subject, format!("cannot use the alias {name}"));
+            plan.remark(Outcome::Warning, &subject, format!("cannot use the alias {name}"));
         }
         for ((_, buckets), is_granted) in grants.iter_mut().zip([read, write, owner]) {
             buckets.extend(names.iter().filter(|_| is_granted).map(|name| name.as_str()));
@@ -132,7 +133,7 @@ fn add_key(
     }
     if key.permissions.create_bucket {
         let text = "cannot create new buckets until a policy allows it and their use";
-        plan.remark(RemarkKind::Changed, &subject, text);
+        plan.remark(Outcome::Warning, &subject, text);
     }
     let statements: Vec<Value> =
         grants.iter().flat_map(|(actions, buckets)| statements(actions, buckets)).collect();

@@ -1,6 +1,6 @@
 //! Translates a store's own users, keys and permissions into IAM entities.
 //!
-//! [`minio::plan`] and [`garage::plan`] turn a store's export into a [`Plan`], which
+//! [`minio::plan`] and [`garage::plan`] turn a store's export into an import plan, which
 //! `tidegate gateway import` applies. Nothing here does I/O.
 //!
 //! # Invariants
@@ -15,5 +15,7 @@
 pub mod garage;
 pub mod minio;
 mod plan;
+#[cfg(test)]
+mod tests;
 
-pub use plan::{ExportError, Group, Plan, Policy, Remark, RemarkKind, Settings, User};
+pub use plan::{ExportError, Settings};

@@ -14,13 +14,11 @@ use std::{
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
+use tidegate_import_plan::{Outcome, Plan};
 use zip::ZipArchive;
 
 pub use self::policy::{BucketPolicy, bucket_policy};
-use crate::{
-    ExportError, Group, Plan, RemarkKind, Settings, User,
-    plan::{end_date, parse},
-};
+use crate::plan::{Builder, ExportError, Settings, User, end_date, parse};
 
 /// Maximum size of a file in the export, after decompression.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -95,7 +93,8 @@ fn file<T: DeserializeOwned>(
 pub fn plan(export: &[u8], settings: &Settings<'_>) -> Result<Plan, ExportError> {
     let export = &Export::read(export)?;
     let (policies, groups) = (BTreeMap::new(), BTreeMap::new());
-    let mut planner = Planner { export, settings, plan: Plan::new("/minio/"), policies, groups };
+    let plan = Builder::new(settings.account, "/minio/");
+    let mut planner = Planner { export, settings, plan, policies, groups };
     for (name, document) in &export.policies {
         planner.attempt(&format!("policy {name}"), |p, subject| p.policy(subject, name, document));
     }
@@ -113,15 +112,15 @@ pub fn plan(export: &[u8], settings: &Settings<'_>) -> Result<Plan, ExportError>
     let external_groups = export.group_mappings.keys().filter(|n| !export.groups.contains_key(*n));
     for name in external_users.chain(external_groups) {
         let text = "it belongs to an external identity provider";
-        planner.plan.remark(RemarkKind::LeftOut, &format!("identity {name}"), text);
+        planner.plan.remark(Outcome::LeftOut, &format!("identity {name}"), text);
     }
-    Ok(planner.plan)
+    Ok(planner.plan.finish())
 }
 
 struct Planner<'a> {
     export: &'a Export,
     settings: &'a Settings<'a>,
-    plan: Plan,
+    plan: Builder,
     /// The IAM names of the policies and groups that have been translated.
     policies: BTreeMap<&'a str, BTreeSet<String>>,
     groups: BTreeMap<&'a str, String>,
@@ -130,14 +129,14 @@ struct Planner<'a> {
 impl<'a> Planner<'a> {
     fn attempt(&mut self, subject: &str, add: impl FnOnce(&mut Self, &str) -> Result<(), String>) {
         if let Err(reason) = add(self, subject) {
-            self.plan.remark(RemarkKind::Skipped, subject, reason);
+            self.plan.remark(Outcome::Skipped, subject, reason);
         }
     }
 
     fn translate(&mut self, subject: &str, document: &Value) -> Result<Vec<Value>, String> {
         let translation = policy::translate(document, false)?;
         for note in translation.notes {
-            self.plan.remark(RemarkKind::Changed, subject, note);
+            self.plan.remark(Outcome::Warning, subject, note);
         }
         Ok(translation.statements)
     }
@@ -146,7 +145,7 @@ impl<'a> Planner<'a> {
         let name = self.plan.name(kind, original);
         if name != original {
             let subject = format!("{kind} {original}");
-            self.plan.remark(RemarkKind::Changed, &subject, format!("renamed to {name}"));
+            self.plan.remark(Outcome::Warning, &subject, format!("renamed to {name}"));
         }
         name
     }
@@ -154,7 +153,7 @@ impl<'a> Planner<'a> {
     fn policy(&mut self, subject: &str, name: &'a str, document: &Value) -> Result<(), String> {
         let statements = self.translate(subject, document)?;
         if statements.is_empty() {
-            self.plan.remark(RemarkKind::LeftOut, subject, "it has no effect at a gateway");
+            self.plan.remark(Outcome::LeftOut, subject, "it has no effect at a gateway");
         }
         self.policies.insert(name, self.plan.add_policies(name, &statements)?);
         Ok(())
@@ -173,8 +172,8 @@ impl<'a> Planner<'a> {
     fn group(&mut self, original: &'a str) -> Result<(), String> {
         let policies = self.attached(self.export.group_mappings.get(original))?;
         let name = self.name("group", original);
-        self.groups.insert(original, name.clone());
-        self.plan.groups.push(Group { name, policies });
+        self.plan.add_group(&name, &policies);
+        self.groups.insert(original, name);
         Ok(())
     }
 
@@ -197,7 +196,7 @@ impl<'a> Planner<'a> {
 
     fn user(&mut self, subject: &str, id: &str, stored: &StoreUser) -> Result<(), String> {
         if let Some(reason) = self.settings.exclusion(id) {
-            self.plan.remark(RemarkKind::LeftOut, subject, reason);
+            self.plan.remark(Outcome::LeftOut, subject, reason);
             return Ok(());
         }
         let user = User::new(self.name("user", id), id, &stored.secret_key);
@@ -222,7 +221,7 @@ impl<'a> Planner<'a> {
         let stored = match stored {
             Ok(stored) => stored,
             Err(reason) => {
-                self.plan.remark(RemarkKind::LeftOut, subject, reason);
+                self.plan.remark(Outcome::LeftOut, subject, reason);
                 return Ok(());
             }
         };
@@ -242,7 +241,7 @@ impl<'a> Planner<'a> {
             let statements = document.map(|document| self.translate(subject, document));
             let statements = statements.transpose()?.unwrap_or_default();
             if statements.is_empty() {
-                self.plan.remark(RemarkKind::Changed, subject, "its own policy allows nothing");
+                self.plan.remark(Outcome::Warning, subject, "its own policy allows nothing");
             }
             user.boundary = Some(self.plan.add_boundary(&format!("{id}-boundary"), &statements)?);
         }

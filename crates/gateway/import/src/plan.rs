@@ -1,4 +1,4 @@
-//! The entities to create, and the rules for them that apply to every store.
+//! Builds an import plan, with the rules that apply to every store.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,13 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tidegate_authn::Secret;
-use tidegate_base::{UnixMillis, parse_date};
-use tidegate_model::{GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids};
+use tidegate_base::{AccountId, UnixMillis, parse_date};
+use tidegate_import_plan::{
+    AccessKey, Change, Content, DryRun, Entity, Item, Outcome, Plan, PlannedAccount, Report, Step,
+};
+use tidegate_model::{
+    GROUPS_PER_USER_MAX, MANAGED_POLICY_MAX, Quota, ids, record::AccountPlacement,
+};
 use tidegate_policy::{PolicyDocument, PolicyKind, aws};
 
 /// The length of the longest user name. Groups and policies could have longer ones.
@@ -33,6 +38,8 @@ pub(crate) fn parse<T: DeserializeOwned>(file: &str, bytes: &[u8]) -> Result<T, 
 /// The inputs of a translation other than the export.
 #[derive(Debug)]
 pub struct Settings<'a> {
+    /// The account to import into.
+    pub account: AccountId,
     /// The ID of the key that the gateway uses at the store.
     pub upstream_key_id: &'a str,
     /// The IDs of further keys to leave out.
@@ -53,45 +60,27 @@ impl Settings<'_> {
     }
 }
 
-/// A managed policy.
-#[derive(Debug)]
-pub struct Policy {
-    /// The name.
-    pub name: String,
-    /// The document, as JSON.
-    pub document: String,
-}
-
-/// An IAM group.
-#[derive(Debug)]
-pub struct Group {
-    /// The name.
-    pub name: String,
-    /// The names of the attached policies.
-    pub policies: BTreeSet<String>,
-}
-
 /// An IAM user with one access key.
 #[derive(Clone, Debug)]
-pub struct User {
+pub(crate) struct User {
     /// The name.
-    pub name: String,
+    pub(crate) name: String,
     /// The access key ID.
-    pub key_id: String,
+    pub(crate) key_id: String,
     /// The secret access key.
-    pub secret: Secret,
+    pub(crate) secret: Secret,
     /// False if the store rejects the key.
-    pub is_active: bool,
+    pub(crate) is_active: bool,
     /// The time at which the user loses access.
-    pub end_date: Option<UnixMillis>,
+    pub(crate) end_date: Option<UnixMillis>,
     /// The tags that policies refer to.
-    pub tags: Vec<(String, String)>,
+    pub(crate) tags: Vec<(String, String)>,
     /// The names of the attached policies.
-    pub policies: BTreeSet<String>,
+    pub(crate) policies: BTreeSet<String>,
     /// The names of the user's groups.
-    pub groups: BTreeSet<String>,
+    pub(crate) groups: BTreeSet<String>,
     /// The name of the policy that is the permissions boundary.
-    pub boundary: Option<String>,
+    pub(crate) boundary: Option<String>,
 }
 
 impl User {
@@ -111,7 +100,7 @@ impl User {
 
     /// Returns the IAM path that the user has until its import is complete. It identifies what is
     /// being imported, so that an import never continues one from a different export.
-    pub fn pending_path(&self) -> String {
+    fn pending_path(&self) -> String {
         let Self { key_id, tags, policies, groups, boundary, .. } = self;
         let end_date = self.end_date.map(|date| date.0);
         let content = json!([key_id, self.is_active, end_date, tags, policies, groups, boundary]);
@@ -119,52 +108,74 @@ impl User {
     }
 }
 
-/// The kind of a [`Remark`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RemarkKind {
-    /// The entity is imported, but differs from the original.
-    Changed,
-    /// The entity is not meant to be imported.
-    LeftOut,
-    /// The entity cannot be imported.
-    Skipped,
-}
-
-/// Something that is not translated exactly.
+/// A plan in progress. Each step creates one policy, group or user with its first change.
 #[derive(Debug)]
-pub struct Remark {
-    /// The consequence.
-    pub kind: RemarkKind,
-    /// The entity in the store, such as `policy readonly`.
-    pub subject: String,
-    /// The description.
-    pub text: String,
-}
-
-/// The entities that correspond to a store's export.
-#[derive(Debug, Default)]
-pub struct Plan {
+pub(crate) struct Builder {
+    account: AccountId,
     /// The IAM path of all entities.
-    pub path: &'static str,
-    /// The policies.
-    pub policies: Vec<Policy>,
-    /// The groups.
-    pub groups: Vec<Group>,
-    /// The users.
-    pub users: Vec<User>,
-    /// Everything that is not translated exactly.
-    pub remarks: Vec<Remark>,
+    path: &'static str,
+    policies: Vec<Step>,
+    /// The groups and users, which are created after all policies.
+    entities: Vec<Step>,
+    report: Report,
     /// The kinds and lowercase names of the entities.
     names: BTreeSet<(&'static str, String)>,
 }
 
-impl Plan {
-    pub(crate) fn new(path: &'static str) -> Self {
-        Self { path, ..Self::default() }
+impl Builder {
+    pub(crate) fn new(account: AccountId, path: &'static str) -> Self {
+        let (policies, entities) = (Vec::new(), Vec::new());
+        Self {
+            account,
+            path,
+            policies,
+            entities,
+            report: Report::default(),
+            names: BTreeSet::new(),
+        }
     }
 
-    pub(crate) fn remark(&mut self, kind: RemarkKind, subject: &str, text: impl Into<String>) {
-        self.remarks.push(Remark { kind, subject: subject.to_owned(), text: text.into() });
+    /// Returns the plan, without the steps that IAM would reject whatever the account's quotas are.
+    pub(crate) fn finish(self) -> Plan {
+        let placement = AccountPlacement { account: self.account.as_u64(), ..Default::default() };
+        let steps = self.policies.into_iter().chain(self.entities).collect();
+        let accounts = vec![PlannedAccount { placement, steps }];
+        let mut plan = Plan { accounts, directory: Vec::new(), report: self.report };
+        DryRun::of(&mut plan, &Quota::ALL);
+        plan
+    }
+
+    pub(crate) fn remark(
+        &mut self,
+        outcome: fn(String) -> Outcome,
+        subject: &str,
+        text: impl Into<String>,
+    ) {
+        self.report.add(subject, outcome(text.into()));
+    }
+
+    fn policy_arn(&self, name: &str) -> String {
+        format!("arn:aws:iam::{}:policy{}{name}", self.account, self.path)
+    }
+
+    /// Returns the changes that create an entity and attach its policies.
+    fn create(
+        &self,
+        entity: &Entity,
+        content: Content,
+        policies: &BTreeSet<String>,
+    ) -> Vec<Change> {
+        let attach = |name: &String| Item::Attachment(entity.clone(), self.policy_arn(name));
+        let mut changes = vec![Change::Create(Item::Entity(entity.clone()), content)];
+        changes.extend(policies.iter().map(attach).map(Change::from));
+        changes
+    }
+
+    /// Adds a group with the policies of these names.
+    pub(crate) fn add_group(&mut self, name: &str, policies: &BTreeSet<String>) {
+        let content = Content { path: self.path.to_owned(), ..Content::default() };
+        let changes = self.create(&Entity::Group(name.to_owned()), content, policies);
+        self.entities.push(Step { subject: format!("group {name}"), changes });
     }
 
     /// Reserves a name for an entity. A name that is invalid in IAM, or that differs from an
@@ -221,11 +232,14 @@ impl Plan {
 
     fn add_policy(&mut self, name: &str, document: String) -> String {
         let name = self.name("policy", name);
-        self.policies.push(Policy { name: name.clone(), document });
+        let content = Content { document, ..Content::default() };
+        let changes = vec![Change::Create(Item::Policy(self.policy_arn(&name)), content)];
+        self.policies.push(Step { subject: format!("policy {name}"), changes });
         name
     }
 
-    /// Adds a user, unless the cluster would reject it.
+    /// Adds a user, unless the cluster would reject it. The user has a temporary path until it is
+    /// complete, and receives its key only after all of its restrictions.
     pub(crate) fn add_user(&mut self, user: User) -> Result<(), String> {
         ids::check_custom_key_id(&user.key_id)?;
         ids::check_imported_secret(user.secret.expose())?;
@@ -234,11 +248,23 @@ impl Plan {
             let policies = quota.max;
             return Err(format!("IAM allows {GROUPS_PER_USER_MAX} groups and {policies} policies"));
         }
+        let subject = format!("user {}", user.name);
         if count > quota.default {
             let text = format!("needs a {} quota of {count}", quota.name);
-            self.remark(RemarkKind::Changed, &format!("user {}", user.name), text);
+            self.remark(Outcome::Warning, &subject, text);
         }
-        self.users.push(user);
+        let path = user.pending_path();
+        let User { name, key_id: id, secret, is_active, tags, .. } = user;
+        let boundary = user.boundary.map(|policy| self.policy_arn(&policy)).unwrap_or_default();
+        let content = Content { path, boundary, tags, ..Content::default() };
+        let mut changes = self.create(&Entity::User(name.clone()), content, &user.policies);
+        let join = |group| Change::from(Item::Member { user: name.clone(), group });
+        changes.extend(user.groups.into_iter().map(join));
+        changes.extend(user.end_date.map(|date| Change::SetEndDate { user: name.clone(), date }));
+        let key = AccessKey { user: name.clone(), id, secret, is_active };
+        changes.push(Change::CreateAccessKey(key));
+        changes.push(Change::MoveUser { user: name, path: self.path.to_owned() });
+        self.entities.push(Step { subject, changes });
         Ok(())
     }
 }

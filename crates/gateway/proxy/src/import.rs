@@ -3,17 +3,25 @@
 //! An import can be repeated, and changes nothing that it did not create. A user has a temporary
 //! path until it is complete, and receives its key only after all of its restrictions.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+pub(crate) mod requests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::s3::Profile;
-use tidegate_import::{ExportError, Group, Plan, Policy, Settings, User, garage, minio};
+use tidegate_import::{ExportError, Settings, garage, minio};
+use tidegate_import_plan::{Change, Content, Entity, Item, Outcome, Plan, Step};
 use tidegate_net::tls::Reloader;
 use tidegate_proto::{
     common::v1::ErrorReason, compliance::v1::UpdateUserStatusRequest, iam::v1 as pb,
     sts::v1::GetCallerIdentityRequest,
 };
 
+use self::requests::{PendingWrite, change, send};
 use crate::{
     AdoptError, Adopter, ClusterConfig,
     buckets::{STRONG, rejection},
@@ -40,20 +48,23 @@ pub enum ImportError {
          allow access to it, so import into another account"
     )]
     ForeignBucket(String),
+    /// The cluster did not identify the account.
+    #[error("the cluster returned the invalid account ID `{0}`")]
+    InvalidAccount(String),
     /// The cluster is unavailable.
     #[error("the import was interrupted; run it again to finish it")]
     Cluster(#[from] CallError),
 }
 
-/// The result of importing a user, group or policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ImportOutcome {
-    /// The entity now exists or, in a dry run, would.
-    Imported,
-    /// An earlier import has created the entity.
-    AlreadyImported,
-    /// The entity cannot be imported, for this reason.
-    Skipped(String),
+/// How much of a step the account already has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Existing {
+    Nothing,
+    /// An interrupted import has created the entity. The step's other changes can be repeated.
+    Part,
+    All,
+    /// The account has a different entity with this name.
+    Conflict,
 }
 
 /// Imports a store's users into one account.
@@ -63,8 +74,6 @@ pub struct Importer<'a> {
     nodes: Nodes,
     account: String,
     is_dry_run: bool,
-    /// The kinds and names of the policies and groups that were skipped.
-    skipped: BTreeSet<(&'static str, String)>,
 }
 
 impl fmt::Debug for Importer<'_> {
@@ -73,8 +82,19 @@ impl fmt::Debug for Importer<'_> {
     }
 }
 
-fn conflict() -> ImportOutcome {
-    ImportOutcome::Skipped("the account has a different one with this name".to_owned())
+/// Returns the items that a step creates. The first is its policy, group or user.
+fn items(step: &Step) -> impl Iterator<Item = (&Item, &Content)> {
+    step.changes.iter().filter_map(|change| match change {
+        Change::Create(item, content) => Some((item, content)),
+        _ => None,
+    })
+}
+
+/// Returns the items that a step uses, including a permissions boundary.
+fn dependencies(step: &Step) -> Vec<Item> {
+    let boundaries = items(step).map(|(_, content)| &content.boundary).filter(|a| !a.is_empty());
+    let parents = items(step).flat_map(|(item, _)| item.parents());
+    boundaries.cloned().map(Item::Policy).chain(parents).collect()
 }
 
 impl<'a> Importer<'a> {
@@ -86,7 +106,7 @@ impl<'a> Importer<'a> {
     ) -> Result<Self, AdoptError> {
         let nodes = Nodes::new(account, Arc::new(Metrics::new()), &Reloader::default())?;
         let account = nodes.read(&GetCallerIdentityRequest {}).await?.account;
-        Ok(Self { operator, nodes, account, is_dry_run, skipped: BTreeSet::new() })
+        Ok(Self { operator, nodes, account, is_dry_run })
     }
 
     /// Returns the ID of the account.
@@ -102,8 +122,10 @@ impl<'a> Importer<'a> {
         excluded: &[String],
     ) -> Result<Plan, ImportError> {
         let upstream = &self.operator.upstream;
+        let account =
+            self.account.parse().map_err(|_| ImportError::InvalidAccount(self.account.clone()))?;
         let settings =
-            Settings { upstream_key_id: upstream.key_id(), excluded, buckets, now: now() };
+            Settings { account, upstream_key_id: upstream.key_id(), excluded, buckets, now: now() };
         let plan = match upstream.profile {
             Profile::Minio => minio::plan(export, &settings)?,
             Profile::Garage => garage::plan(export, &settings)?,
@@ -115,48 +137,91 @@ impl<'a> Importer<'a> {
         }
     }
 
-    /// Applies the plan, and reports the kind, name and outcome of each entity.
+    /// Applies a result of [`Self::plan`], and reports the subject and outcome of each step.
     pub async fn apply(
-        &mut self,
+        &self,
         plan: &Plan,
-        mut report: impl FnMut(&str, &str, &ImportOutcome),
+        mut report: impl FnMut(&str, Outcome),
     ) -> Result<(), ImportError> {
-        let mut finish = |this: &mut Self, kind, name: &str, result: Result<_, CallError>| {
-            let outcome = result.or_else(|error| rejection(error).map(ImportOutcome::Skipped))?;
-            if matches!(outcome, ImportOutcome::Skipped(_)) {
-                this.skipped.insert((kind, name.to_owned()));
+        let mut skipped = BTreeMap::<Item, &str>::new();
+        let steps: Vec<_> = plan.accounts.iter().flat_map(|account| &account.steps).collect();
+        for step in steps {
+            let missing = dependencies(step).iter().find_map(|item| skipped.get(item).copied());
+            let result = self.step(step, missing).await;
+            let outcome = result.or_else(|error| rejection(error).map(Outcome::Skipped))?;
+            if let (Outcome::Skipped(_), Some((item, _))) = (&outcome, items(step).next()) {
+                skipped.insert(item.clone(), step.subject.as_str());
             }
-            report(kind, name, &outcome);
-            Ok::<_, CallError>(())
-        };
-        for policy in &plan.policies {
-            let result = self.policy(plan.path, policy).await;
-            finish(self, "policy", &policy.name, result)?;
-        }
-        for group in &plan.groups {
-            let result = self.group(plan.path, group).await;
-            finish(self, "group", &group.name, result)?;
-        }
-        for user in &plan.users {
-            let result = self.user(plan.path, user).await;
-            finish(self, "user", &user.name, result)?;
+            report(&step.subject, outcome);
         }
         Ok(())
     }
 
-    fn policy_arn(&self, path: &str, name: &str) -> String {
-        format!("arn:aws:iam::{}:policy{path}{name}", self.account)
+    /// Applies one step. `missing` is the subject of a skipped step that this one depends on.
+    async fn step(&self, step: &Step, missing: Option<&str>) -> Result<Outcome, CallError> {
+        let skip = |reason: &str| Ok(Outcome::Skipped(reason.to_owned()));
+        let writes: Option<Vec<_>> = step.changes.iter().map(|change| self.write(change)).collect();
+        let (Some(writes), Some(Change::Create(item, content))) = (writes, step.changes.first())
+        else {
+            return skip("it cannot be imported through the API");
+        };
+        let existing = match item {
+            Item::Policy(arn) => self.existing_policy(arn, content).await?,
+            // Even a complete group must not get new members if one of its policies has changed.
+            Item::Entity(Entity::Group(name)) if missing.is_none() => {
+                self.existing_group(name, &content.path, step).await?
+            }
+            Item::Entity(Entity::User(name)) => {
+                self.existing_user(name, &content.path, step).await?
+            }
+            _ => Existing::Nothing,
+        };
+        match (existing, missing) {
+            (Existing::All, _) => return Ok(Outcome::AlreadyImported),
+            (Existing::Conflict, _) => {
+                return skip("the account has a different one with this name");
+            }
+            (_, Some(subject)) => return skip(&format!("its {subject} is not imported")),
+            (_, None) => {}
+        }
+        if !self.is_dry_run {
+            for write in writes.into_iter().skip(usize::from(existing == Existing::Part)) {
+                write.await?;
+            }
+        } else if let Item::Policy(arn) = item {
+            // This finds a policy that has the name under another path.
+            let request = requests::create_policy(arn, content);
+            self.nodes.write(pb::CreatePolicyRequest { validate_only: true, ..request }).await?;
+        }
+        Ok(Outcome::imported(self.is_dry_run))
     }
 
-    /// Returns the outcome for an entity that needs one of `names` that was skipped.
-    fn missing<'n>(
-        &self,
-        kind: &'static str,
-        names: impl IntoIterator<Item = &'n String>,
-    ) -> Option<ImportOutcome> {
-        let name =
-            names.into_iter().find(|name| self.skipped.contains(&(kind, (*name).clone())))?;
-        Some(ImportOutcome::Skipped(format!("its {kind} {name} is not imported")))
+    /// Returns the write for a change, or `None` if no store needs such a change.
+    fn write(&self, change: &Change) -> Option<PendingWrite<'_>> {
+        Some(match change {
+            Change::Create(item, content) => requests::create(&self.nodes, item, content)?,
+            Change::CreateAccessKey(key) => {
+                let request = pb::ImportAccessKeyRequest {
+                    account_id: self.account.clone(),
+                    user_name: key.user.clone(),
+                    access_key_id: key.id.clone(),
+                    secret_access_key: key.secret.expose().to_owned(),
+                    inactive: !key.is_active,
+                    ..Default::default()
+                };
+                send(&self.operator.nodes, request)
+            }
+            Change::SetEndDate { user, date } => {
+                let (user_name, seconds) = (user.clone(), (date.0 / 1000).cast_signed());
+                let end_date = Some(prost_types::Timestamp { seconds, nanos: 0 });
+                let request = UpdateUserStatusRequest { user_name, end_date, ..Default::default() };
+                send(&self.nodes, request)
+            }
+            Change::MoveUser { user, path } => {
+                change!(&self.nodes, UpdateUserRequest { user_name: user, new_path: path })
+            }
+            Change::CreateInstanceProfile { .. } | Change::Command(_) => return None,
+        })
     }
 
     async fn find<O: Operation>(&self, request: O) -> Result<Option<O::Response>, CallError> {
@@ -166,149 +231,67 @@ impl<'a> Importer<'a> {
         }
     }
 
-    async fn write(&self, request: impl Operation) -> Result<(), CallError> {
-        if self.is_dry_run { Ok(()) } else { self.nodes.write(request).await.map(drop) }
+    async fn existing_policy(&self, arn: &str, content: &Content) -> Result<Existing, CallError> {
+        let request = pb::GetPolicyRequest { policy_arn: arn.into(), consistency: Some(STRONG) };
+        let Some(found) = self.find(request).await?.and_then(|response| response.policy) else {
+            return Ok(Existing::Nothing);
+        };
+        let (policy_arn, version_id) = (arn.to_owned(), found.default_version_id);
+        let request =
+            pb::GetPolicyVersionRequest { policy_arn, version_id, consistency: Some(STRONG) };
+        let version = self.nodes.read(&request).await?.policy_version;
+        let is_same = version.is_some_and(|version| version.document == content.document);
+        Ok(if is_same { Existing::All } else { Existing::Conflict })
     }
 
-    async fn policy(&self, path: &str, policy: &Policy) -> Result<ImportOutcome, CallError> {
-        let policy_arn = self.policy_arn(path, &policy.name);
-        let request =
-            pb::GetPolicyRequest { policy_arn: policy_arn.clone(), consistency: Some(STRONG) };
-        if let Some(found) = self.find(request).await?.and_then(|response| response.policy) {
-            let version_id = found.default_version_id;
-            let request =
-                pb::GetPolicyVersionRequest { policy_arn, version_id, consistency: Some(STRONG) };
-            let version = self.nodes.read(&request).await?.policy_version;
-            let is_same = version.is_some_and(|version| version.document == policy.document);
-            return Ok(if is_same { ImportOutcome::AlreadyImported } else { conflict() });
-        }
-        // A dry run also finds a policy that has the name under another path.
-        let request = pb::CreatePolicyRequest {
-            policy_name: policy.name.clone(),
-            path: path.to_owned(),
-            policy_document: policy.document.clone(),
-            validate_only: self.is_dry_run,
+    async fn existing_group(
+        &self,
+        name: &str,
+        path: &str,
+        step: &Step,
+    ) -> Result<Existing, CallError> {
+        let request = pb::GetGroupRequest { group_name: name.into(), consistency: Some(STRONG) };
+        let Some(found) = self.find(request).await? else { return Ok(Existing::Nothing) };
+        let request = pb::ListAttachedGroupPoliciesRequest {
+            group_name: name.into(),
+            consistency: Some(STRONG),
             ..Default::default()
         };
-        self.nodes.write(request).await?;
-        Ok(ImportOutcome::Imported)
+        let attached = self.nodes.read(&request).await?.attached_policies;
+        let request = pb::ListGroupPoliciesRequest {
+            group_name: name.into(),
+            consistency: Some(STRONG),
+            ..Default::default()
+        };
+        let inline = self.nodes.read(&request).await?.policy_names;
+        let mut rest: BTreeSet<_> = items(step).skip(1).map(|(item, _)| item.clone()).collect();
+        let attachment = |arn| Item::Attachment(Entity::Group(name.to_owned()), arn);
+        let is_part = inline.is_empty()
+            && found.group.is_some_and(|group| group.path == path)
+            && attached.into_iter().all(|policy| rest.remove(&attachment(policy.policy_arn)));
+        // A group gets members only when it is complete.
+        Ok(match (is_part, rest.is_empty(), found.users.is_empty()) {
+            (true, true, _) => Existing::All,
+            (true, false, true) => Existing::Part,
+            _ => Existing::Conflict,
+        })
     }
 
-    async fn group(&self, path: &str, group: &Group) -> Result<ImportOutcome, CallError> {
-        if let Some(outcome) = self.missing("policy", &group.policies) {
-            return Ok(outcome);
-        }
-        let name = || group.name.clone();
-        let mut arns: BTreeSet<_> =
-            group.policies.iter().map(|p| self.policy_arn(path, p)).collect();
-        if let Some(found) =
-            self.find(pb::GetGroupRequest { group_name: name(), consistency: Some(STRONG) }).await?
-        {
-            let request = pb::ListAttachedGroupPoliciesRequest {
-                group_name: name(),
-                consistency: Some(STRONG),
-                ..Default::default()
-            };
-            let attached = self.nodes.read(&request).await?.attached_policies;
-            let request = pb::ListGroupPoliciesRequest {
-                group_name: name(),
-                consistency: Some(STRONG),
-                ..Default::default()
-            };
-            let is_part = self.nodes.read(&request).await?.policy_names.is_empty()
-                && found.group.is_some_and(|group| group.path == path)
-                && attached.iter().all(|policy| arns.remove(&policy.policy_arn));
-            // A group gets members only when it is complete.
-            match (is_part, arns.is_empty(), found.users.is_empty()) {
-                (true, true, _) => return Ok(ImportOutcome::AlreadyImported),
-                (true, false, true) => {}
-                _ => return Ok(conflict()),
-            }
-        } else {
-            let path = path.to_owned();
-            self.write(pb::CreateGroupRequest { group_name: name(), path, ..Default::default() })
-                .await?;
-        }
-        for policy_arn in arns {
-            let request = pb::AttachGroupPolicyRequest {
-                group_name: name(),
-                policy_arn,
-                ..Default::default()
-            };
-            self.write(request).await?;
-        }
-        Ok(ImportOutcome::Imported)
-    }
-
-    async fn user(&self, path: &str, user: &User) -> Result<ImportOutcome, CallError> {
-        let request =
-            pb::GetUserRequest { user_name: user.name.clone(), consistency: Some(STRONG) };
+    async fn existing_user(
+        &self,
+        name: &str,
+        pending_path: &str,
+        step: &Step,
+    ) -> Result<Existing, CallError> {
+        let request = pb::GetUserRequest { user_name: name.into(), consistency: Some(STRONG) };
         let found = self.find(request).await?.and_then(|response| response.user);
-        match &found {
-            Some(found) if found.path == path => return Ok(ImportOutcome::AlreadyImported),
-            Some(found) if found.path != user.pending_path() => return Ok(conflict()),
-            _ => {}
-        }
-        let missing = self.missing("policy", user.policies.iter().chain(&user.boundary));
-        if let Some(outcome) = missing.or_else(|| self.missing("group", &user.groups)) {
-            return Ok(outcome);
-        }
-        if self.is_dry_run {
-            return Ok(ImportOutcome::Imported);
-        }
-        if found.is_none() {
-            let tag = |(key, value): &(String, String)| pb::Tag {
-                key: key.clone(),
-                value: value.clone(),
-            };
-            let boundary = user.boundary.as_ref().map(|name| self.policy_arn(path, name));
-            let request = pb::CreateUserRequest {
-                user_name: user.name.clone(),
-                path: user.pending_path(),
-                permissions_boundary: boundary.unwrap_or_default(),
-                tags: user.tags.iter().map(tag).collect(),
-                ..Default::default()
-            };
-            self.write(request).await?;
-        }
-        self.complete_user(path, user).await?;
-        Ok(ImportOutcome::Imported)
-    }
-
-    /// Gives a pending user its access, its key and its final path. Each step can be repeated.
-    async fn complete_user(&self, path: &str, user: &User) -> Result<(), CallError> {
-        let name = || user.name.clone();
-        for policy_arn in user.policies.iter().map(|policy| self.policy_arn(path, policy)) {
-            let request =
-                pb::AttachUserPolicyRequest { user_name: name(), policy_arn, ..Default::default() };
-            self.write(request).await?;
-        }
-        for group_name in user.groups.iter().cloned() {
-            let request =
-                pb::AddUserToGroupRequest { user_name: name(), group_name, ..Default::default() };
-            self.write(request).await?;
-        }
-        if let Some(date) = user.end_date {
-            let end_date =
-                Some(prost_types::Timestamp { seconds: (date.0 / 1000).cast_signed(), nanos: 0 });
-            self.write(UpdateUserStatusRequest {
-                user_name: name(),
-                end_date,
-                ..Default::default()
-            })
-            .await?;
-        }
-        let key = pb::ImportAccessKeyRequest {
-            account_id: self.account.clone(),
-            user_name: name(),
-            access_key_id: user.key_id.clone(),
-            secret_access_key: user.secret.expose().to_owned(),
-            inactive: !user.is_active,
-            ..Default::default()
-        };
-        self.operator.nodes.write(key).await?;
-        let new_path = path.to_owned();
-        self.write(pb::UpdateUserRequest { user_name: name(), new_path, ..Default::default() })
-            .await
+        Ok(match (found, step.changes.last()) {
+            (None, _) => Existing::Nothing,
+            (Some(user), Some(Change::MoveUser { path, .. })) if user.path == *path => {
+                Existing::All
+            }
+            (Some(user), _) if user.path == pending_path => Existing::Part,
+            _ => Existing::Conflict,
+        })
     }
 }

@@ -58,7 +58,6 @@ pub use config::{
     AccessLogTarget, ClusterConfig, Config, ListenerConfig, RecordSink, StartError, TlsIdentity,
     UpstreamConfig, required_policy,
 };
-pub use import::{ImportError, ImportOutcome, Importer};
-pub use mock::{AccountSessions, Omission, StackCopier};
+pub use import::{ImportError, Importer};
+pub use mock::{AccountSessions, StackCopier};
 pub use server::Server;
-pub use tidegate_import::RemarkKind;

@@ -26,7 +26,7 @@ use tidegate_gateway_protocol::{
 use tidegate_mock_protocol::services::StackRequest;
 
 pub(crate) use self::findings::search as findings;
-pub use self::stacks::{AccountSessions, Omission, StackCopier};
+pub use self::stacks::{AccountSessions, StackCopier};
 use crate::{
     authorize::Signer,
     body::{ClientBody, Response},

@@ -6,33 +6,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use tidegate_base::AccountId;
+use tidegate_import_plan::{
+    DryRun,
+    Outcome::{Replaced, Skipped},
+    Report, Step, envelope,
+};
 use tidegate_model::{
-    AccountState, Command, EntityKind, GroupState, Key, Quota, ResourceKind, SetQuota,
-    command::{ImportRecord, InitAccount},
+    AccountState, Command, EntityKind, GroupState, Key, Quota, ResourceKind,
+    command::ImportRecord,
     ids::{self, IdKind},
     record::{AccountPlacement, AwsPolicy, Edge, Group, Role, User},
     resource::{InstanceProfile, Resource, ResourceBody},
 };
 use tidegate_policy::PolicyKind;
-use tidegate_replica::GroupId;
 
-use crate::{
-    details::{Details, Entity, millis},
-    report::Report,
-    system::envelope,
-};
+use crate::details::{Details, Entity, millis};
 
 /// The export omits a role's maximum session duration, so every role gets AWS's default.
 const SESSION_SECONDS: u32 = 3_600;
 
-/// The Raft group of all accounts in the model.
-pub(crate) const GROUP: GroupId = GroupId(1);
-
 /// The accounts that have been translated so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Accounts {
     /// The result of applying `records`.
-    pub(crate) state: GroupState,
+    pub(crate) model: DryRun,
     /// Each account's commands, by the key that they write. A record can be replaced.
     records: BTreeMap<AccountId, BTreeMap<Key, ImportRecord>>,
     pub(crate) report: Report,
@@ -42,41 +39,36 @@ pub(crate) struct Accounts {
 }
 
 impl Accounts {
-    pub(crate) fn new() -> Self {
-        Self {
-            state: GroupState::new(GROUP),
-            records: BTreeMap::new(),
-            report: Report::default(),
-            unique_ids: BTreeSet::new(),
-            aws_policies: BTreeMap::new(),
-        }
-    }
-
     /// Adds an account with its entities.
-    pub(crate) fn add(&mut self, id: AccountId, placement: &AccountPlacement, details: &Details) {
-        let init = InitAccount { partition: placement.partition.clone(), ..InitAccount::default() };
-        self.state.apply(1, 0, &envelope(id.as_u64(), Command::InitAccount(init)));
-        let partition = self.state.account(id).map_or("aws", |state| state.partition()).to_owned();
+    pub(crate) fn add(
+        &mut self,
+        id: AccountId,
+        placement: &AccountPlacement,
+        details: &Details,
+    ) -> Outcome {
+        self.model.add_account(placement, &[])?;
+        let partition =
+            self.model.state.account(id).map_or("aws", |state| state.partition()).to_owned();
         let mut account = Translator { all: self, id, partition, resolved: BTreeSet::new() };
         account.each(&details.policies, Translator::managed_policy);
         account.each(&details.group_detail_list, Translator::group);
         account.each(&details.user_detail_list, Translator::user);
         account.each(&details.role_detail_list, Translator::role);
+        Ok(())
     }
 
     /// Stores or replaces a record, unless the model rejects it.
     pub(crate) fn put(&mut self, id: AccountId, key: Key, value: &impl Message) -> Outcome {
         let record = ImportRecord::new(&key, value);
-        let envelope = envelope(id.as_u64(), Command::ImportRecord(record.clone()));
-        self.state.apply(1, 0, &envelope).outcome.into_result().map_err(|e| e.to_string())?;
+        self.model.apply(id.as_u64(), Command::ImportRecord(record.clone()))?;
         self.records.entry(id).or_default().insert(key, record);
         Ok(())
     }
 
     /// Returns the state that all accounts' commands produce.
     pub(crate) fn into_state(self) -> GroupState {
-        let mut state = self.state.clone();
-        for account in self.state.accounts() {
+        let mut state = self.model.state.clone();
+        for account in self.model.state.accounts() {
             for command in raise_quotas(account) {
                 state.apply(1, 0, &envelope(account.id().as_u64(), command));
             }
@@ -84,11 +76,13 @@ impl Accounts {
         state
     }
 
-    /// Removes and returns an account's commands.
-    pub(crate) fn take_commands(&mut self, id: AccountId) -> Vec<Command> {
+    /// Removes an account's records, and returns the step that stores them.
+    pub(crate) fn take_step(&mut self, id: AccountId) -> Step {
         let records = self.records.remove(&id).unwrap_or_default();
-        let quotas = self.state.account(id).map(|state| raise_quotas(state)).unwrap_or_default();
-        records.into_values().map(Command::ImportRecord).chain(quotas).collect()
+        let quotas =
+            self.model.state.account(id).map(|state| raise_quotas(state)).unwrap_or_default();
+        let commands = records.into_values().map(Command::ImportRecord).chain(quotas);
+        Step { subject: format!("account {id}"), changes: commands.map(Into::into).collect() }
     }
 }
 
@@ -108,11 +102,8 @@ fn raise_quotas(state: &AccountState) -> Vec<Command> {
         (Quota::POLICIES_PER_ROLE, per_role.max().unwrap_or(0)),
         (Quota::TRUST_POLICY, trust.max().unwrap_or(0)),
     ];
-    let raise = |(quota, used): (Quota, usize)| {
-        let command = SetQuota { name: quota.name.to_owned(), value: quota.max.try_into().ok()? };
-        (used > quota.default).then_some(Command::SetQuota(command))
-    };
-    usage.into_iter().filter_map(raise).collect()
+    let exceeded = usage.iter().filter(|(quota, used)| *used > quota.default);
+    exceeded.filter_map(|(quota, _)| DryRun::raise(quota)).collect()
 }
 
 /// The result of importing something. The error is the reason that it was left out.
@@ -131,7 +122,7 @@ impl Translator<'_> {
         for entity in entities {
             if let Err(reason) = import(self, entity) {
                 let name = if entity.arn.is_empty() { &entity.group_name } else { &entity.arn };
-                self.all.report.add(name, format!("not imported: {reason}"));
+                self.all.report.add(name, Skipped(reason));
             }
         }
     }
@@ -172,7 +163,7 @@ impl Translator<'_> {
         let new = candidates.find(|new| taken.insert(new.clone())).unwrap_or_default();
         if !id.is_empty() && matches!(kind, IdKind::User | IdKind::Role) {
             let message = format!("its unique ID is {new}, because `{id}` is invalid or taken");
-            self.all.report.add(&entity.arn, message);
+            self.all.report.add(&entity.arn, Replaced(message));
         }
         new
     }

@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tidegate_base::{AccountId, text::escape};
+use tidegate_import_plan::{
+    Outcome::{LeftOut, Replaced},
+    Report, envelope,
+};
 use tidegate_model::{
     Command, DirectoryState,
     command::{CreateCluster, ReserveAccount},
@@ -14,8 +18,6 @@ use tidegate_model::{
     record::{AccountPlacement, Cluster, Placement},
 };
 use tidegate_policy_analysis::export::{ExportedAccount, OrganizationExport};
-
-use crate::{report::Report, system::envelope};
 
 /// The account that a new cluster already has. It is in the partition `aws`.
 #[derive(Clone, Copy, Debug)]
@@ -95,9 +97,10 @@ impl<'a> Directory<'a> {
         account: &ExportedAccount,
         report: &mut Report,
     ) -> Result<Option<AccountPlacement>, ImportError> {
+        let subject = &format!("account {id}");
         if self.is_left_out(id.as_str()) {
-            let message = "not imported: the operator account has this ID, and cannot be a member";
-            report.add_account(id, message.to_owned());
+            let message = "the operator account has this ID, and cannot be a member";
+            report.add(subject, LeftOut(message.to_owned()));
             return Ok(None);
         }
         let mut placement = AccountPlacement {
@@ -114,7 +117,7 @@ impl<'a> Directory<'a> {
             }
             let message =
                 "merged into the operator account, which keeps its name and email address";
-            report.add_account(id, message.to_owned());
+            report.add(subject, Replaced(message.to_owned()));
             return Ok(Some(placement));
         }
         let reserve = |placement: &AccountPlacement| {
@@ -125,7 +128,8 @@ impl<'a> Directory<'a> {
             placement.name = format!("account-{id}");
             placement.email = format!("{id}@import.tidegate");
             self.apply(id.as_str(), reserve(&placement))?;
-            report.add_account(id, format!("its name and email address were replaced: {reason}"));
+            let message = format!("its name and email address were replaced: {reason}");
+            report.add(subject, Replaced(message));
         }
         Ok(Some(placement))
     }

@@ -1,12 +1,12 @@
 //! The state that an import produces, for use without a cluster.
 
 use tidegate_base::AccountId;
+use tidegate_import_plan::DryRun;
 use tidegate_model::{DirectoryState, GroupState};
 use tidegate_policy_analysis::export::{ExportedAccount, OrganizationExport};
 use tidegate_replica::GroupId;
 
 use crate::{
-    account::GROUP,
     details::Details,
     directory::{ImportError, Operator},
     plan::translate,
@@ -22,13 +22,13 @@ pub struct Model {
 
 impl Model {
     /// The ID of [`Self::accounts`].
-    pub const GROUP: GroupId = GROUP;
+    pub const GROUP: GroupId = DryRun::GROUP;
 
     /// Imports an organization.
     ///
     /// # Errors
     ///
-    /// Those of [`crate::Plan::new`].
+    /// Those of [`crate::plan()`].
     pub fn of_organization(export: &OrganizationExport) -> Result<Self, ImportError> {
         let (mut directory, accounts, _) = translate(export, outside_operator(export))?;
         directory.organize()?;

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tidegate_base::AccountId;
-use tidegate_model::{
-    AccountState, Command, GroupState, Quota, ResourceKind, command::InitAccount,
-};
+use tidegate_import_plan::{DryRun, Plan, Report};
+use tidegate_model::{AccountState, Quota, ResourceKind};
 use tidegate_policy::{Action, Context, Request, authorize, aws_managed};
 use tidegate_policy_analysis::export::OrganizationExport;
-use tidegate_replica::GroupId;
 
-use crate::{ImportError, Operator, Plan, Report, directory::Directory, envelope};
+use crate::{ImportError, Operator, directory::Directory, envelope};
 
 const OPERATOR: &str = "000000000001";
 const MANAGEMENT: &str = "111111111111";
@@ -80,20 +78,14 @@ impl Files {
     }
 
     fn plan(self) -> Result<Plan, ImportError> {
-        Plan::new(&OrganizationExport::parse(self.0).unwrap(), operator())
+        crate::plan(&OrganizationExport::parse(self.0).unwrap(), operator())
     }
 
     /// Returns the member account after the import, and the report.
     fn import(self) -> (AccountState, Report) {
-        let (plan, mut state) = (self.plan().unwrap(), GroupState::new(GroupId(1)));
-        for account in plan.accounts {
-            let init =
-                InitAccount { partition: account.placement.partition, ..InitAccount::default() };
-            for command in [Command::InitAccount(init)].into_iter().chain(account.commands) {
-                let envelope = envelope(account.placement.account, command);
-                state.apply(1, 0, &envelope).outcome.into_result().unwrap();
-            }
-        }
+        let mut plan = self.plan().unwrap();
+        let state = DryRun::of(&mut plan, &[]).state;
+        assert!(plan.accounts.iter().all(|a| a.steps.len() == 1), "{}", plan.report);
         (AccountState::clone(state.account(id(MEMBER)).unwrap()), plan.report)
     }
 }
@@ -129,7 +121,7 @@ fn whatever_cannot_be_imported_denies_everything_and_is_reported() {
     let check = |member: &str, value: Value, subject: &str| {
         let (account, report) = import(member, value.clone());
         assert!(!is_allowed(&account, "s3:GetObject"), "{member}: {value}");
-        assert!(report.differences.iter().any(|(arn, _)| arn == subject), "{value}: {report}");
+        assert!(report.differences.iter().any(|d| d.subject == subject), "{value}: {report}");
     };
     let (ada, all) = (arn("user/ada"), allow("*"));
     check("GroupList", json!(["admins", "gone"]), &ada);

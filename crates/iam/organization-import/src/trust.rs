@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_import_plan::Outcome::Replaced;
 use tidegate_model::{
     GroupState, Key,
     record::{Role, TrustedPrincipal},
@@ -22,7 +23,7 @@ fn bind(state: &GroupState, name: &str) -> Option<TrustedPrincipal> {
 /// Binds every principal that exists. The others stay as they are: an ARN in an outside or unread
 /// account is matched by name, and the unique ID of a deleted principal matches nobody.
 pub(crate) fn bind_all(accounts: &mut Accounts) {
-    let state = accounts.state.clone();
+    let state = accounts.model.state.clone();
     for account in state.accounts() {
         for role in account.roles().map(|role| &role.value) {
             let policy = PolicyDocument::parse(&role.trust_policy, PolicyKind::Trust);
@@ -35,8 +36,9 @@ pub(crate) fn bind_all(accounts: &mut Accounts) {
             let key = Key::Role(account.id().as_u64(), role.name.to_ascii_lowercase());
             if let Err(reason) = accounts.put(account.id(), key, &Role { trusted, ..role.clone() })
             {
-                let arn = account.name_of_principal(&role.id).unwrap_or_default();
-                accounts.report.add(&arn, format!("it trusts its principals by name: {reason}"));
+                let arn = account.name_of_principal(&role.id).unwrap_or_else(|| role.name.clone());
+                let message = format!("it trusts its principals by name: {reason}");
+                accounts.report.add(&arn, Replaced(message));
             }
         }
     }

@@ -210,8 +210,13 @@ impl DevGateways {
 
     /// Returns what could not be copied from stacks.
     pub(super) fn stack_findings(&self) -> Vec<Finding> {
-        let omissions = self.stack_copier.iter().flat_map(|copier| copier.omissions());
-        omissions.map(|o| Finding::new("not-copied", &o.stack, &o.resource, o.message)).collect()
+        let mut findings = Vec::new();
+        for (stack, report) in self.stack_copier.iter().flat_map(|copier| copier.reports()) {
+            for (resource, reason) in report.skipped() {
+                findings.push(Finding::new("not-copied", &stack, resource, reason.to_owned()));
+            }
+        }
+        findings
     }
 
     /// Returns the sentences that describe the limits of enforcement.

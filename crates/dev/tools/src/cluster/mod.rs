@@ -4,9 +4,8 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use tidegate_cli::BoxError;
 use tidegate_cluster::propagation_delay::PropagationModel;
-use tidegate_model::Command;
 use tidegate_net::platform::TokioPlatform;
-use tidegate_node::{Node, NodeFailure, SeedAccount, StartError};
+use tidegate_node::{Node, NodeFailure, StartError};
 use tidegate_store::MemoryEngine;
 use tokio::{sync::watch, task::JoinSet};
 
@@ -20,9 +19,8 @@ mod pki;
 pub(crate) mod seed;
 
 use gateway::{DevGateways, GatewayOptions};
-use import::Import;
+use import::Imports;
 use layout::{DevLayout, LayoutError, NetworkOptions};
-use seed::Seed;
 
 /// How long the cluster may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,10 +41,8 @@ pub(crate) enum DevError {
     Failed { node: u64, source: NodeFailure },
     #[error("the cluster was not ready within {READY_TIMEOUT:?}; see the log on stderr")]
     NotReady,
-    #[error("failed to apply the seed file: {0}")]
-    Seed(String),
-    #[error("failed to import the organization: {0}")]
-    Import(String),
+    #[error("failed to import {0}: {1}")]
+    Import(String, String),
     #[error("{0}")]
     ResetUnsupported(&'static str),
     #[error("the propagation model `{0}` delays changes between regions, so it needs --nodes 5")]
@@ -63,7 +59,7 @@ pub(crate) enum StorageMode {
     /// In the data directory. An existing cluster is resumed.
     Disk,
     /// In memory. Every start and reset begins with the import and the seed, if any.
-    Memory { import: Option<Arc<Import>>, seed: Option<Arc<Seed>> },
+    Memory { imports: Arc<Imports> },
 }
 
 /// A running development cluster.
@@ -164,31 +160,19 @@ impl DevCluster {
         self.gateways.as_ref()
     }
 
+    /// Loads each import, and waits until every node has it.
     async fn seed(&self) -> Result<(), DevError> {
-        let StorageMode::Memory { import, seed } = &self.storage else { return Ok(()) };
-        if let Some(import) = import {
-            self.load(&import.accounts, &import.directory, DevError::Import).await?;
-        }
-        if let Some(seed) = seed {
-            let accounts = seed.accounts(&mut rand::random);
-            self.load(&accounts, &[], DevError::Seed).await?;
-        }
-        Ok(())
-    }
-
-    /// Creates accounts, and waits until every node has them.
-    async fn load(
-        &self,
-        accounts: &[SeedAccount],
-        directory: &[Command],
-        error: fn(String) -> DevError,
-    ) -> Result<(), DevError> {
+        let StorageMode::Memory { imports } = &self.storage else { return Ok(()) };
         let Some(first) = self.nodes.first() else { return Ok(()) };
-        let token = first.seed(accounts, directory).await.map_err(|e| error(e.to_string()))?;
-        for node in &self.nodes {
-            let covered = node.covers(&token, READY_TIMEOUT).await;
-            let covered = covered.map_err(|e| error(e.to_string()))?;
-            covered.ok_or(DevError::NotReady)?;
+        for (source, plan) in &imports.plans {
+            let error = |message| DevError::Import(source.clone(), message);
+            let accounts: Vec<_> = plan.accounts.iter().map(import::to_seed).collect();
+            let token = first.seed(&accounts, &plan.directory).await;
+            let token = token.map_err(|e| error(e.to_string()))?;
+            for node in &self.nodes {
+                let covered = node.covers(&token, READY_TIMEOUT).await;
+                covered.map_err(|e| error(e.to_string()))?.ok_or(DevError::NotReady)?;
+            }
         }
         Ok(())
     }
@@ -242,7 +226,7 @@ impl DevCluster {
         self.layout.rotate_cluster_key()?;
         self.start_nodes().await?;
         let cluster = self.nodes.first().and_then(Node::cluster);
-        Ok(cluster.map(|(id, _)| id).unwrap_or_default())
+        cluster.map(|(id, _)| id).ok_or(DevError::NotReady)
     }
 
     /// Waits until any node fails, including one that is started by a later reset.

@@ -1,24 +1,19 @@
 //! Seed files: the initial accounts, entities and access keys of a development cluster, in TOML.
 //!
-//! Errors are reported with line numbers before any node starts, by applying the file's commands to
-//! an in-memory model.
+//! Errors are reported with line numbers before any node starts, by a dry run of the file's plan.
 
 mod entities;
 
 use std::path::Path;
 
 use serde::Deserialize;
+use tidegate_authn::Secret;
 use tidegate_base::AccountId;
-use tidegate_model::{
-    CallerRef, Command, Envelope, GroupState,
-    command::{CreateAccessKey, InitAccount, caller_kind},
-    record::AccountPlacement,
-};
-use tidegate_node::{SeedAccount, SeedKey};
-use tidegate_replica::GroupId;
+use tidegate_import_plan::{AccessKey, Change, DryRun, Plan, PlannedAccount, Step};
+use tidegate_model::record::AccountPlacement;
 use toml::Spanned;
 
-use entities::{Controls, Group, InstanceProfile, Policy, Role, Service, User};
+use entities::{Controls, Group, InstanceProfile, Policy, Role, Service, Translator, User};
 
 const MAX_FILE_BYTES: usize = 8 << 20;
 
@@ -27,18 +22,18 @@ const MAX_FILE_BYTES: usize = 8 << 20;
 pub(crate) enum SeedError {
     #[error("failed to read `{path}`")]
     Read { path: String, source: std::io::Error },
-    #[error("{file}:{line_number}: {message}")]
-    Invalid { file: String, line_number: usize, message: String },
+    #[error("{location}: {message}")]
+    Invalid { location: String, message: String },
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct KeySpec {
     id: Spanned<String>,
     secret: String,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AccountSpec {
     id: Spanned<String>,
@@ -65,30 +60,11 @@ struct AccountSpec {
     controls: Option<Spanned<Controls>>,
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SeedFile {
     #[serde(default)]
     account: Vec<AccountSpec>,
-}
-
-/// A parsed and validated seed file.
-#[derive(Clone)]
-pub(crate) struct Seed(SeedFile);
-
-impl core::fmt::Debug for Seed {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Seed").field("accounts", &self.0.account.len()).finish()
-    }
-}
-
-/// Source of random bytes for the unique IDs that the file does not specify.
-pub(crate) type IdSource<'a> = &'a mut dyn FnMut() -> [u8; 16];
-
-/// A command and the byte offset of its source in the file.
-struct Step {
-    offset: usize,
-    command: Command,
 }
 
 impl AccountSpec {
@@ -108,22 +84,29 @@ impl AccountSpec {
         }
     }
 
-    /// Returns the commands that create the account's entities, in dependency order.
-    fn steps(&self, next_id: IdSource<'_>) -> Vec<Step> {
-        let context = entities::AccountContext {
+    /// Returns the account's changes in dependency order, each with its byte offset in the file.
+    fn changes(&self) -> Vec<(usize, Change)> {
+        let mut all = Translator {
             account: self.id.get_ref(),
             partition: if self.partition.is_empty() { "aws" } else { &self.partition },
             policies: &self.policy,
+            changes: Vec::new(),
         };
-        let mut steps = Vec::new();
-        self.policy.iter().for_each(|p| p.steps(next_id, &mut steps));
-        self.group.iter().for_each(|g| g.steps(&context, next_id, &mut steps));
-        self.user.iter().for_each(|u| u.steps(&context, next_id, &mut steps));
-        self.role.iter().for_each(|r| r.steps(&context, next_id, &mut steps));
-        self.instance_profile.iter().for_each(|p| p.steps(next_id, &mut steps));
-        steps.extend(self.service.iter().map(Service::step));
-        steps.extend(self.controls.iter().map(Controls::step));
-        steps
+        self.policy.iter().for_each(|spec| spec.translate(&mut all));
+        self.group.iter().for_each(|spec| spec.translate(&mut all));
+        self.user.iter().for_each(|spec| spec.translate(&mut all));
+        self.role.iter().for_each(|spec| spec.translate(&mut all));
+        self.instance_profile.iter().for_each(|spec| spec.translate(&mut all));
+        self.service.iter().for_each(|spec| spec.translate(&mut all));
+        if let Some(controls) = &self.controls {
+            all.add(controls, controls.get_ref().command());
+        }
+        for (user, spec) in self.keys() {
+            let (id, secret) = (spec.id.get_ref().clone(), Secret::new(spec.secret.clone()));
+            let key = AccessKey { user: user.to_owned(), id, secret, is_active: true };
+            all.add(&spec.id, Change::CreateAccessKey(key));
+        }
+        all.changes
     }
 
     /// Returns each key with its user's name, which is empty for the root user.
@@ -134,53 +117,50 @@ impl AccountSpec {
     }
 }
 
-/// Returns the 1-based line number of a byte offset.
-fn line_number(text: &str, offset: usize) -> usize {
-    text.bytes().take(offset).filter(|b| *b == b'\n').count() + 1
+/// Reads a seed file, and returns its plan.
+///
+/// # Errors
+///
+/// Fails if the file is unreadable, or if any part of it is invalid. Validation errors include the
+/// line number.
+pub(crate) fn read(path: &Path) -> Result<Plan, SeedError> {
+    let file = path.display().to_string();
+    let text = tidegate_files::read_text(path)
+        .map_err(|source| SeedError::Read { path: file.clone(), source })?;
+    parse(&file, &text)
 }
 
-impl Seed {
-    /// Reads and validates a seed file.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file is unreadable or invalid. Validation errors include the line number.
-    pub(crate) fn read(path: &Path) -> Result<Self, SeedError> {
-        let file = path.display().to_string();
-        let text = tidegate_files::read_text(path)
-            .map_err(|source| SeedError::Read { path: file.clone(), source })?;
-        Self::parse(&file, &text)
+fn parse(file: &str, text: &str) -> Result<Plan, SeedError> {
+    if text.len() > MAX_FILE_BYTES {
+        let message = format!("the file is larger than {MAX_FILE_BYTES} bytes");
+        return Err(SeedError::Invalid { location: format!("{file}:1"), message });
     }
-
-    fn parse(file: &str, text: &str) -> Result<Self, SeedError> {
-        let invalid = |offset, message: String| SeedError::Invalid {
-            file: file.to_owned(),
-            line_number: line_number(text, offset),
-            message,
-        };
-        if text.len() > MAX_FILE_BYTES {
-            return Err(invalid(0, format!("the file is larger than {MAX_FILE_BYTES} bytes")));
-        }
-        let parsed: SeedFile = toml::from_str(text).map_err(|e: toml::de::Error| {
-            invalid(
-                e.span().map_or(0, |s| s.start),
-                tidegate_cli::redact::scrub(e.message(), &[e.message()]),
-            )
-        })?;
-        let seed = Self(parsed);
-        seed.validate().map_err(|(offset, message)| invalid(offset, message))?;
-        Ok(seed)
+    let line_ends: Vec<_> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    let locate =
+        |offset: usize| format!("{file}:{}", line_ends.partition_point(|end| *end < offset) + 1);
+    let invalid = |(offset, message)| SeedError::Invalid { location: locate(offset), message };
+    let seed: SeedFile = toml::from_str(text).map_err(|e: toml::de::Error| {
+        let message = tidegate_cli::redact::scrub(e.message(), &[e.message()]);
+        invalid((e.span().map_or(0, |s| s.start), message))
+    })?;
+    let mut plan = Plan { accounts: seed.accounts(locate).map_err(invalid)?, ..Plan::default() };
+    DryRun::of(&mut plan, &[]);
+    if let Some((location, message)) = plan.report.skipped().next() {
+        return Err(SeedError::Invalid { location: location.into(), message: message.into() });
     }
+    Ok(plan)
+}
 
-    /// Validates the file by applying it to an in-memory model.
-    fn validate(&self) -> Result<(), (usize, String)> {
-        let mut counter = 0_u128;
-        let mut next_id = || {
-            counter += 1;
-            counter.to_be_bytes()
-        };
+impl SeedFile {
+    /// Checks the IDs and secrets, and translates the accounts. `locate` describes a byte offset.
+    fn accounts(
+        &self,
+        locate: impl Fn(usize) -> String,
+    ) -> Result<Vec<PlannedAccount>, (usize, String)> {
+        let step = |(offset, change)| Step { subject: locate(offset), changes: vec![change] };
+        let mut accounts = Vec::new();
         let mut seen_ids = std::collections::BTreeSet::new();
-        for account in &self.0.account {
+        for account in &self.account {
             let offset = account.id.span().start;
             let account_id = account
                 .account_id()
@@ -195,7 +175,10 @@ impl Seed {
                 );
                 return Err((offset, message));
             }
-            account.validate(account_id.as_u64(), &mut next_id)?;
+            accounts.push(PlannedAccount {
+                placement: account.placement(account_id.as_u64()),
+                steps: account.changes().into_iter().map(step).collect(),
+            });
             for (_, key) in account.keys() {
                 let (offset, id) = (key.id.span().start, key.id.get_ref());
                 tidegate_model::ids::check_custom_key_id(id)
@@ -208,13 +191,14 @@ impl Seed {
                 }
             }
         }
-        self.check_key_accounts()
+        self.check_key_accounts()?;
+        Ok(accounts)
     }
 
     /// Checks that no access key ID encodes a different account in the file.
     fn check_key_accounts(&self) -> Result<(), (usize, String)> {
-        let numbers: Vec<_> = self.0.account.iter().filter_map(AccountSpec::account_id).collect();
-        for account in &self.0.account {
+        let numbers: Vec<_> = self.account.iter().filter_map(AccountSpec::account_id).collect();
+        for account in &self.account {
             for (_, key) in account.keys() {
                 let encoded_account = tidegate_model::ids::account_of_key(key.id.get_ref());
                 if encoded_account != account.account_id()
@@ -225,64 +209,6 @@ impl Seed {
                     return Err((key.id.span().start, message));
                 }
             }
-        }
-        Ok(())
-    }
-
-    /// Converts the file to accounts that a node can load, with new unique IDs.
-    pub(crate) fn accounts(&self, next_id: IdSource<'_>) -> Vec<SeedAccount> {
-        let mut all = Vec::new();
-        for account in &self.0.account {
-            let Some(account_id) = account.account_id() else { continue };
-            let keys = account.keys().map(|(user, key)| SeedKey {
-                user: user.to_owned(),
-                id: key.id.get_ref().clone(),
-                secret: key.secret.clone(),
-            });
-            all.push(SeedAccount {
-                account: account.placement(account_id.as_u64()),
-                keys: keys.collect(),
-                commands: account.steps(next_id).into_iter().map(|s| s.command).collect(),
-            });
-        }
-        all
-    }
-}
-
-impl AccountSpec {
-    /// Applies the account's commands to an empty model.
-    fn validate(&self, account_id: u64, next_id: IdSource<'_>) -> Result<(), (usize, String)> {
-        let mut state = GroupState::new(GroupId(1));
-        let placement = self.placement(account_id);
-        let init = Command::InitAccount(InitAccount {
-            name: placement.name,
-            email: placement.email,
-            root_key: None,
-            access_role: None,
-            partition: placement.partition,
-            control_minimum: None,
-        });
-        let keys = self.keys().map(|(user, key)| Step {
-            offset: key.id.span().start,
-            command: Command::CreateAccessKey(CreateAccessKey {
-                user: user.to_owned(),
-                id: key.id.get_ref().clone(),
-                sealed_secret: vec![0; 64],
-            }),
-        });
-        let first = Step { offset: self.id.span().start, command: init };
-        let all: Vec<Step> =
-            core::iter::once(first).chain(self.steps(next_id)).chain(keys).collect();
-        for (index, step) in (1..).zip(all) {
-            let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-            let envelope = Envelope {
-                account: account_id,
-                caller: Some(caller),
-                command: Some(step.command),
-                ..Envelope::default()
-            };
-            let applied = state.apply(index, 0, &envelope);
-            applied.outcome.into_result().map_err(|r| (step.offset, r.to_string()))?;
         }
         Ok(())
     }

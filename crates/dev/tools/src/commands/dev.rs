@@ -24,9 +24,8 @@ use tokio::sync::{Mutex, watch};
 use crate::cluster::{
     DevCluster, DevError, StorageMode, admin,
     gateway::DevGateways,
-    import::Import,
+    import::Imports,
     layout::{DevLayout, NetworkOptions, Topology},
-    seed::Seed,
 };
 
 const DEFAULT_DATA: &str = "data";
@@ -34,6 +33,7 @@ const DEFAULT_DATA: &str = "data";
 /// Arguments of `tidegate dev`.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
+#[command(group = clap::ArgGroup::new("source").args(["seed", "import"]).multiple(true))]
 pub struct DevArgs {
     /// Data directory; an existing cluster in it is resumed
     #[arg(long, default_value = DEFAULT_DATA)]
@@ -83,6 +83,9 @@ pub struct DevArgs {
     /// Implies --in-memory. See docs/guides/organization-export.md.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["write_configs_only", "add_node"])]
     import: Option<PathBuf>,
+    /// Report what --seed and --import would load and leave out, then exit
+    #[arg(long, requires = "source")]
+    dry_run: bool,
     /// Keep all data in memory
     ///
     /// Data is discarded on restart and by `tidegate dev reset`.
@@ -132,6 +135,13 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
     Box::pin(async move {
         // The files contain keys, so make them private to the user.
         rustix::process::umask(Mode::from_raw_mode(0o077));
+        if args.dry_run {
+            for (source, plan) in Imports::read(args.import.as_deref(), args.seed.as_deref())?.plans
+            {
+                output::print(&format!("Would import {source}\n{}", plan.report))?;
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
         match &args.command {
             Some(DevCommand::Env(env_args)) => return control::env(env_args, globals).await,
             Some(DevCommand::Findings) => return control::findings(globals).await,
@@ -185,12 +195,10 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
 
 /// Runs the cluster until it is stopped.
 async fn serve(args: &DevArgs, network: &NetworkOptions) -> Result<(), BoxError> {
-    let seed = args.seed.as_deref().map(Seed::read).transpose()?.map(Arc::new);
-    let import = args.import.as_deref().map(Import::read).transpose()?.map(Arc::new);
-    let import_summary = import.as_ref().map(|import| import.summary.clone()).unwrap_or_default();
-    let is_in_memory = args.in_memory || seed.is_some() || import.is_some();
-    let storage =
-        if is_in_memory { StorageMode::Memory { import, seed } } else { StorageMode::Disk };
+    let imports = Arc::new(Imports::read(args.import.as_deref(), args.seed.as_deref())?);
+    let import_summary = imports.summary.clone();
+    let is_in_memory = args.in_memory || !imports.plans.is_empty();
+    let storage = if is_in_memory { StorageMode::Memory { imports } } else { StorageMode::Disk };
     let gateway = args.gateway.options()?;
     let mut cluster = DevCluster::start(&args.data, network, storage).await?;
     let started = match gateway {

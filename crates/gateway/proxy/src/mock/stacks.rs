@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidegate_client::Credentials;
 use tidegate_gateway_protocol::{Error, ErrorKind, Scope, s3::Profile};
+use tidegate_import_plan::{Content, Entity, Item, Outcome, Report};
 use tidegate_mock_protocol::{services::StackRequest, stacks::Stack};
 use tidegate_net::tls::Reloader;
 
@@ -38,50 +39,13 @@ pub type AccountSessions =
 
 /// A part of a stack that Tidegate does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Omission {
+struct Omission {
     /// The stack's ARN.
-    pub stack: String,
+    stack: String,
     /// The resource's logical ID or name. It is empty for the whole stack.
-    pub resource: String,
+    resource: String,
     /// The missing part, and the reason why it was not copied.
-    pub message: String,
-}
-
-/// A user or role, by name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Entity {
-    User(String),
-    Role(String),
-}
-
-/// One thing to copy. Items are created in this order, and removed in the opposite one.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Item {
-    /// A managed policy, by ARN.
-    Policy(String),
-    Entity(Entity),
-    /// An attachment of the policy with this ARN.
-    Attachment(Entity, String),
-    /// An inline policy with this name.
-    Inline(Entity, String),
-    Bucket(String),
-    /// A key, by ARN.
-    Key(String),
-    /// The ARN of a resource that a client can give a policy, which must be removed with it.
-    Resource(String),
-    /// A function's ARN, and the ID of a statement in its policy.
-    Statement(String, String),
-}
-
-/// The settings of an item. Most have only a policy, or nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Content {
-    document: String,
-    path: String,
-    description: String,
-    boundary: String,
-    session_seconds: u32,
-    tags: Vec<(String, String)>,
+    message: String,
 }
 
 /// An item, with the stack and the resource that it comes from.
@@ -114,19 +78,20 @@ struct State {
 }
 
 impl State {
-    fn omissions(&self) -> Vec<Omission> {
-        let mut all = Vec::new();
+    fn reports(&self) -> BTreeMap<String, Report> {
+        let mut all = BTreeMap::<String, Report>::new();
+        let mut add = |stack: &str, resource: &str, message: &str| {
+            all.entry(stack.into()).or_default().add(resource, Outcome::Skipped(message.into()));
+        };
         for account in self.accounts.values() {
             for (arn, stack) in &account.stacks {
-                let omissions = stack.omissions.iter().cloned();
-                let stack = || arn.clone();
-                all.extend(omissions.map(|(resource, message)| Omission {
-                    stack: stack(),
-                    resource,
-                    message,
-                }));
+                for (resource, message) in &stack.omissions {
+                    add(arn, resource, message);
+                }
             }
-            all.extend(account.failures.iter().cloned());
+            for Omission { stack, resource, message } in &account.failures {
+                add(stack, resource, message);
+            }
         }
         all
     }
@@ -139,7 +104,7 @@ pub struct StackCopier {
     sessions: AccountSessions,
     path: PathBuf,
     state: tokio::sync::Mutex<State>,
-    omissions: parking_lot::Mutex<Vec<Omission>>,
+    reports: parking_lot::Mutex<BTreeMap<String, Report>>,
 }
 
 impl fmt::Debug for StackCopier {
@@ -179,14 +144,14 @@ impl StackCopier {
             cluster,
             sessions,
             path,
-            omissions: state.omissions().into(),
+            reports: state.reports().into(),
             state: state.into(),
         })
     }
 
-    /// Returns the parts of the current stacks that could not be copied.
-    pub fn omissions(&self) -> Vec<Omission> {
-        self.omissions.lock().clone()
+    /// Returns the parts of the current stacks that could not be copied, by the stack's ARN.
+    pub fn reports(&self) -> BTreeMap<String, Report> {
+        self.reports.lock().clone()
     }
 
     /// Runs an authorized request and copies its effects, before any other request for a stack.
@@ -222,11 +187,11 @@ impl StackCopier {
                 vec![Omission { stack: name.into(), resource: String::new(), message }];
             execution.await
         };
-        *self.omissions.lock() = state.omissions();
-        let saved = serde_json::to_vec(&*state).unwrap_or_default();
-        if let Err(error) =
-            tidegate_files::write(&self.path, &saved, tidegate_files::Access::Private)
-        {
+        *self.reports.lock() = state.reports();
+        let saved = serde_json::to_vec(&*state).map_err(std::io::Error::from).and_then(|json| {
+            tidegate_files::write(&self.path, &json, tidegate_files::Access::Private)
+        });
+        if let Err(error) = saved {
             tracing::warn!(%error, "failed to save the state of the stacks");
         }
         response

@@ -2,6 +2,7 @@
 //! policy that denies everything takes its place.
 
 use serde_json::{Value, json};
+use tidegate_import_plan::Outcome::Replaced;
 use tidegate_model::{
     DOCUMENT_BYTES_MAX, EntityKind, Key,
     ids::IdKind,
@@ -33,7 +34,7 @@ fn substitute_version() -> Version {
 
 impl Translator<'_> {
     fn report_substitute(&mut self, subject: &str, what: &str, reason: &str) {
-        self.all.report.add(subject, format!("{what} now denies everything: {reason}"));
+        self.all.report.add(subject, Replaced(format!("{what} now denies everything: {reason}")));
     }
 
     /// Returns `text` if it is a valid policy, and otherwise its substitute.
@@ -129,14 +130,14 @@ impl Translator<'_> {
 
     /// Reports a managed policy that is in use but has not been imported, and substitutes it.
     fn require_policy(&mut self, arn: &str) {
-        let Some(state) = self.all.state.account(self.id) else { return };
+        let Some(state) = self.all.model.state.account(self.id) else { return };
         if state.policy(arn).is_some() || !self.resolved.insert(arn.to_owned()) {
             return;
         }
         if let Some(own) = state.aws_policy(arn) {
             let version = &own.default_version;
             let message = format!("it is not in the export, so the built-in {version} is used");
-            self.all.report.add(arn, message);
+            self.all.report.add(arn, Replaced(message));
             return;
         }
         self.report_substitute(arn, "the policy", "it is not in the export");

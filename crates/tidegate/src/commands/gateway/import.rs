@@ -2,11 +2,9 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use tidegate_base::text::escape;
 use tidegate_cli::profile;
-use tidegate_gateway::{
-    AdoptOutcome, Adopter, ClusterConfig, ImportOutcome, Importer, PolicyOutcome, RemarkKind,
-};
+use tidegate_gateway::{AdoptOutcome, Adopter, ClusterConfig, Importer, PolicyOutcome};
+use tidegate_import_plan::{Outcome, Remark};
 
 use super::{BoxError, GlobalOptions, UpstreamArgs, adopt, cluster_config, output};
 
@@ -34,38 +32,22 @@ pub(super) struct ImportArgs {
 
 /// Prints the lines of an import, and counts the outcomes.
 #[derive(Default)]
-struct Report {
-    is_dry_run: bool,
+struct Progress {
     imported: usize,
     unchanged: usize,
     skipped: usize,
 }
 
-impl Report {
-    fn line(subject: &str, text: &str) {
-        // A closed pipe must not interrupt the import. The summary reports the error.
-        output::print(&format!("{}: {}\n", escape(subject), escape(text))).ok();
-    }
-
-    fn label(&self) -> &'static str {
-        if self.is_dry_run { "would be imported" } else { "imported" }
-    }
-
-    fn add(&mut self, subject: &str, outcome: &ImportOutcome) {
+impl Progress {
+    fn add(&mut self, subject: &str, outcome: Outcome) {
         match outcome {
-            ImportOutcome::Imported => {
-                self.imported += 1;
-                Self::line(subject, self.label());
-            }
-            ImportOutcome::AlreadyImported => {
-                self.unchanged += 1;
-                Self::line(subject, "already imported");
-            }
-            ImportOutcome::Skipped(reason) => {
-                self.skipped += 1;
-                Self::line(subject, &format!("skipped, {reason}"));
-            }
+            Outcome::Imported | Outcome::WouldBeImported => self.imported += 1,
+            Outcome::AlreadyImported => self.unchanged += 1,
+            Outcome::Skipped(_) => self.skipped += 1,
+            Outcome::Warning(_) | Outcome::Replaced(_) | Outcome::LeftOut(_) => {}
         }
+        // A closed pipe must not interrupt the import. The summary reports the error.
+        output::print(&format!("{}\n", Remark { subject: subject.to_owned(), outcome })).ok();
     }
 }
 
@@ -78,30 +60,24 @@ pub(super) async fn run(args: &ImportArgs, globals: &GlobalOptions) -> Result<Ex
     let credentials = credentials.ok_or("--account-profile needs a profile with an access key")?;
     let adopter = Adopter::connect(&cluster, &args.upstream.config()?).await?;
     let account = ClusterConfig { credentials, ..cluster };
-    let mut importer = Importer::connect(&adopter, &account, args.dry_run).await?;
+    let importer = Importer::connect(&adopter, &account, args.dry_run).await?;
     let buckets = adopter.buckets(importer.account()).await?;
     let plan = importer.plan(&export, &buckets, &args.exclude).await?;
 
-    let mut report = Report { is_dry_run: args.dry_run, ..Report::default() };
+    let mut progress = Progress::default();
     for name in &buckets {
-        import_bucket(&adopter, name, importer.account(), args, &mut report).await?;
+        import_bucket(&adopter, name, importer.account(), args, &mut progress).await?;
     }
-    importer
-        .apply(&plan, |kind, name, outcome| report.add(&format!("{kind} {name}"), outcome))
-        .await?;
-    for remark in &plan.remarks {
-        let (subject, text) = (&remark.subject, &remark.text);
-        match remark.kind {
-            RemarkKind::Changed => Report::line(subject, &format!("warning, {text}")),
-            RemarkKind::LeftOut => Report::line(subject, &format!("left out, {text}")),
-            RemarkKind::Skipped => report.add(subject, &ImportOutcome::Skipped(text.clone())),
-        }
+    importer.apply(&plan, |subject, outcome| progress.add(subject, outcome)).await?;
+    for Remark { subject, outcome } in plan.report.differences {
+        progress.add(&subject, outcome);
     }
-    let (Report { imported, unchanged, skipped, .. }, label) = (&report, report.label());
+    let Progress { imported, unchanged, skipped } = progress;
+    let label = Outcome::imported(args.dry_run);
     output::print(&format!(
         "{imported} {label}, {unchanged} already imported, {skipped} skipped\n"
     ))?;
-    Ok(if *skipped == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if skipped == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 async fn import_bucket(
@@ -109,20 +85,21 @@ async fn import_bucket(
     name: &str,
     account: &str,
     args: &ImportArgs,
-    report: &mut Report,
+    progress: &mut Progress,
 ) -> Result<(), BoxError> {
     let subject = &format!("bucket {name}");
-    let warn = |text: &str| Report::line(subject, &format!("warning, {text}"));
     match adopter.adopt(name, account, args.dry_run).await? {
         AdoptOutcome::Adopted => {
-            report.add(subject, &ImportOutcome::Imported);
-            adopt::copy_cors(adopter, name, args.dry_run).await.as_deref().map(warn);
+            progress.add(subject, Outcome::imported(args.dry_run));
+            if let Some(text) = adopt::copy_cors(adopter, name, args.dry_run).await {
+                progress.add(subject, Outcome::Warning(text));
+            }
         }
-        AdoptOutcome::AlreadyOwned => report.add(subject, &ImportOutcome::AlreadyImported),
+        AdoptOutcome::AlreadyOwned => progress.add(subject, Outcome::AlreadyImported),
         outcome => {
             let text = adopt::describe(&outcome, "");
             let reason = text.trim_start_matches("skipped, ").to_owned();
-            report.add(subject, &ImportOutcome::Skipped(reason));
+            progress.add(subject, Outcome::Skipped(reason));
             return Ok(());
         }
     }
@@ -132,17 +109,21 @@ async fn import_bucket(
     match outcome {
         PolicyOutcome::Private => {}
         PolicyOutcome::Published => {
-            report.add(policy, &ImportOutcome::Imported);
-            warn("allows anonymous requests, as it does in the store");
+            progress.add(policy, Outcome::imported(args.dry_run));
+            let text = "allows anonymous requests, as it does in the store";
+            progress.add(subject, Outcome::Warning(text.to_owned()));
         }
         PolicyOutcome::Withheld => {
-            warn("public in the store, but private through a gateway without --allow-public");
+            let text = "public in the store, but private through a gateway without --allow-public";
+            progress.add(subject, Outcome::Warning(text.to_owned()));
         }
-        PolicyOutcome::Kept => Report::line(policy, "left out, the bucket already has a policy"),
-        PolicyOutcome::Rejected(reason) => report.add(policy, &ImportOutcome::Skipped(reason)),
+        PolicyOutcome::Kept => {
+            progress.add(policy, Outcome::LeftOut("the bucket already has a policy".to_owned()));
+        }
+        PolicyOutcome::Rejected(reason) => progress.add(policy, Outcome::Skipped(reason)),
     }
     for note in notes {
-        Report::line(policy, &format!("warning, {note}"));
+        progress.add(policy, Outcome::Warning(note));
     }
     Ok(())
 }

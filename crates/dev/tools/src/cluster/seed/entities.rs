@@ -1,23 +1,21 @@
-//! The entities of a seed file, and the commands that create them.
+//! The entities of a seed file, and their translation into the changes of an import plan.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use tidegate_import_plan::{Change, Content, Entity, Item};
 use tidegate_model::{
-    Command, EntityKind, ResourceKind,
-    command::{Attach, CreateGroup, CreatePolicy, CreateRole, CreateUser, Membership, PutInline},
+    Command, ResourceKind,
     compliance::{ChangeUserStatus, ControlOperation, ControlUpdate, StatusChange},
-    ids::{self, IdKind},
-    record::Tag,
-    resource::{self, ChangeResource, Resource, ResourceBody, ResourceChange},
+    resource::{ChangeResource, ResourceChange, StoredDefinition},
 };
 use tidegate_policy::catalog::{DefinitionError, ServiceDefinition};
 use toml::Spanned;
 
-use super::{IdSource, KeySpec, Step};
+use super::KeySpec;
 
 /// A policy document, as a JSON string or a TOML table.
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(untagged)]
 pub(super) enum Document {
     Text(String),
@@ -36,59 +34,59 @@ impl Document {
 
 type Inline = BTreeMap<String, Document>;
 
-/// The account that an entity belongs to.
-pub(super) struct AccountContext<'a> {
+/// Collects the changes to one account.
+pub(super) struct Translator<'a> {
     pub(super) account: &'a str,
     pub(super) partition: &'a str,
     pub(super) policies: &'a [Policy],
+    /// Each change, with the byte offset of its source in the file.
+    pub(super) changes: Vec<(usize, Change)>,
 }
 
-impl AccountContext<'_> {
+impl Translator<'_> {
+    pub(super) fn add<T>(&mut self, source: &Spanned<T>, change: impl Into<Change>) {
+        self.changes.push((source.span().start, change.into()));
+    }
+
+    fn policy_arn(&self, path: &str, name: &str) -> String {
+        format!("arn:{}:iam::{}:policy{path}{name}", self.partition, self.account)
+    }
+
     /// Resolves a managed policy, given by ARN or by name, to its ARN.
-    fn arn(&self, policy: &str) -> String {
+    fn resolve(&self, policy: &str) -> String {
         if policy.starts_with("arn:") || policy.is_empty() {
             return policy.to_owned();
         }
         let local = self.policies.iter().find(|p| p.name.get_ref() == policy);
-        let path = local.map_or("", |p| p.path.as_str());
-        let path = if path.is_empty() { "/" } else { path };
-        format!("arn:{}:iam::{}:policy{path}{policy}", self.partition, self.account)
+        self.policy_arn(local.map_or("/", Policy::path), policy)
+    }
+
+    /// Adds a user, group or role with its attached and inline policies.
+    fn entity(
+        &mut self,
+        kind: fn(String) -> Entity,
+        name: &Spanned<String>,
+        content: Content,
+        attached: &[Spanned<String>],
+        inline: &Inline,
+    ) {
+        let entity = || kind(name.get_ref().clone());
+        self.add(name, Change::Create(Item::Entity(entity()), content));
+        for policy in attached {
+            self.add(policy, Item::Attachment(entity(), self.resolve(policy.get_ref())));
+        }
+        for (policy, document) in inline {
+            let content = Content { document: document.json(), ..Content::default() };
+            self.add(name, Change::Create(Item::Inline(entity(), policy.clone()), content));
+        }
     }
 }
 
-fn tags(tags: &BTreeMap<String, String>) -> Vec<Tag> {
-    tags.iter().map(|(key, value)| Tag { key: key.clone(), value: value.clone() }).collect()
+fn tags(tags: &BTreeMap<String, String>) -> Vec<(String, String)> {
+    tags.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// Appends the commands for an entity's attached and inline policies.
-fn policy_steps(
-    (kind, name): (EntityKind, &Spanned<String>),
-    attached: &[Spanned<String>],
-    inline: &Inline,
-    context: &AccountContext<'_>,
-    steps: &mut Vec<Step>,
-) {
-    steps.extend(attached.iter().map(|policy| Step {
-        offset: policy.span().start,
-        command: Command::Attach(Attach::new(
-            kind,
-            name.get_ref().clone(),
-            context.arn(policy.get_ref()),
-            true,
-        )),
-    }));
-    steps.extend(inline.iter().map(|(policy, document)| Step {
-        offset: name.span().start,
-        command: Command::PutInline(PutInline::new(
-            kind,
-            name.get_ref().clone(),
-            policy.clone(),
-            document.json(),
-        )),
-    }));
-}
-
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Policy {
     pub(super) name: Spanned<String>,
@@ -102,20 +100,24 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub(super) fn steps(&self, next_id: IdSource<'_>, steps: &mut Vec<Step>) {
-        let command = Command::CreatePolicy(CreatePolicy {
-            name: self.name.get_ref().clone(),
-            path: self.path.clone(),
-            id: ids::unique_id(IdKind::ManagedPolicy, &next_id()),
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
+        let content = Content {
             document: self.document.json(),
+            path: self.path().to_owned(),
             description: self.description.clone(),
             tags: tags(&self.tags),
-        });
-        steps.push(Step { offset: self.name.span().start, command });
+            ..Content::default()
+        };
+        let arn = all.policy_arn(self.path(), self.name.get_ref());
+        all.add(&self.name, Change::Create(Item::Policy(arn), content));
+    }
+
+    fn path(&self) -> &str {
+        if self.path.is_empty() { "/" } else { &self.path }
     }
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Group {
     name: Spanned<String>,
@@ -128,23 +130,13 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn steps(
-        &self,
-        context: &AccountContext<'_>,
-        next_id: IdSource<'_>,
-        steps: &mut Vec<Step>,
-    ) {
-        let command = Command::CreateGroup(CreateGroup {
-            name: self.name.get_ref().clone(),
-            path: self.path.clone(),
-            id: ids::unique_id(IdKind::Group, &next_id()),
-        });
-        steps.push(Step { offset: self.name.span().start, command });
-        policy_steps((EntityKind::Group, &self.name), &self.policies, &self.inline, context, steps);
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
+        let content = Content { path: self.path.clone(), ..Content::default() };
+        all.entity(Entity::Group, &self.name, content, &self.policies, &self.inline);
     }
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct User {
     name: Spanned<String>,
@@ -171,40 +163,27 @@ impl User {
         self.name.get_ref()
     }
 
-    pub(super) fn steps(
-        &self,
-        context: &AccountContext<'_>,
-        next_id: IdSource<'_>,
-        steps: &mut Vec<Step>,
-    ) {
-        let command = Command::CreateUser(CreateUser {
-            name: self.name.get_ref().clone(),
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
+        let content = Content {
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::User, &next_id()),
-            boundary: context.arn(&self.boundary),
+            boundary: all.resolve(&self.boundary),
             tags: tags(&self.tags),
-        });
-        steps.push(Step { offset: self.name.span().start, command });
+            ..Content::default()
+        };
+        all.entity(Entity::User, &self.name, content, &self.policies, &self.inline);
+        let user = || self.name().to_owned();
         if self.require_mfa {
-            let command = Command::ChangeUserStatus(ChangeUserStatus {
-                user: self.name.get_ref().clone(),
-                change: Some(StatusChange::RequireMfa(true)),
-            });
-            steps.push(Step { offset: self.name.span().start, command });
+            let status =
+                ChangeUserStatus { user: user(), change: Some(StatusChange::RequireMfa(true)) };
+            all.add(&self.name, Command::ChangeUserStatus(status));
         }
-        steps.extend(self.groups.iter().map(|group| Step {
-            offset: group.span().start,
-            command: Command::Membership(Membership {
-                group: group.get_ref().clone(),
-                user: self.name.get_ref().clone(),
-                member: true,
-            }),
-        }));
-        policy_steps((EntityKind::User, &self.name), &self.policies, &self.inline, context, steps);
+        for group in &self.groups {
+            all.add(group, Item::Member { user: user(), group: group.get_ref().clone() });
+        }
     }
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Role {
     name: Spanned<String>,
@@ -226,29 +205,20 @@ pub(super) struct Role {
 }
 
 impl Role {
-    pub(super) fn steps(
-        &self,
-        context: &AccountContext<'_>,
-        next_id: IdSource<'_>,
-        steps: &mut Vec<Step>,
-    ) {
-        let command = Command::CreateRole(CreateRole {
-            name: self.name.get_ref().clone(),
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
+        let content = Content {
+            document: self.trust.json(),
             path: self.path.clone(),
-            id: ids::unique_id(IdKind::Role, &next_id()),
-            trust_policy: self.trust.json(),
             description: self.description.clone(),
-            session_seconds_max: self.session_seconds_max,
-            boundary: context.arn(&self.boundary),
+            boundary: all.resolve(&self.boundary),
+            session_seconds: self.session_seconds_max,
             tags: tags(&self.tags),
-            ..CreateRole::default()
-        });
-        steps.push(Step { offset: self.name.span().start, command });
-        policy_steps((EntityKind::Role, &self.name), &self.policies, &self.inline, context, steps);
+        };
+        all.entity(Entity::Role, &self.name, content, &self.policies, &self.inline);
     }
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct InstanceProfile {
     name: Spanned<String>,
@@ -260,33 +230,25 @@ pub(super) struct InstanceProfile {
 }
 
 impl InstanceProfile {
-    pub(super) fn steps(&self, next_id: IdSource<'_>, steps: &mut Vec<Step>) {
-        let profile = Resource {
-            name: self.name.get_ref().clone(),
-            path: self.path.clone(),
-            id: ids::unique_id(IdKind::InstanceProfile, &next_id()),
-            body: Some(ResourceBody::InstanceProfile(resource::InstanceProfile::default())),
-            ..Resource::default()
-        };
-        let role = (!self.role.is_empty()).then(|| ResourceChange::Add(self.role.clone()));
-        let change = |change| {
-            ChangeResource::new(ResourceKind::InstanceProfile, self.name.get_ref().clone(), change)
-        };
-        steps.extend(core::iter::once(ResourceChange::Create(profile)).chain(role).map(|c| Step {
-            offset: self.name.span().start,
-            command: Command::ChangeResource(change(c)),
-        }));
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
+        let (name, path) = (self.name.get_ref().clone(), self.path.clone());
+        all.add(&self.name, Change::CreateInstanceProfile { name: name.clone(), path });
+        if !self.role.is_empty() {
+            let role = ResourceChange::Add(self.role.clone());
+            let change = ChangeResource::new(ResourceKind::InstanceProfile, name, role);
+            all.add(&self.name, Command::ChangeResource(change));
+        }
     }
 }
 
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Service {
     definition: Spanned<Definition>,
 }
 
 /// A valid service definition.
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(try_from = "Document")]
 struct Definition {
     prefix: String,
@@ -303,15 +265,14 @@ impl TryFrom<Document> for Definition {
 }
 
 impl Service {
-    pub(super) fn step(&self) -> Step {
+    pub(super) fn translate(&self, all: &mut Translator<'_>) {
         let Definition { prefix, text } = self.definition.get_ref();
-        let command = resource::StoredDefinition::put(prefix, text.clone());
-        Step { offset: self.definition.span().start, command }
+        all.add(&self.definition, StoredDefinition::put(prefix, text.clone()));
     }
 }
 
 /// The account's own control settings.
-#[derive(Clone, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Controls {
     #[serde(default)]
@@ -324,16 +285,15 @@ pub(super) struct Controls {
 }
 
 impl Controls {
-    pub(super) fn step(spanned: &Spanned<Self>) -> Step {
-        let controls = spanned.get_ref();
+    pub(super) fn command(&self) -> Command {
         let update = ControlUpdate {
-            preset: controls.preset.clone(),
-            inactive_days: controls.inactive_days,
-            inactive_warning_days: controls.inactive_warning_days,
-            key_age_days_max: controls.key_age_days_max,
-            require_mfa: controls.require_mfa,
-            require_root_reason: controls.require_root_reason,
+            preset: self.preset.clone(),
+            inactive_days: self.inactive_days,
+            inactive_warning_days: self.inactive_warning_days,
+            key_age_days_max: self.key_age_days_max,
+            require_mfa: self.require_mfa,
+            require_root_reason: self.require_root_reason,
         };
-        Step { offset: spanned.span().start, command: ControlOperation::Update(update).into() }
+        ControlOperation::Update(update).into()
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of seed file parsing and error messages.
 
 use super::*;
+use crate::cluster::import::to_seed;
 
 const VALID_SEED: &str = r#"
 [[account]]
@@ -52,26 +53,23 @@ policies = ["arn:aws-cn:iam::aws:policy/ReadOnlyAccess"]
 
 #[test]
 fn parses_accounts_and_entities() {
-    let seed = Seed::parse("seed.toml", VALID_SEED).unwrap();
-    let mut n = 0_u8;
-    let mut next_id = || {
-        n += 1;
-        [n; 16]
-    };
-    let accounts = seed.accounts(&mut next_id);
+    let plan = parse("seed.toml", VALID_SEED).unwrap();
+    let counts = "  accounts: 2, users: 2, groups: 1, roles: 1, IAM policies: 1\n";
+    assert_eq!(plan.report.to_string(), counts);
+    let accounts: Vec<_> = plan.accounts.iter().map(to_seed).collect();
     let names: Vec<_> = accounts.iter().map(|a| a.account.name.as_str()).collect();
     assert_eq!(names, ["shop", "account-444455556666"]);
     let keys: Vec<_> = accounts[0].keys.iter().map(|k| (k.user.as_str(), k.id.as_str())).collect();
     assert_eq!(keys, [("", "AKIAROOTROOTROOTROOT"), ("ada", "AKIAIOSFODNN7EXAMPLE")]);
     assert_eq!(accounts[0].commands.len(), 11);
     assert_eq!(accounts[1].account.partition, "aws-cn");
-    assert_eq!(Seed::parse("empty.toml", "").unwrap().accounts(&mut next_id).len(), 0);
+    assert_eq!(parse("empty.toml", "").unwrap().accounts.len(), 0);
 }
 
 #[test]
 fn reports_errors_with_line_numbers() {
     let check = |text: &str, expected: &str| {
-        let error = Seed::parse("seed.toml", text).unwrap_err().to_string();
+        let error = parse("seed.toml", text).unwrap_err().to_string();
         assert!(error.starts_with(expected), "`{error}` does not start with `{expected}`");
     };
     check("account = 1", "seed.toml:1: invalid type");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_mock_protocol::{
     services::Probe,
@@ -77,7 +78,9 @@ impl Place<'_> {
         let response = self.fetch(service, request).await?;
         let text = String::from_utf8_lossy(response.body());
         match response.status().as_u16() {
-            200 => Ok(serde_json::from_str(&text).unwrap_or_default()),
+            200 if text.trim().is_empty() => Ok(Value::Null),
+            200 => serde_json::from_str(&text)
+                .map_err(|error| failed(format!("moto's {service} sent invalid JSON: {error}"))),
             404 => Ok(Value::Null),
             400 if text.contains("NotFoundException") => Ok(Value::Null),
             status => Err(failed(format!("moto's {service} answered with status {status}"))),
@@ -109,7 +112,6 @@ impl Place<'_> {
     /// Returns what must be copied for a resource, which is nothing if moto no longer has it.
     async fn items(self, resource: &Resource) -> Result<Items, Error> {
         let id = resource.id.as_str();
-        let last = |separator| id.rsplit(separator).next().unwrap_or_default();
         let arn = match resource.kind.as_str() {
             "AWS::IAM::Role" => return self.entity(Entity::Role(id.into()), resource).await,
             "AWS::IAM::User" => return self.entity(Entity::User(id.into()), resource).await,
@@ -122,15 +124,17 @@ impl Place<'_> {
             "AWS::DynamoDB::Table" => self.arn("dynamodb", &format!("table/{id}")),
             "AWS::KMS::Key" => return self.key(id).await,
             "AWS::Lambda::Function" => self.arn("lambda", &format!("function:{id}")),
-            "AWS::SNS::Topic" => self.arn("sns", last(':')),
-            "AWS::SQS::Queue" => self.arn("sqs", last('/')),
+            "AWS::SNS::Topic" => self.arn("sns", ArnRef::parse(id).map_or(id, |arn| arn.resource)),
+            "AWS::SQS::Queue" => self.arn("sqs", id.rsplit_once('/').map_or(id, |url| url.1)),
             "AWS::SSM::Parameter" => {
                 self.arn("ssm", &format!("parameter/{}", id.trim_start_matches('/')))
             }
             _ => return Ok(Vec::new()),
         };
-        let service = arn.split(':').nth(2).unwrap_or_default();
-        let Some(probe) = Probe::new(&arn) else { return Ok(Vec::new()) };
+        let (Some(ArnRef { service, .. }), Some(probe)) = (ArnRef::parse(&arn), Probe::new(&arn))
+        else {
+            return Ok(Vec::new());
+        };
         let response = self.fetch(service, probe.request()?).await?;
         if !probe.exists(response.status(), response.body())? {
             return Ok(Vec::new());
@@ -239,7 +243,9 @@ impl Place<'_> {
         }
         let mut items = Vec::new();
         for function in &functions {
-            let name = function.get("FunctionName").and_then(Value::as_str).unwrap_or_default();
+            let name = function.get("FunctionName").and_then(Value::as_str);
+            let name =
+                name.ok_or_else(|| failed("moto listed a function without a name".into()))?;
             let reply = get(format!("functions/{name}/policy")).await?;
             for (id, document) in function_statements(policy_in(&reply)) {
                 let item = Item::Statement(self.arn("lambda", &format!("function:{name}")), id);
@@ -254,16 +260,6 @@ fn policy_in(reply: &Value) -> &str {
     reply.get("Policy").and_then(Value::as_str).unwrap_or_default()
 }
 
-impl Entity {
-    /// Returns the noun in IAM's operations, and the name.
-    pub(super) fn parts(&self) -> (&'static str, &str) {
-        match self {
-            Self::User(name) => ("User", name),
-            Self::Role(name) => ("Role", name),
-        }
-    }
-}
-
 impl Account {
     /// Reads the stacks that may have changed. Returns whether there were any.
     pub(super) async fn read(
@@ -274,8 +270,9 @@ impl Account {
         let mut current = place.stacks().await?;
         current.retain(|stack| stack.get("StackStatus") != "REVIEW_IN_PROGRESS");
         let mut arns: Vec<(String, bool)> = Vec::new();
-        for arn in self.stacks.keys().filter(|arn| arn.split(':').nth(3) == Some(place.region)) {
-            if current.iter().all(|stack| stack.get("StackId") != arn) {
+        for arn in self.stacks.keys() {
+            let is_here = ArnRef::parse(arn).is_some_and(|arn| arn.region == place.region);
+            if is_here && current.iter().all(|stack| stack.get("StackId") != arn) {
                 arns.push((arn.clone(), false));
             }
         }

@@ -1,8 +1,8 @@
 //! Writes the difference between what moto has and what has been copied.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::{
     Error,
@@ -15,6 +15,7 @@ use super::{Account, Content, Entity, Entry, Item, Omission, Place};
 use crate::{
     buckets::{STRONG, rejection},
     config::s3_arn,
+    import::requests::{self, change},
     nodes::Nodes,
 };
 
@@ -22,22 +23,17 @@ use crate::{
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a change was not made.
-struct Failure {
-    message: String,
-    /// True if something that the change refers to does not exist.
-    is_missing: bool,
-}
+struct Failure(String);
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
-        let is_missing = error.kind() == ErrorReason::NoSuchEntity;
-        Self { message: rejection(error).unwrap_or_else(|error| error.to_string()), is_missing }
+        Self(rejection(error).unwrap_or_else(|error| error.to_string()))
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self { message: error.message, is_missing: false }
+        Self(error.message)
     }
 }
 
@@ -48,13 +44,6 @@ pub(super) struct Writer<'a> {
     registry: &'a Nodes,
     /// The tokens of the last changes to the account and to the registry.
     tokens: [Option<String>; 2],
-}
-
-/// Sends an IAM request with these fields.
-macro_rules! change {
-    ($writer:expr, $request:ident { $($field:ident: $value:expr),* }) => {
-        $writer.change(iam::$request { $($field: $value.to_owned(),)* ..Default::default() })
-    };
 }
 
 impl<'a> Writer<'a> {
@@ -80,16 +69,6 @@ impl<'a> Writer<'a> {
         join_all(tokens.map(|token| nodes.has_propagated(token, PROPAGATION_TIMEOUT))).await;
     }
 
-    fn change<O>(&mut self, request: O) -> BoxFuture<'_, Result<(), Failure>>
-    where
-        O: Operation + 'static,
-    {
-        Box::pin(async move {
-            self.tokens[0] = O::token(&self.iam.write(request).await?).map(str::to_owned);
-            Ok(())
-        })
-    }
-
     async fn register<O: Operation>(&mut self, request: O) -> Result<O::Response, Failure> {
         let response = self.registry.write(request).await?;
         self.tokens[1] = O::token(&response).map(str::to_owned);
@@ -98,88 +77,57 @@ impl<'a> Writer<'a> {
 
     /// Creates or replaces an item.
     async fn put(&mut self, item: &Item, content: &Content, exists: bool) -> Result<(), Failure> {
-        use Entity::{Role, User};
-        let Content { document, path, .. } = content;
-        let change = match item {
-            Item::Policy(arn) => {
-                let resource = arn.split_once(":policy").map_or("", |parts| parts.1);
-                let (path, name) = resource.split_at(resource.rfind('/').map_or(0, |at| at + 1));
-                change!(
-                    self,
-                    CreatePolicyRequest {
-                        policy_name: name,
-                        path: path,
-                        policy_document: document
-                    }
-                )
-            }
-            Item::Entity(User(name)) => {
-                change!(self, CreateUserRequest { user_name: name, path: path })
-            }
-            Item::Entity(Role(name)) if exists => {
-                change!(
-                    self,
-                    UpdateAssumeRolePolicyRequest { role_name: name, policy_document: document }
-                )
-            }
-            Item::Entity(Role(name)) => self.change(create_role(name, content.clone())),
-            Item::Attachment(User(name), arn) => {
-                change!(self, AttachUserPolicyRequest { user_name: name, policy_arn: arn })
-            }
-            Item::Attachment(Role(name), arn) => {
-                change!(self, AttachRolePolicyRequest { role_name: name, policy_arn: arn })
-            }
-            Item::Inline(User(name), policy) => change!(
-                self,
-                PutUserPolicyRequest {
-                    user_name: name,
-                    policy_name: policy,
-                    policy_document: document
-                }
-            ),
-            Item::Inline(Role(name), policy) => change!(
-                self,
-                PutRolePolicyRequest {
-                    role_name: name,
-                    policy_name: policy,
-                    policy_document: document
-                }
-            ),
+        let document = &content.document;
+        let write = match item {
+            Item::Entity(Entity::Role(name)) if exists => Some(change!(
+                &self.iam,
+                UpdateAssumeRolePolicyRequest { role_name: name, policy_document: document }
+            )),
             Item::Bucket(name) => return self.adopt_bucket(name).await,
             Item::Key(arn) => return self.set_policy(arn, |_| Some(document.clone())).await,
-            Item::Resource(_) => return Ok(()),
             Item::Statement(arn, id) => {
                 return self.set_policy(arn, |old| with_statement(old, id, Some(document))).await;
             }
+            _ => requests::create(&self.iam, item, content),
         };
-        change.await
+        if let Some(write) = write {
+            self.tokens[0] = write.await?;
+        }
+        Ok(())
     }
 
     async fn remove(&mut self, item: &Item) -> Result<(), Failure> {
         use Entity::{Role, User};
         let change = match item {
-            Item::Policy(arn) => change!(self, DeletePolicyRequest { policy_arn: arn }),
-            Item::Entity(User(name)) => change!(self, DeleteUserRequest { user_name: name }),
-            Item::Entity(Role(name)) => change!(self, DeleteRoleRequest { role_name: name }),
+            Item::Policy(arn) => change!(&self.iam, DeletePolicyRequest { policy_arn: arn }),
+            Item::Entity(User(name)) => change!(&self.iam, DeleteUserRequest { user_name: name }),
+            Item::Entity(Role(name)) => change!(&self.iam, DeleteRoleRequest { role_name: name }),
             Item::Attachment(User(name), arn) => {
-                change!(self, DetachUserPolicyRequest { user_name: name, policy_arn: arn })
+                change!(&self.iam, DetachUserPolicyRequest { user_name: name, policy_arn: arn })
             }
             Item::Attachment(Role(name), arn) => {
-                change!(self, DetachRolePolicyRequest { role_name: name, policy_arn: arn })
+                change!(&self.iam, DetachRolePolicyRequest { role_name: name, policy_arn: arn })
             }
             Item::Inline(User(name), policy) => {
-                change!(self, DeleteUserPolicyRequest { user_name: name, policy_name: policy })
+                change!(&self.iam, DeleteUserPolicyRequest { user_name: name, policy_name: policy })
             }
             Item::Inline(Role(name), policy) => {
-                change!(self, DeleteRolePolicyRequest { role_name: name, policy_name: policy })
+                change!(&self.iam, DeleteRolePolicyRequest { role_name: name, policy_name: policy })
             }
             Item::Bucket(name) => return self.set_policy(&s3_arn(name), |_| None).await,
             Item::Key(arn) | Item::Resource(arn) => return self.set_policy(arn, |_| None).await,
             Item::Statement(arn, id) => {
                 return self.set_policy(arn, |old| with_statement(old, id, None)).await;
             }
+            // Groups are never copied from stacks.
+            _ => return Ok(()),
         };
-        change.await.or_else(|failure| if failure.is_missing { Ok(()) } else { Err(failure) })
+        match change.await {
+            Ok(token) => self.tokens[0] = token,
+            Err(error) if error.kind() == ErrorReason::NoSuchEntity => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
     }
 
     /// Fails if another account has the name. The registry alone would reassign an orphaned bucket.
@@ -225,7 +173,10 @@ impl<'a> Writer<'a> {
             account_id: account_id.clone(),
             ..Default::default()
         };
-        let claim_id = self.register(adoption).await?.resource.unwrap_or_default().claim_id;
+        let Some(registry::Resource { claim_id, .. }) = self.register(adoption).await?.resource
+        else {
+            return Err(Failure("the registry returned no resource".to_owned()));
+        };
         let request = registry::PutResourcePolicyRequest {
             arn,
             account_id,
@@ -237,53 +188,10 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn create_role(name: &str, content: Content) -> iam::CreateRoleRequest {
-    iam::CreateRoleRequest {
-        role_name: name.to_owned(),
-        path: content.path,
-        assume_role_policy_document: content.document,
-        description: content.description,
-        max_session_duration: content.session_seconds,
-        permissions_boundary: content.boundary,
-        tags: content.tags.into_iter().map(|(key, value)| iam::Tag { key, value }).collect(),
-        ..Default::default()
-    }
-}
-
-impl fmt::Display for Item {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let describe = |entity: &Entity| {
-            let (noun, name) = entity.parts();
-            format!("the {} {name}", noun.to_lowercase())
-        };
-        match self {
-            Self::Entity(entity) => f.write_str(&describe(entity)),
-            Self::Attachment(entity, policy) | Self::Inline(entity, policy) => {
-                write!(f, "the policy {policy} of {}", describe(entity))
-            }
-            Self::Policy(arn) => write!(f, "the policy {arn}"),
-            Self::Bucket(name) => write!(f, "the bucket {name}"),
-            Self::Key(arn) | Self::Resource(arn) => write!(f, "the policy of {arn}"),
-            Self::Statement(arn, _) => write!(f, "a permission of {arn}"),
-        }
-    }
-}
-
 impl Entry {
     fn omission(&self, verb: &str, failure: &Failure) -> Omission {
-        let message = format!("{} could not be {verb}: {}", self.item, failure.message);
+        let message = format!("{} could not be {verb}: {}", self.item, failure.0);
         Omission { stack: self.stack.clone(), resource: self.resource.clone(), message }
-    }
-
-    /// Returns the items that this one changes or uses.
-    fn parents(&self) -> Vec<Item> {
-        match &self.item {
-            Item::Attachment(entity, arn) => {
-                vec![Item::Entity(entity.clone()), Item::Policy(arn.clone())]
-            }
-            Item::Inline(entity, _) => vec![Item::Entity(entity.clone())],
-            _ => Vec::new(),
-        }
     }
 }
 
@@ -308,7 +216,7 @@ impl Account {
                 let old = copied.get(item).map(|old| &old.content);
                 // An entity of the same name that the account already had must not change.
                 let lacks = |item: &Item| wanted.contains_key(item) && !copied.contains_key(item);
-                if old == Some(&entry.content) || entry.parents().iter().any(lacks) {
+                if old == Some(&entry.content) || item.parents().iter().any(lacks) {
                     continue;
                 }
                 match writer.put(item, &entry.content, old.is_some()).await {

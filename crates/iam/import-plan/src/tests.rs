@@ -1,0 +1,67 @@
+//! Tests of the dry run, the report and the saved form of items.
+
+use tidegate_model::{Quota, record::AccountPlacement};
+
+use crate::{Content, DryRun, Entity, Item, Outcome, Plan, PlannedAccount, Report, Step};
+
+/// Tries steps whose subjects are their positions.
+fn dry_run(steps: Vec<Vec<Item>>, raised: &[Quota]) -> Plan {
+    let step = |(index, items): (usize, Vec<Item>)| Step {
+        subject: index.to_string(),
+        changes: items.into_iter().map(Into::into).collect(),
+    };
+    let account = PlannedAccount {
+        placement: AccountPlacement { account: 111_122_223_333, ..AccountPlacement::default() },
+        steps: steps.into_iter().enumerate().map(step).collect(),
+    };
+    let mut plan = Plan { accounts: vec![account], ..Plan::default() };
+    DryRun::of(&mut plan, raised);
+    plan
+}
+
+#[test]
+fn a_rejected_step_is_skipped_with_its_dependents() {
+    let staff = Entity::Group("staff".into());
+    let user = |name: &str| Item::Entity(Entity::User(name.into()));
+    let missing = "arn:aws:iam::111122223333:policy/missing".to_owned();
+    let steps = vec![
+        vec![Item::Entity(staff.clone()), Item::Attachment(staff, missing)],
+        vec![user("ada"), Item::Member { user: "ada".into(), group: "staff".into() }],
+        vec![user("bob")],
+    ];
+    let Plan { accounts, report, .. } = dry_run(steps, &[]);
+    assert_eq!(report.skipped().map(|(subject, _)| subject).collect::<Vec<_>>(), ["0", "1"]);
+    assert_eq!(accounts[0].steps.len(), 1);
+    assert!(report.to_string().contains("accounts: 1, users: 1, groups: 0"), "{report}");
+}
+
+#[test]
+fn quotas_apply_unless_they_are_raised() {
+    let group = |n| vec![Item::Entity(Entity::Group(format!("g{n}")))];
+    let steps: Vec<_> = (0..=Quota::GROUPS.default).map(group).collect();
+    assert_eq!(dry_run(steps.clone(), &[]).report.skipped().count(), 1);
+    assert_eq!(dry_run(steps, &[Quota::GROUPS]).report.skipped().count(), 0);
+}
+
+#[test]
+fn an_explicit_path_keeps_an_invalid_policy_name_invalid() {
+    for (path, expected) in [("", ("/a/", "b")), ("/a/", ("/a/", "b")), ("/", ("/", "a/b"))] {
+        let content = Content { path: path.into(), ..Content::default() };
+        assert_eq!(content.policy_path_and_name("arn:aws:iam::111122223333:policy/a/b"), expected);
+    }
+}
+
+#[test]
+fn a_report_escapes_each_difference_and_lists_it_once() {
+    let mut report = Report::default();
+    for _ in 0..2 {
+        report.add("a\nb", Outcome::LeftOut("c\nd".into()));
+    }
+    assert!(report.to_string().ends_with("(1):\n  a\\nb: left out, c\\nd\n"), "{report}");
+}
+
+#[test]
+fn saved_items_can_be_read() {
+    let item: Item = serde_json::from_str(r#"{"Inline":[{"Role":"web"},"own"]}"#).unwrap();
+    assert_eq!(item.to_string(), "the policy own of the role web");
+}
