@@ -165,7 +165,7 @@ struct UpstreamArgs {
 impl UpstreamArgs {
     fn config(&self) -> Result<UpstreamConfig, BoxError> {
         Ok(UpstreamConfig {
-            url: self.address.clone().unwrap_or_default(),
+            url: self.address.clone().ok_or("--upstream is required")?,
             kind: self.upstream_kind.map(Into::into),
             region: self.upstream_region.clone(),
             ca: self.upstream_ca.clone(),

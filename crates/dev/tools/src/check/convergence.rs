@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use tidegate_client::{CallError, Client, Operation, request_id};
+use tidegate_client::{Client, Operation, request_id};
 use tidegate_history::log::EventKind;
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
@@ -137,24 +137,14 @@ fn strong() -> Consistency {
 struct Leftovers(Vec<String>);
 
 impl Leftovers {
-    fn record<T>(&mut self, name: &str, result: Result<T, CallError>) -> Option<T> {
-        match result {
-            Ok(result) => Some(result),
-            Err(error) if error.kind() == ErrorReason::NoSuchEntity => None,
-            Err(error) => {
+    /// Sends a request. If it fails, records the error and returns an empty response.
+    async fn send<O: Operation>(&mut self, client: &Client, name: &str, message: O) -> O::Response {
+        client.send(&message).await.unwrap_or_else(|error| {
+            if error.kind() != ErrorReason::NoSuchEntity {
                 self.0.push(format!("{name}: {error}"));
-                None
             }
-        }
-    }
-
-    async fn send<O: Operation>(
-        &mut self,
-        client: &Client,
-        name: &str,
-        message: O,
-    ) -> Option<O::Response> {
-        self.record(name, client.send(&message).await)
+            O::Response::default()
+        })
     }
 
     async fn delete_user(&mut self, client: &Client, user: &str) {
@@ -164,9 +154,7 @@ impl Leftovers {
             consistency: Some(strong()),
             ..ListUserPoliciesRequest::default()
         };
-        for policy_name in
-            self.send(client, user, message).await.map(|a| a.policy_names).unwrap_or_default()
-        {
+        for policy_name in self.send(client, user, message).await.policy_names {
             let message = DeleteUserPolicyRequest {
                 user_name: user_name.clone(),
                 policy_name,
@@ -180,9 +168,7 @@ impl Leftovers {
             consistency: Some(strong()),
             ..ListAttachedUserPoliciesRequest::default()
         };
-        for policy in
-            self.send(client, user, message).await.map(|a| a.attached_policies).unwrap_or_default()
-        {
+        for policy in self.send(client, user, message).await.attached_policies {
             let message = DetachUserPolicyRequest {
                 user_name: user_name.clone(),
                 policy_arn: policy.policy_arn,
@@ -196,8 +182,7 @@ impl Leftovers {
             consistency: Some(strong()),
             ..ListAccessKeysRequest::default()
         };
-        for key in self.send(client, user, message).await.map(|a| a.access_keys).unwrap_or_default()
-        {
+        for key in self.send(client, user, message).await.access_keys {
             let message = DeleteAccessKeyRequest {
                 user_name: user_name.clone(),
                 access_key_id: key.access_key_id,
@@ -225,8 +210,7 @@ pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<Str
             consistency: Some(strong()),
             ..ListUsersRequest::default()
         };
-        let users =
-            leftovers.send(client, "users", message).await.map(|a| a.users).unwrap_or_default();
+        let users = leftovers.send(client, "users", message).await.users;
         if users.is_empty() || !leftovers.0.is_empty() {
             break;
         }
@@ -239,8 +223,7 @@ pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<Str
         consistency: Some(strong()),
         ..ListRolesRequest::default()
     };
-    for role in leftovers.send(client, "roles", message).await.map(|a| a.roles).unwrap_or_default()
-    {
+    for role in leftovers.send(client, "roles", message).await.roles {
         let message = DeleteRoleRequest {
             role_name: role.role_name.clone(),
             request_id: request_id(),
@@ -255,7 +238,7 @@ pub(crate) async fn clean_up(client: &Client, shared: &WorkloadState) -> Vec<Str
         ..ListPoliciesRequest::default()
     };
     loop {
-        let Some(page) = leftovers.send(client, "policies", message.clone()).await else { break };
+        let page = leftovers.send(client, "policies", message.clone()).await;
         for policy in page.policies.into_iter().filter(|p| p.path == shared.path()) {
             let message = DeletePolicyRequest {
                 policy_arn: policy.arn.clone(),

@@ -26,6 +26,7 @@ const LOG_LINES: usize = 20;
 pub(crate) struct LocalCluster {
     dir: TempDir,
     layout: DevLayout,
+    nodes: Vec<u64>,
     processes: BTreeMap<u64, Child>,
     /// A description of each process that exited without being killed.
     exits: Vec<String>,
@@ -64,9 +65,12 @@ impl LocalCluster {
         let dir = tempfile::tempdir()?;
         let layout = DevLayout::new(dir.path());
         let regions = regions(count, changes_voters);
-        let home = regions.first().map(|(_, nodes)| nodes.clone()).unwrap_or_default();
+        let home =
+            regions.first().map(|(_, nodes)| nodes.clone()).ok_or("the cluster has no regions")?;
         layout.create_regions(&regions, &NetworkOptions::any_port())?;
-        let mut local = Self { dir, layout, processes: BTreeMap::new(), exits: Vec::new(), home };
+        let nodes = regions.iter().flat_map(|(_, nodes)| nodes).copied().collect();
+        let mut local =
+            Self { dir, layout, nodes, processes: BTreeMap::new(), exits: Vec::new(), home };
         local.start_missing()?;
         let profile = local.profile()?;
         for endpoint in &profile.endpoints {
@@ -98,14 +102,7 @@ impl LocalCluster {
 
     /// Returns the node IDs.
     pub(crate) fn nodes(&self) -> Vec<u64> {
-        self.profile()
-            .map(|p| {
-                p.endpoints
-                    .iter()
-                    .filter_map(|e| e.node.trim_start_matches('n').parse().ok())
-                    .collect()
-            })
-            .unwrap_or_default()
+        self.nodes.clone()
     }
 
     /// Returns the process ID of a running node.
@@ -118,7 +115,8 @@ impl LocalCluster {
     }
 
     fn log_tail(&self, node: &str) -> String {
-        let log = fs::read_to_string(self.log(node)).unwrap_or_default();
+        let log = fs::read_to_string(self.log(node))
+            .unwrap_or_else(|error| format!("failed to read the log of {node}: {error}"));
         let skipped = log.lines().count().saturating_sub(LOG_LINES);
         log.lines().skip(skipped).collect::<Vec<_>>().join("\n")
     }

@@ -63,7 +63,7 @@ impl Membership {
         for node in &fleet.nodes {
             match node.client().send(&request).await {
                 Ok(response) => {
-                    self.token = response.metadata.unwrap_or_default().token;
+                    self.token = response.metadata.ok_or("the response has no metadata")?.token;
                     return Ok(request.voters);
                 }
                 Err(error) => tracing::debug!(node = node.name, %error, "failed to change voters"),

@@ -473,13 +473,13 @@ impl Session {
         };
         let created = self.retry("write key", async |c| c.send(&request).await).await?;
         let created = created.ok_or("failed to create an access key")?;
-        let key = created.access_key.unwrap_or_default();
+        let key = created.access_key.ok_or("the response has no access key")?;
         let credentials = Credentials {
-            access_key_id: key.access_key.unwrap_or_default().access_key_id,
+            access_key_id: key.access_key.ok_or("the response has no access key")?.access_key_id,
             secret_access_key: key.secret_access_key,
             session_token: None,
         };
-        Ok((credentials, created.metadata.unwrap_or_default()))
+        Ok((credentials, created.metadata.ok_or("the response has no metadata")?))
     }
 
     /// Creates the user that assumes roles. This must precede role creation, so that any node that
@@ -512,13 +512,14 @@ impl Session {
         };
         let created = self.retry("write trust", async |c| c.send(&request).await).await?;
         let created = created.ok_or("failed to create a role")?;
-        let created_role = created.role.unwrap_or_default();
+        let created_role = created.role.ok_or("the response has no role")?;
         let (role, arn) = (created_role.role_name, created_role.arn);
         let register = shared.add_register(
             format!("trust of {role}"),
             RegisterKind::Trust { role, arn, account, assumer },
         );
-        self.record_creation(&register, id, start, created.metadata.unwrap_or_default());
+        let metadata = created.metadata.ok_or("the response has no metadata")?;
+        self.record_creation(&register, id, start, metadata);
         Ok(())
     }
 

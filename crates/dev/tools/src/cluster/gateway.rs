@@ -82,7 +82,8 @@ impl DevGateways {
     pub(super) fn new(layout: &DevLayout, mut options: GatewayOptions) -> Result<Self, BoxError> {
         let profile = profile::read(&layout.profile_path())?;
         let first = profile.endpoints.first().ok_or("the profile has no endpoints")?;
-        let host = url::Url::parse(&first.aws)?.host_str().unwrap_or_default().to_owned();
+        let host =
+            url::Url::parse(&first.aws)?.host_str().ok_or("the endpoint has no host")?.to_owned();
         options.domains.push("localhost".to_owned());
         let mut names = vec!["127.0.0.1".to_owned(), host.trim_matches(['[', ']']).to_owned()];
         names.extend(options.domains.iter().flat_map(|name| [name.clone(), format!("*.{name}")]));

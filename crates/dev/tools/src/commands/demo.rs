@@ -95,14 +95,14 @@ impl Demo {
             ..CreateAccountRequest::default()
         };
         let account_response = operator.send(&message).await?;
-        let key = account_response.root_access_key.unwrap_or_default();
+        let key = account_response.root_access_key.ok_or("the response has no root access key")?;
         let credentials = Credentials {
-            access_key_id: key.access_key.unwrap_or_default().access_key_id,
+            access_key_id: key.access_key.ok_or("the response has no access key")?.access_key_id,
             secret_access_key: key.secret_access_key,
             session_token: None,
         };
-        let account = account_response.account.unwrap_or_default().id;
-        let token = account_response.metadata.unwrap_or_default().token;
+        let account = account_response.account.ok_or("the response has no account")?.id;
+        let token = account_response.metadata.ok_or("the response has no metadata")?.token;
         let mut clients = Vec::new();
         for endpoint in &profile.endpoints {
             let client = profile::connect(&profile, &endpoint.node)
@@ -115,10 +115,10 @@ impl Demo {
         let message =
             CreateUserRequest { user_name: "ada".to_owned(), ..CreateUserRequest::default() };
         let created = home.send(&message).await?;
-        let user = created.user.unwrap_or_default().arn;
+        let user = created.user.ok_or("the response has no user")?.arn;
         println!("   account {account}\n   {user}");
         let demo = Self { cluster, home, clients, user, pause, measurements: Vec::new() };
-        demo.wait(&created.metadata.unwrap_or_default().token).await?;
+        demo.wait(&created.metadata.ok_or("the response has no metadata")?.token).await?;
         Ok(demo)
     }
 
@@ -249,7 +249,7 @@ impl Demo {
             ..AttachUserPolicyRequest::default()
         };
         let response = self.home.send(&message).await?;
-        Ok(response.metadata.unwrap_or_default().token)
+        Ok(response.metadata.ok_or("the response has no metadata")?.token)
     }
 
     async fn detach(&self) -> Result<String, BoxError> {
@@ -259,7 +259,7 @@ impl Demo {
             ..DetachUserPolicyRequest::default()
         };
         let response = self.home.send(&message).await?;
-        Ok(response.metadata.unwrap_or_default().token)
+        Ok(response.metadata.ok_or("the response has no metadata")?.token)
     }
 
     async fn grant(&mut self) -> Result<(), BoxError> {
@@ -297,7 +297,10 @@ impl Demo {
         );
         self.record_arrivals("attach", waited?.1);
         let put = self.authorize(&self.home, "s3:PutObject", None).await?;
-        println!("   And s3:PutObject? {}", put.decision.unwrap_or_default().message);
+        println!(
+            "   And s3:PutObject? {}",
+            put.decision.ok_or("the response has no decision")?.message
+        );
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use tidegate_base::ArnRef;
 use tidegate_files::{Replacement, open_log};
 use tidegate_gateway_protocol::access_log::Record;
 
@@ -58,7 +59,8 @@ impl AccessLog {
             !region.is_empty() && region.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
         };
         // The first permission is on the request's own resource, whose region the gateway checked.
-        let region = record.permissions.first().and_then(|found| found.resource.split(':').nth(3));
+        let arn = record.permissions.first().and_then(|found| ArnRef::parse(&found.resource));
+        let region = arn.map(|arn| arn.region);
         self.regions
             .extend(region.filter(is_name).filter(|_| record.status < 400).map(str::to_owned));
     }

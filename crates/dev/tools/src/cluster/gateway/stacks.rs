@@ -31,6 +31,6 @@ pub(super) async fn copier(
         Box::pin(async move { session.await.map(credentials).map_err(|error| error.to_string()) })
     });
     let connection = ClusterConfig { credentials: credentials(session), ..connection };
-    let id = node.cluster().map(|(id, _)| id).unwrap_or_default();
+    let (id, _) = node.cluster().ok_or("the node has not joined a cluster")?;
     Ok(Arc::new(StackCopier::new(connection, sessions, id, path)?))
 }

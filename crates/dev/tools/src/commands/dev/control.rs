@@ -74,8 +74,8 @@ async fn admin_request(
     Ok((body, admin))
 }
 
-fn text<'a>(object: &'a Value, name: &str) -> &'a str {
-    object.get(name).and_then(Value::as_str).unwrap_or_default()
+fn text<'a>(object: &'a Value, name: &str) -> Result<&'a str, String> {
+    object.get(name).and_then(Value::as_str).ok_or_else(|| format!("the response has no `{name}`"))
 }
 
 /// Prints the environment variables, with a principal's credentials if one is specified.
@@ -86,8 +86,8 @@ pub(super) async fn env(args: &DevEnvArgs, globals: &GlobalOptions) -> Result<Ex
             json!({ "principal": args.principal, "role": args.role, "service": args.service });
         let (body, _) = admin_request(globals, "/credentials", Some(request)).await?;
         credentials = Some(Credentials {
-            access_key_id: text(&body, "AccessKeyId").to_owned(),
-            secret_access_key: text(&body, "SecretAccessKey").to_owned(),
+            access_key_id: text(&body, "AccessKeyId")?.to_owned(),
+            secret_access_key: text(&body, "SecretAccessKey")?.to_owned(),
             session_token: body.get("SessionToken").and_then(Value::as_str).map(str::to_owned),
         });
     }
@@ -100,8 +100,9 @@ pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxErr
     let findings = body.get("findings").and_then(Value::as_array).ok_or("invalid response")?;
     if !output::print_structured(globals.output, &body)? {
         for finding in findings {
-            let [kind, source, target, message] =
-                ["kind", "source", "target", "message"].map(|name| escape(text(finding, name)));
+            let field = |name: &str| text(finding, name).map(escape);
+            let (kind, message) = (field("kind")?, field("message")?);
+            let (source, target) = (field("source")?, field("target")?);
             let arrow = if target.is_empty() { "" } else { " -> " };
             output::print(&format!("{kind}: {source}{arrow}{target}\n  {message}\n\n"))?;
         }
@@ -118,9 +119,9 @@ pub(super) async fn findings(globals: &GlobalOptions) -> Result<ExitCode, BoxErr
 pub(super) async fn reset(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     let (body, _) = admin_request(globals, RESET_PATH, Some(json!({}))).await?;
     if !output::print_structured(globals.output, &body)? {
-        let id = body.get("cluster_id").and_then(Value::as_str).unwrap_or_default();
+        let id = text(&body, "cluster_id")?;
         let elapsed_ms = body.get("milliseconds").and_then(Value::as_f64);
-        let elapsed_ms = elapsed_ms.unwrap_or_default();
+        let elapsed_ms = elapsed_ms.ok_or("the response has no `milliseconds`")?;
         output::print(&format!("Reset cluster {id} in {elapsed_ms:.0} ms.\n"))?;
         match body.get("upstream_reset").and_then(Value::as_bool) {
             Some(true) => output::print("Deleted all data in moto.\n")?,
