@@ -1,9 +1,15 @@
 //! IAM and STS operations. The AWS Query protocol and gRPC share these handlers.
+//!
+//! If a handler serves several kinds of objects, the row passes it the kind: `inline::put(User)`.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use futures::future::BoxFuture;
 use tidegate_aws_protocol::Fields;
+use tidegate_model::{
+    EntityKind::{Group, Role, User},
+    ResourceKind::{InstanceProfile, MfaDevice, OidcProvider, SamlProvider, ServerCertificate},
+};
 
 use super::{Route, operation};
 use crate::{
@@ -20,7 +26,7 @@ use crate::{
             identities::{groups, instance_profiles, providers, roles, service_linked, users},
             policies::{attachments, inline, managed, simulation},
             reports::{authorization_details, credential_report, last_accessed},
-            tags,
+            tags::{self, Tagged},
         },
         sts,
     },
@@ -44,12 +50,13 @@ pub fn find(service: Service, name: &str) -> Option<&'static Route<Handler>> {
 
 macro_rules! operations {
     ($($service:ident {
-        $($name:ident => $handler:path, $kind:ident $(, $flag:ident $(($queue:ident))?)*;)*
+        $($name:ident => $module:ident::$handler:ident $(($target:expr))?,
+            $kind:ident $(, $flag:ident $(($queue:ident))?)*;)*
     })*) => {
         /// Every IAM and STS operation.
         pub static ROUTES: &[Route<Handler>] = &[$($(Route {
             operation: operation!($service, $name, $kind $(, $flag $(($queue))?)*),
-            handler: |cx, input| Box::pin($handler(cx, input)),
+            handler: |cx, input| Box::pin($module::$handler(cx, input $(, $target)?)),
         },)*)*];
     };
 }
@@ -61,9 +68,9 @@ operations! {
         UpdateUser => users::update, Write;
         DeleteUser => users::delete, Write;
         ListUsers => users::list, Read;
-        TagUser => tags::user, Write;
-        UntagUser => tags::user, Write;
-        ListUserTags => tags::list_user, Read;
+        TagUser => tags::change(Tagged::User), Write;
+        UntagUser => tags::change(Tagged::User), Write;
+        ListUserTags => tags::list(Tagged::User), Read;
 
         CreateGroup => groups::create, Write;
         GetGroup => groups::get, Read;
@@ -81,9 +88,9 @@ operations! {
         UpdateAssumeRolePolicy => roles::update_trust, Write, ChangesIdentityPolicies;
         DeleteRole => roles::delete, Write;
         ListRoles => roles::list, Read;
-        TagRole => tags::role, Write;
-        UntagRole => tags::role, Write;
-        ListRoleTags => tags::list_role, Read;
+        TagRole => tags::change(Tagged::Role), Write;
+        UntagRole => tags::change(Tagged::Role), Write;
+        ListRoleTags => tags::list(Tagged::Role), Read;
 
         CreatePolicy => managed::create, Write;
         GetPolicy => managed::get, Read;
@@ -94,41 +101,41 @@ operations! {
         ListPolicyVersions => managed::list_versions, Read;
         SetDefaultPolicyVersion => managed::set_default_version, Write, ChangesPolicyDocument;
         DeletePolicyVersion => managed::delete_version, Write, ChangesPolicyDocument;
-        TagPolicy => tags::policy, Write;
-        UntagPolicy => tags::policy, Write;
-        ListPolicyTags => tags::list_policy, Read;
+        TagPolicy => tags::change(Tagged::Policy), Write;
+        UntagPolicy => tags::change(Tagged::Policy), Write;
+        ListPolicyTags => tags::list(Tagged::Policy), Read;
         ListEntitiesForPolicy => managed::list_entities, Read;
 
-        AttachUserPolicy => attachments::attach_user, Write, ChangesIdentityPolicies;
-        DetachUserPolicy => attachments::detach_user, Write, ChangesIdentityPolicies;
-        ListAttachedUserPolicies => attachments::list_user, Read;
-        AttachGroupPolicy => attachments::attach_group, Write, ChangesIdentityPolicies;
-        DetachGroupPolicy => attachments::detach_group, Write, ChangesIdentityPolicies;
-        ListAttachedGroupPolicies => attachments::list_group, Read;
-        AttachRolePolicy => attachments::attach_role, Write, ChangesIdentityPolicies;
-        DetachRolePolicy => attachments::detach_role, Write, ChangesIdentityPolicies;
-        ListAttachedRolePolicies => attachments::list_role, Read;
-        PutUserPermissionsBoundary => attachments::put_user_boundary,
+        AttachUserPolicy => attachments::attach(User), Write, ChangesIdentityPolicies;
+        DetachUserPolicy => attachments::detach(User), Write, ChangesIdentityPolicies;
+        ListAttachedUserPolicies => attachments::list(User), Read;
+        AttachGroupPolicy => attachments::attach(Group), Write, ChangesIdentityPolicies;
+        DetachGroupPolicy => attachments::detach(Group), Write, ChangesIdentityPolicies;
+        ListAttachedGroupPolicies => attachments::list(Group), Read;
+        AttachRolePolicy => attachments::attach(Role), Write, ChangesIdentityPolicies;
+        DetachRolePolicy => attachments::detach(Role), Write, ChangesIdentityPolicies;
+        ListAttachedRolePolicies => attachments::list(Role), Read;
+        PutUserPermissionsBoundary => attachments::put_boundary(User),
             Write, ChangesIdentityPolicies;
-        DeleteUserPermissionsBoundary => attachments::delete_user_boundary,
+        DeleteUserPermissionsBoundary => attachments::delete_boundary(User),
             Write, ChangesIdentityPolicies;
-        PutRolePermissionsBoundary => attachments::put_role_boundary,
+        PutRolePermissionsBoundary => attachments::put_boundary(Role),
             Write, ChangesIdentityPolicies;
-        DeleteRolePermissionsBoundary => attachments::delete_role_boundary,
+        DeleteRolePermissionsBoundary => attachments::delete_boundary(Role),
             Write, ChangesIdentityPolicies;
 
-        PutUserPolicy => inline::put_user, Write, ChangesIdentityPolicies;
-        GetUserPolicy => inline::get_user, Read;
-        DeleteUserPolicy => inline::delete_user, Write, ChangesIdentityPolicies;
-        ListUserPolicies => inline::list_user, Read;
-        PutGroupPolicy => inline::put_group, Write, ChangesIdentityPolicies;
-        GetGroupPolicy => inline::get_group, Read;
-        DeleteGroupPolicy => inline::delete_group, Write, ChangesIdentityPolicies;
-        ListGroupPolicies => inline::list_group, Read;
-        PutRolePolicy => inline::put_role, Write, ChangesIdentityPolicies;
-        GetRolePolicy => inline::get_role, Read;
-        DeleteRolePolicy => inline::delete_role, Write, ChangesIdentityPolicies;
-        ListRolePolicies => inline::list_role, Read;
+        PutUserPolicy => inline::put(User), Write, ChangesIdentityPolicies;
+        GetUserPolicy => inline::get(User), Read;
+        DeleteUserPolicy => inline::delete(User), Write, ChangesIdentityPolicies;
+        ListUserPolicies => inline::list(User), Read;
+        PutGroupPolicy => inline::put(Group), Write, ChangesIdentityPolicies;
+        GetGroupPolicy => inline::get(Group), Read;
+        DeleteGroupPolicy => inline::delete(Group), Write, ChangesIdentityPolicies;
+        ListGroupPolicies => inline::list(Group), Read;
+        PutRolePolicy => inline::put(Role), Write, ChangesIdentityPolicies;
+        GetRolePolicy => inline::get(Role), Read;
+        DeleteRolePolicy => inline::delete(Role), Write, ChangesIdentityPolicies;
+        ListRolePolicies => inline::list(Role), Read;
 
         CreateAccessKey => access_keys::create, Write;
         UpdateAccessKey => access_keys::update, Write, Revocation;
@@ -143,9 +150,9 @@ operations! {
         ListInstanceProfilesForRole => instance_profiles::list_for_role, Read;
         AddRoleToInstanceProfile => instance_profiles::add_role, Write;
         RemoveRoleFromInstanceProfile => instance_profiles::remove_role, Write;
-        TagInstanceProfile => tags::instance_profile, Write;
-        UntagInstanceProfile => tags::instance_profile, Write;
-        ListInstanceProfileTags => tags::list_instance_profile, Read;
+        TagInstanceProfile => tags::change(Tagged::Resource(InstanceProfile)), Write;
+        UntagInstanceProfile => tags::change(Tagged::Resource(InstanceProfile)), Write;
+        ListInstanceProfileTags => tags::list(Tagged::Resource(InstanceProfile)), Read;
 
         CreateOpenIDConnectProvider => providers::create_oidc, Write;
         GetOpenIDConnectProvider => providers::get_oidc, Read;
@@ -154,17 +161,17 @@ operations! {
         AddClientIDToOpenIDConnectProvider => providers::add_client_id, Write;
         RemoveClientIDFromOpenIDConnectProvider => providers::remove_client_id, Write;
         UpdateOpenIDConnectProviderThumbprint => providers::update_thumbprints, Write;
-        TagOpenIDConnectProvider => tags::oidc_provider, Write;
-        UntagOpenIDConnectProvider => tags::oidc_provider, Write;
-        ListOpenIDConnectProviderTags => tags::list_oidc_provider, Read;
+        TagOpenIDConnectProvider => tags::change(Tagged::Resource(OidcProvider)), Write;
+        UntagOpenIDConnectProvider => tags::change(Tagged::Resource(OidcProvider)), Write;
+        ListOpenIDConnectProviderTags => tags::list(Tagged::Resource(OidcProvider)), Read;
         CreateSAMLProvider => providers::create_saml, Write;
         GetSAMLProvider => providers::get_saml, Read;
         ListSAMLProviders => providers::list_saml, Read;
         UpdateSAMLProvider => providers::update_saml, Write;
         DeleteSAMLProvider => providers::delete_saml, Write;
-        TagSAMLProvider => tags::saml_provider, Write;
-        UntagSAMLProvider => tags::saml_provider, Write;
-        ListSAMLProviderTags => tags::list_saml_provider, Read;
+        TagSAMLProvider => tags::change(Tagged::Resource(SamlProvider)), Write;
+        UntagSAMLProvider => tags::change(Tagged::Resource(SamlProvider)), Write;
+        ListSAMLProviderTags => tags::list(Tagged::Resource(SamlProvider)), Read;
 
         CreateAccountAlias => aliases::create, Write;
         DeleteAccountAlias => aliases::delete, Write;
@@ -188,9 +195,9 @@ operations! {
         GetMFADevice => mfa::get, Read;
         ListMFADevices => mfa::list, Read;
         ListVirtualMFADevices => mfa::list_virtual, Read;
-        TagMFADevice => tags::mfa_device, Write;
-        UntagMFADevice => tags::mfa_device, Write;
-        ListMFADeviceTags => tags::list_mfa_device, Read;
+        TagMFADevice => tags::change(Tagged::Resource(MfaDevice)), Write;
+        UntagMFADevice => tags::change(Tagged::Resource(MfaDevice)), Write;
+        ListMFADeviceTags => tags::list(Tagged::Resource(MfaDevice)), Read;
 
         SimulateCustomPolicy => simulation::custom, Read, Expensive(Simulations);
         SimulatePrincipalPolicy => simulation::principal, Read, Expensive(Simulations);
@@ -205,9 +212,9 @@ operations! {
         ListServerCertificates => certificates::list_servers, Read;
         UpdateServerCertificate => certificates::update_server, Write;
         DeleteServerCertificate => certificates::delete_server, Write;
-        TagServerCertificate => tags::server_certificate, Write;
-        UntagServerCertificate => tags::server_certificate, Write;
-        ListServerCertificateTags => tags::list_server_certificate, Read;
+        TagServerCertificate => tags::change(Tagged::Resource(ServerCertificate)), Write;
+        UntagServerCertificate => tags::change(Tagged::Resource(ServerCertificate)), Write;
+        ListServerCertificateTags => tags::list(Tagged::Resource(ServerCertificate)), Read;
         UploadSigningCertificate => certificates::upload_signing, Write;
         ListSigningCertificates => certificates::list_signing, Read;
         UpdateSigningCertificate => certificates::update_signing, Write;

@@ -19,7 +19,7 @@ use crate::{
 
 /// The kinds of objects that have tags.
 #[derive(Clone, Copy)]
-enum Tagged {
+pub(crate) enum Tagged {
     User,
     Role,
     Policy,
@@ -54,7 +54,11 @@ impl Tagged {
     }
 }
 
-async fn change(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
+pub(crate) async fn change(
+    cx: &Context,
+    input: &Fields,
+    target: Tagged,
+) -> Result<Fields, ApiError> {
     let name = target.name(cx, input)?;
     let (put, remove) = (shapes::read_tags(input), input.texts("TagKeys"));
     if put.is_empty() && remove.is_empty() {
@@ -64,7 +68,7 @@ async fn change(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, 
     commit(cx, Command::ChangeTags(ChangeTags::new(target.kind(), name, put, remove))).await
 }
 
-async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
+pub(crate) async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
     let name = target.name(cx, input)?;
     let resource = match target {
         Tagged::User => ResourceRef::User(&name),
@@ -88,31 +92,4 @@ async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, Ap
     let tags = tags.iter().map(|tag| (format!("{:03}{}", rank(&tag.key), tag.key), tag));
     let sorted: BTreeMap<_, _> = tags.collect();
     page_with(cx, input, "Tags", sorted.into_iter(), shapes::tag)
-}
-
-macro_rules! handlers {
-    ($($handler:ident $target:expr => $($name:ident)*;)*) => {
-        $($(pub(crate) async fn $name(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-            $handler(cx, input, $target).await
-        })*)*
-    };
-}
-
-handlers! {
-    change Tagged::User => user;
-    change Tagged::Role => role;
-    change Tagged::Policy => policy;
-    change Tagged::Resource(ResourceKind::InstanceProfile) => instance_profile;
-    change Tagged::Resource(ResourceKind::OidcProvider) => oidc_provider;
-    change Tagged::Resource(ResourceKind::SamlProvider) => saml_provider;
-    change Tagged::Resource(ResourceKind::ServerCertificate) => server_certificate;
-    change Tagged::Resource(ResourceKind::MfaDevice) => mfa_device;
-    list Tagged::User => list_user;
-    list Tagged::Role => list_role;
-    list Tagged::Policy => list_policy;
-    list Tagged::Resource(ResourceKind::InstanceProfile) => list_instance_profile;
-    list Tagged::Resource(ResourceKind::OidcProvider) => list_oidc_provider;
-    list Tagged::Resource(ResourceKind::SamlProvider) => list_saml_provider;
-    list Tagged::Resource(ResourceKind::ServerCertificate) => list_server_certificate;
-    list Tagged::Resource(ResourceKind::MfaDevice) => list_mfa_device;
 }

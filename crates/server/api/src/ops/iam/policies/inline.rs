@@ -20,15 +20,27 @@ async fn write(
     commit(cx, Command::PutInline(command::PutInline::new(kind, name, policy, document))).await
 }
 
-async fn put(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, ApiError> {
+pub(crate) async fn put(
+    cx: &Context,
+    input: &Fields,
+    kind: EntityKind,
+) -> Result<Fields, ApiError> {
     write(cx, input, kind, input.text_or_empty("PolicyDocument")).await
 }
 
-async fn delete(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, ApiError> {
+pub(crate) async fn delete(
+    cx: &Context,
+    input: &Fields,
+    kind: EntityKind,
+) -> Result<Fields, ApiError> {
     write(cx, input, kind, String::new()).await
 }
 
-async fn get(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, ApiError> {
+pub(crate) async fn get(
+    cx: &Context,
+    input: &Fields,
+    kind: EntityKind,
+) -> Result<Fields, ApiError> {
     let (name, policy) =
         (input.text_or_empty(name_member(kind)), input.text_or_empty("PolicyName"));
 
@@ -45,7 +57,11 @@ async fn get(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, A
     Ok(output)
 }
 
-async fn list(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, ApiError> {
+pub(crate) async fn list(
+    cx: &Context,
+    input: &Fields,
+    kind: EntityKind,
+) -> Result<Fields, ApiError> {
     let name = input.text_or_empty(name_member(kind));
     let (_, account) = cx.read(entity_ref(kind, &name)).await?;
     check_exists(&account, kind, &name)?;
@@ -53,27 +69,4 @@ async fn list(cx: &Context, input: &Fields, kind: EntityKind) -> Result<Fields, 
         .inline(kind, &name)
         .map(|i| (i.name.to_ascii_lowercase(), Value::Text(i.name.clone())));
     page(cx, input, "PolicyNames", names)
-}
-
-macro_rules! handlers {
-    ($($handler:ident $kind:ident $name:ident;)*) => {
-        $(pub(crate) async fn $name(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-            $handler(cx, input, EntityKind::$kind).await
-        })*
-    };
-}
-
-handlers! {
-    put User put_user;
-    get User get_user;
-    delete User delete_user;
-    list User list_user;
-    put Group put_group;
-    get Group get_group;
-    delete Group delete_group;
-    list Group list_group;
-    put Role put_role;
-    get Role get_role;
-    delete Role delete_role;
-    list Role list_role;
 }
