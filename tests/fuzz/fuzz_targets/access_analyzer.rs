@@ -4,7 +4,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tidegate_aws_protocol::{AwsError, Code, RestError, RestOperation};
+use tidegate_aws_protocol::{AwsError, Code, RestError, RestOperation, Value};
 use tidegate_policy::{PolicyKind, catalog::Catalog};
 use tidegate_policy_analysis::validation::{Locator, Target, validate};
 use tinyjson::JsonValue;
@@ -42,7 +42,9 @@ fuzz_target!(|data: &[u8]| {
     for method in ["GET", "POST", "PUT", "DELETE"] {
         let Some(operation) = RestOperation::find(method, path) else { continue };
         match operation.input(query, body) {
-            Ok(input) => check_findings(input.text("policyDocument").unwrap_or_default()),
+            Ok(input) => check_findings(
+                input.probe("policyDocument").and_then(Value::as_text).unwrap_or_default(),
+            ),
             Err(error) => check_error(&error),
         }
     }

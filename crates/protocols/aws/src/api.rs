@@ -99,6 +99,20 @@ pub(crate) struct Shape {
     pub(crate) is_sensitive: bool,
 }
 
+impl Shape {
+    /// Returns the members of a structure. Other shapes have none.
+    pub(crate) fn members(&self) -> &[Member] {
+        match &self.kind {
+            Kind::Structure(members) => members.as_slice(),
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn member(&self, name: &str) -> Option<&Member> {
+        self.members().iter().find(|member| member.name == name)
+    }
+}
+
 /// The type of a shape. The numbers are shape indices.
 #[derive(Debug)]
 pub(crate) enum Kind {
@@ -149,6 +163,11 @@ impl Api {
             }
             _ => false,
         }
+    }
+
+    /// Returns the members of an operation's input, which are none if it takes no input.
+    pub(crate) fn input_members(&self, operation: &Operation) -> &[Member] {
+        operation.input.and_then(|index| self.shape(index)).map(Shape::members).unwrap_or_default()
     }
 
     pub(crate) fn shape(&self, index: usize) -> Option<&Shape> {

@@ -19,32 +19,36 @@ use crate::{
 ///
 /// `MalformedInput` if a value has the wrong type, or a `ValidationError` that lists the violated
 /// constraints.
-pub(crate) fn parse(api: &Api, operation: &Operation, form: &Form) -> Result<Fields, AwsError> {
-    let Some(shape) = operation.input.and_then(|i| api.shape(i)) else {
-        return Ok(Fields::new());
-    };
+pub(crate) fn parse(
+    api: &'static Api,
+    operation: &Operation,
+    form: &Form,
+) -> Result<Fields, AwsError> {
     let mut violations = Violations::new(api, &operation.name);
-    let fields = structure(api, shape, form, "", &mut violations)?;
+    let mut fields = structure(api, api.input_members(operation), form, "", &mut violations)?;
     violations.finish()?;
+    fields.bind(api, operation.input);
     Ok(fields)
 }
 
 /// Validates input that did not come from a form against the same constraints as [`parse`].
-pub(crate) fn validate(api: &Api, operation: &Operation, input: &Fields) -> Result<(), AwsError> {
+pub(crate) fn validate(
+    api: &'static Api,
+    operation: &Operation,
+    input: &mut Fields,
+) -> Result<(), AwsError> {
     validate_with_reason(api, operation, input).map_err(|(error, _)| error)
 }
 
 /// Like [`validate`], and also returns AWS Organizations' name for the first violation.
 pub(crate) fn validate_with_reason(
-    api: &Api,
+    api: &'static Api,
     operation: &Operation,
-    input: &Fields,
+    input: &mut Fields,
 ) -> Result<(), (AwsError, &'static str)> {
     let mut violations = Violations::new(api, &operation.name);
-    if let Some(Kind::Structure(members)) = operation.input.and_then(|i| Some(&api.shape(i)?.kind))
-    {
-        validate_members(api, members, input, "", &mut violations);
-    }
+    validate_members(api, api.input_members(operation), input, "", &mut violations);
+    input.bind(api, operation.input);
     let reason = violations.first_reason.unwrap_or_default();
     violations.finish().map_err(|error| (error, reason))
 }
@@ -104,12 +108,11 @@ fn join_path(path: &str, name: &str) -> String {
 
 fn structure(
     api: &Api,
-    shape: &Shape,
+    members: &[Member],
     form: &Form,
     path: &str,
     violations: &mut Violations,
 ) -> Result<Fields, AwsError> {
-    let Kind::Structure(members) = &shape.kind else { return Ok(Fields::new()) };
     let mut fields = Fields::new();
     for member in members {
         let Some(member_shape) = api.shape(member.shape) else { continue };
@@ -142,8 +145,8 @@ fn value(
     violations: &mut Violations,
 ) -> Result<Option<Value>, AwsError> {
     let value = match &shape.kind {
-        Kind::Structure(_) => {
-            Some(Value::Structure(structure(api, shape, form, path, violations)?))
+        Kind::Structure(members) => {
+            Some(Value::Structure(structure(api, members, form, path, violations)?))
         }
         Kind::List(item) => list(api, *item, form, path, violations)?.map(Value::List),
         Kind::Map(_, item) => map(api, *item, form, path, violations)?.map(Value::Map),

@@ -4,9 +4,9 @@ use std::sync::LazyLock;
 
 use crate::{
     AwsError, Fields,
-    api::{Api, Kind, Operation},
+    api::{Api, Operation},
     input, response,
-    rest_json::{kind, parse_object, structure},
+    rest_json::{parse_object, structure},
 };
 
 static ORGANIZATIONS: LazyLock<Api> =
@@ -50,11 +50,8 @@ impl JsonOperation {
         let api = &*ORGANIZATIONS;
         let malformed = |error: AwsError| JsonInputError::Malformed(error.message);
         let object = parse_object(body).map_err(malformed)?;
-        let Some(Kind::Structure(members)) = self.0.input.and_then(|i| kind(api, i)) else {
-            return Ok(Fields::new());
-        };
-        let fields = structure(api, members, &object).map_err(malformed)?;
-        input::validate_with_reason(api, self.0, &fields).map_err(|(error, reason)| {
+        let mut fields = structure(api, api.input_members(self.0), &object).map_err(malformed)?;
+        input::validate_with_reason(api, self.0, &mut fields).map_err(|(error, reason)| {
             JsonInputError::Invalid { reason, message: error.message }
         })?;
         Ok(fields)

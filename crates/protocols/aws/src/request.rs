@@ -39,10 +39,9 @@ impl OperationRef {
     ///
     /// `MissingAction`, `InvalidAction` or `NoSuchVersion`, with AWS's messages.
     pub fn from_form(form: &Form, scope: Option<Service>) -> Result<Self, AwsError> {
-        let action = form.text("Action").unwrap_or_default();
-        if action.is_empty() {
+        let Some(action) = form.text("Action").filter(|action| !action.is_empty()) else {
             return Err(AwsError::new(Code::MissingAction, "The request is missing an action."));
-        }
+        };
         let version = form.text("Version");
         let service = scope.or_else(|| infer_service(action, version)).unwrap_or(Service::Iam);
         let api: &Api = service.api();
@@ -68,10 +67,11 @@ impl OperationRef {
     }
 
     /// Validates input that came from another protocol. Its values must have the model's types.
+    /// Afterwards, its accessors check member names as they do for parsed input.
     ///
     /// # Errors
     /// `ValidationError`, with the same message as [`Self::input`].
-    pub fn validate(self, input: &Fields) -> Result<(), AwsError> {
+    pub fn validate(self, input: &mut Fields) -> Result<(), AwsError> {
         input::validate(self.service.api(), self.operation, input)
     }
 
@@ -148,10 +148,10 @@ mod tests {
         let form = Form::parse(&[form]).unwrap();
         let operation_ref = OperationRef::from_form(&form, None).unwrap();
         let tags: crate::Value = [Fields::new().with("Key", "")].into_iter().collect();
-        let input = Fields::new().with("Path", "x").with("Tags", tags);
+        let mut input = Fields::new().with("Path", "x").with("Tags", tags);
         let expected = operation_ref.input(&form).unwrap_err().message;
-        assert_eq!(operation_ref.validate(&input).unwrap_err().message, expected);
-        assert!(operation_ref.validate(&Fields::new().with("UserName", "ada")).is_ok());
+        assert_eq!(operation_ref.validate(&mut input).unwrap_err().message, expected);
+        assert!(operation_ref.validate(&mut Fields::new().with("UserName", "ada")).is_ok());
     }
 
     #[test]

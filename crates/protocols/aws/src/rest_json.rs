@@ -38,9 +38,7 @@ impl RestOperation {
     /// `ValidationError` that lists the violated constraints.
     pub fn input(self, query: &str, body: &[u8]) -> Result<Fields, AwsError> {
         let api = &*ACCESS_ANALYZER;
-        let Some(Kind::Structure(members)) = self.0.input.and_then(|i| kind(api, i)) else {
-            return Ok(Fields::new());
-        };
+        let members = api.input_members(self.0);
         let mut object = parse_object(body)?;
         let query = Form::parse(&[query])?;
         for member in members.iter().filter(|member| member.is_in_query) {
@@ -51,8 +49,8 @@ impl RestOperation {
             });
             object.insert(member.name.clone(), value.unwrap_or_default());
         }
-        let fields = structure(api, members, &object)?;
-        input::validate(api, self.0, &fields)?;
+        let mut fields = structure(api, members, &object)?;
+        input::validate(api, self.0, &mut fields)?;
         Ok(fields)
     }
 }
@@ -71,7 +69,7 @@ pub(crate) fn parse_object(body: &[u8]) -> Result<Map<String, Json>, AwsError> {
         .map_err(|_| AwsError::new(Code::MalformedInput, "The request body is not a JSON object."))
 }
 
-pub(crate) fn kind(api: &Api, shape: usize) -> Option<&Kind> {
+fn kind(api: &Api, shape: usize) -> Option<&Kind> {
     Some(&api.shape(shape)?.kind)
 }
 

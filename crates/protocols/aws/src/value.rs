@@ -1,10 +1,13 @@
 //! Typed values in requests and responses.
 
 mod json;
+mod schema;
 
 use std::collections::BTreeMap;
 
 use tidegate_base::UnixMillis;
+
+use self::schema::Schema;
 
 /// A value in a request or response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,16 +30,41 @@ pub enum Value {
     Structure(Fields),
 }
 
+impl Value {
+    /// Returns the string, if the value is one.
+    pub fn as_text(&self) -> Option<&str> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
+
+    /// Returns the integer, if the value is one that fits in a `u32`.
+    pub fn as_unsigned(&self) -> Option<u32> {
+        if let Self::Integer(number) = self { u32::try_from(*number).ok() } else { None }
+    }
+}
+
 /// The members of a structure that are present.
+///
+/// With debug assertions, the structures in a request know their shapes in the service model. Their
+/// accessors panic on a name that the shape lacks, so a misspelled member fails every test that
+/// reaches it instead of reading as absent.
 ///
 /// A structure can also hold *extensions*: values that AWS's shape lacks but Tidegate's gRPC
 /// messages have. Only [`Self::extension`] returns them, so they never reach an AWS response, and
 /// an AWS request cannot set them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Fields {
     members: BTreeMap<String, Value>,
     extensions: Vec<(&'static str, Value)>,
+    schema: Option<Schema>,
 }
+
+impl PartialEq for Fields {
+    fn eq(&self, other: &Self) -> bool {
+        self.members == other.members && self.extensions == other.extensions
+    }
+}
+
+impl Eq for Fields {}
 
 impl Fields {
     /// Creates an empty structure.
@@ -46,6 +74,18 @@ impl Fields {
 
     /// Returns the member `name`.
     pub fn get(&self, name: &str) -> Option<&Value> {
+        if let Some(schema) = self.schema {
+            debug_assert!(schema.member(name).is_some(), "`{name}` is not a member of {schema:?}");
+        }
+        self.members.get(name)
+    }
+
+    /// Like [`Self::get`], for shared code that reads a member which only some of its operations
+    /// have. The input of at least one operation of the service must have it.
+    pub fn probe(&self, name: &str) -> Option<&Value> {
+        if let Some(schema) = self.schema {
+            debug_assert!(schema.service_has(name), "`{name}` is not a member of any input");
+        }
         self.members.get(name)
     }
 
@@ -56,13 +96,22 @@ impl Fields {
 
     /// Returns a string member, if present.
     pub fn text(&self, name: &str) -> Option<&str> {
-        match self.get(name) {
-            Some(Value::Text(text)) => Some(text),
-            _ => None,
-        }
+        self.get(name)?.as_text()
     }
 
-    /// Returns a string member, or an empty string if it is absent.
+    /// Returns a string member that the service model requires. Validation has already rejected a
+    /// request without it. With debug assertions, naming an optional member panics.
+    pub fn required_text(&self, name: &str) -> String {
+        if let Some(schema) = self.schema {
+            debug_assert!(
+                schema.member(name).is_some_and(|member| member.required),
+                "`{name}` is not a required member of {schema:?}"
+            );
+        }
+        self.text_or_empty(name)
+    }
+
+    /// Returns an optional string member, or an empty string if it is absent.
     pub fn text_or_empty(&self, name: &str) -> String {
         self.text(name).unwrap_or_default().to_owned()
     }
@@ -73,6 +122,11 @@ impl Fields {
             Some(Value::Integer(number)) => Some(*number),
             _ => None,
         }
+    }
+
+    /// Returns an integer member, if it is present and fits in a `u32`.
+    pub fn unsigned(&self, name: &str) -> Option<u32> {
+        self.get(name)?.as_unsigned()
     }
 
     /// Returns a boolean member, if present.
@@ -93,8 +147,7 @@ impl Fields {
 
     /// Returns the strings in a list member.
     pub fn texts(&self, name: &str) -> Vec<String> {
-        let text = |v: &Value| if let Value::Text(t) = v { Some(t.clone()) } else { None };
-        self.list(name).iter().filter_map(text).collect()
+        self.list(name).iter().filter_map(Value::as_text).map(str::to_owned).collect()
     }
 
     /// Returns the structures in a list member.

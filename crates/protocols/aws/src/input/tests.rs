@@ -22,9 +22,9 @@ fn parses_lists_structures_and_scalars() {
          Tags.member.1.Key=a&Tags.member.1.Value=1&Unknown=x";
     let fields = input("CreateUser", form).unwrap();
     assert_eq!(fields.text("UserName"), Some("ada"));
-    let tags: Vec<_> = fields.structures("Tags").map(|t| t.text_or_empty("Key")).collect();
+    let tags: Vec<_> = fields.structures("Tags").map(|t| t.required_text("Key")).collect();
     assert_eq!(tags, ["a", "b"]);
-    assert!(fields.get("Unknown").is_none());
+    assert!(fields.iter().all(|(name, _)| name != "Unknown"));
     let fields = input("ListUsers", "MaxItems=5").unwrap();
     assert_eq!(fields.integer("MaxItems"), Some(5));
     let fields = input("CreateUser", "UserName=ada&Tags=").unwrap();
@@ -114,8 +114,8 @@ fn a_bad_string_in_a_list_is_reported_once_for_the_list() {
          [\\p{L}\\p{Z}\\p{N}_.:/=+\\-@]+, Member must not be null]"
     );
     let api = Service::Iam.api();
-    let input = Fields::new().with("TagKeys", ["ok", "?", ""].into_iter().collect::<Value>());
-    let error = validate(api, api.operation("UntagUser").unwrap(), &input).unwrap_err();
+    let mut input = Fields::new().with("TagKeys", ["ok", "?", ""].into_iter().collect::<Value>());
+    let error = validate(api, api.operation("UntagUser").unwrap(), &mut input).unwrap_err();
     assert_eq!(error.message, parse_error("UntagUser", form).1);
 }
 

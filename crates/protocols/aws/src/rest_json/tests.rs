@@ -27,7 +27,8 @@ fn query_members_come_only_from_the_query() {
     let body = br#"{"policyDocument":"{}","policyType":"IDENTITY_POLICY","nextToken":"a","x":1}"#;
     let input = validate.input("maxResults=7&locale=DE", body).unwrap();
     assert_eq!(input.integer("maxResults"), Some(7));
-    assert_eq!((input.get("nextToken"), input.get("locale"), input.get("x")), (None, None, None));
+    assert_eq!((input.get("nextToken"), input.get("locale")), (None, None));
+    assert!(input.iter().all(|(name, _)| name != "x"));
     assert_eq!(validate.input("nextToken=12", body).unwrap().text("nextToken"), Some("12"));
     for query in ["maxResults=many", "maxResults=4294967296"] {
         assert_eq!(validate.input(query, body).unwrap_err().code, Code::MalformedInput);

@@ -47,7 +47,7 @@ impl Fields {
 
     fn from_object(members: &Map<String, Json>) -> Self {
         let member = |(name, json): (&String, &Json)| Some((name.clone(), Value::from_json(json)?));
-        Self { members: members.iter().filter_map(member).collect(), extensions: Vec::new() }
+        Self { members: members.iter().filter_map(member).collect(), ..Self::new() }
     }
 }
 

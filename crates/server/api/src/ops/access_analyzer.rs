@@ -21,7 +21,7 @@ const FINDINGS_MAX: u32 = 1_000;
 
 pub(crate) async fn validate_policy(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let text = document(input, "policyDocument")?;
+    let text = &document(input, "policyDocument")?;
     let size = input.integer("maxResults").map_or(Some(FINDINGS_MAX), |n| u32::try_from(n).ok());
     let size = size.filter(|size| *size > 0).map(|size| size.min(FINDINGS_MAX));
     let size = size.ok_or_else(|| validation_error("maxResults must be at least 1."))?;
@@ -39,8 +39,8 @@ pub(crate) async fn validate_policy(cx: &Context, input: &Fields) -> Result<Valu
 
 pub(crate) async fn no_new_access(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
     cx.read(ResourceRef::Account).await?;
-    let existing = document(input, "existingPolicyDocument")?;
-    let new = document(input, "newPolicyDocument")?;
+    let existing = &document(input, "existingPolicyDocument")?;
+    let new = &document(input, "newPolicyDocument")?;
     let wording = Wording {
         pass: "The modified permissions grant less or equal access compared to your existing \
                policy.",
@@ -55,7 +55,7 @@ pub(crate) async fn no_new_access(cx: &Context, input: &Fields) -> Result<Value,
 
 pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
     let (_, account) = cx.read(ResourceRef::Account).await?;
-    let text = document(input, "policyDocument")?;
+    let text = &document(input, "policyDocument")?;
     let listed = |name| input.structures("access").flat_map(|access| access.texts(name)).collect();
     let (actions, resources): (Vec<_>, Vec<_>) = (listed("actions"), listed("resources"));
     let (access, subject) = match (actions.is_empty(), resources.is_empty()) {
@@ -86,14 +86,14 @@ pub(crate) async fn access_not_granted(cx: &Context, input: &Fields) -> Result<V
 
 pub(crate) async fn no_public_access(cx: &Context, input: &Fields) -> Result<Value, ApiError> {
     cx.read(ResourceRef::Account).await?;
-    let text = document(input, "policyDocument")?;
+    let text = &document(input, "policyDocument")?;
     let wording = Wording {
         pass: "The resource policy does not grant public access for the given resource type.",
         fail: "The resource policy grants public access for the given resource type.",
         reason: "Public access granted in the following statement",
     };
     respond(
-        checks::no_public_access(text, &input.text_or_empty("resourceType"), &|| {
+        checks::no_public_access(text, &input.required_text("resourceType"), &|| {
             !cx.is_cancelled()
         }),
         &wording,
@@ -104,8 +104,8 @@ fn validation_error(message: impl Into<String>) -> ApiError {
     invalid("ValidationException", message).into()
 }
 
-fn document<'i>(input: &'i Fields, name: &str) -> Result<&'i str, ApiError> {
-    let text = input.text(name).unwrap_or_default();
+fn document(input: &Fields, name: &str) -> Result<String, ApiError> {
+    let text = input.required_text(name);
     if text.chars().count() > DOCUMENT_CHARS_MAX {
         return Err(validation_error(format!("{name} exceeds {DOCUMENT_CHARS_MAX} characters.")));
     }

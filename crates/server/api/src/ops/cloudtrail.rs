@@ -34,10 +34,26 @@ const RESULTS_MAX: usize = 50;
 const TAGGED_RESOURCES: usize = 20;
 /// A signing key that is in use is announced at least this often.
 const KEY_ANNOUNCEMENT_INTERVAL_MS: u64 = DAY_MILLIS;
+/// The request members that handlers may read, as the `CloudTrail` API reference spells them.
+const MEMBERS: [&str; 12] = [
+    "AttributeKey",
+    "AttributeValue",
+    "EndTime",
+    "EventCategory",
+    "LookupAttributes",
+    "MaxResults",
+    "Name",
+    "NextToken",
+    "ResourceIdList",
+    "StartTime",
+    "TrailName",
+    "trailNameList",
+];
 
 pub(crate) async fn lookup_events(cx: &Context, input: &Value) -> Result<Value, ApiError> {
     let (log, reader) = authorize(cx, "*")?;
-    let limit = input.get("MaxResults").map_or(Some(RESULTS_MAX), |n| n.as_u64()?.try_into().ok());
+    let limit =
+        member(input, "MaxResults").map_or(Some(RESULTS_MAX), |n| n.as_u64()?.try_into().ok());
     let limit = limit.filter(|limit| (1..=RESULTS_MAX).contains(limit));
     let pair = |a| (text(a, "AttributeKey").to_owned(), text(a, "AttributeValue").to_owned());
     let search = Search {
@@ -244,16 +260,25 @@ impl Trail {
     }
 }
 
+/// Returns a request member. No service model is bundled, so names are checked against a list.
+fn member<'v>(input: &'v Value, name: &str) -> Option<&'v Value> {
+    debug_assert!(MEMBERS.contains(&name), "`{name}` is not a member of a CloudTrail request");
+    input.get(name)
+}
+
 fn trail_name(input: &Value) -> &str {
-    input.get("Name").or(input.get("TrailName")).and_then(Value::as_str).unwrap_or_default()
+    member(input, "Name")
+        .or_else(|| member(input, "TrailName"))
+        .and_then(Value::as_str)
+        .unwrap_or_default()
 }
 
 fn text<'v>(input: &'v Value, name: &str) -> &'v str {
-    input.get(name).and_then(Value::as_str).unwrap_or_default()
+    member(input, name).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn list<'v>(input: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
-    input.get(name).and_then(Value::as_array).into_iter().flatten()
+    member(input, name).and_then(Value::as_array).into_iter().flatten()
 }
 
 /// Parses a timestamp field into milliseconds, truncated to whole seconds like event times.
@@ -263,5 +288,5 @@ fn time(input: &Value, name: &str) -> Result<Option<u64>, ServiceError> {
     };
     let malformed =
         || invalid("InvalidTimeRangeException", format!("{name} is not a valid timestamp."));
-    input.get(name).map(|value| parse(value).ok_or_else(malformed)).transpose()
+    member(input, name).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }

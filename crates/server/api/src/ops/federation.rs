@@ -80,7 +80,7 @@ async fn issue_session(
     // already satisfied the consistency option.
     cx.update_options(|options| options.consistency = Consistency::Eventual);
     let view = cx.view_of(groups).await?;
-    let role_arn = input.text_or_empty("RoleArn");
+    let role_arn = input.required_text("RoleArn");
     let (policies, policies_found) = sts::session_policies(input, view.account(account)?);
     let request = AssumeFederated {
         role_arn: &role_arn,

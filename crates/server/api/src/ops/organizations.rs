@@ -49,9 +49,9 @@ fn page<T>(
     items: impl Iterator<Item = (String, T)>,
     convert: impl FnMut(T) -> Fields,
 ) -> Result<Fields, ApiError> {
-    let size = input.integer("MaxResults").and_then(|size| u32::try_from(size).ok());
+    let size = input.unsigned("MaxResults").unwrap_or(PAGE_DEFAULT);
     let (items, next) = cx
-        .page(size.unwrap_or(PAGE_DEFAULT), input.text("NextToken").unwrap_or_default(), items)
+        .page(size, input.text("NextToken").unwrap_or_default(), items)
         .map_err(|_| invalid_input("INVALID_NEXT_TOKEN", "The value of NextToken is not valid."))?;
     let items: Value = items.into_iter().map(convert).collect();
     Ok(Fields::new().with(member, items).with_text("NextToken", &next))

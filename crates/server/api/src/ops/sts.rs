@@ -32,7 +32,7 @@ const ARNS_MAX: usize = 10;
 const UNSUPPORTED_PARAMETERS: [&str; 2] = ["ProvidedContexts", "MinimumSessionTokenSize"];
 
 fn reject_unsupported(cx: &Context, input: &Fields) -> Result<(), ApiError> {
-    let Some(name) = UNSUPPORTED_PARAMETERS.into_iter().find(|n| input.get(n).is_some()) else {
+    let Some(name) = UNSUPPORTED_PARAMETERS.into_iter().find(|n| input.probe(n).is_some()) else {
         return Ok(());
     };
     let operation = cx.operation().name;
@@ -46,10 +46,7 @@ fn inline_policies(input: &Fields) -> impl Iterator<Item = String> {
         Some(Value::List(policies)) => policies.as_slice(),
         _ => &[],
     };
-    input.get("Policy").into_iter().chain(listed).filter_map(|policy| match policy {
-        Value::Text(document) => Some(document.clone()),
-        _ => None,
-    })
+    input.get("Policy").into_iter().chain(listed).filter_map(Value::as_text).map(str::to_owned)
 }
 
 /// Returns the inline and managed session policies of a request.
@@ -108,8 +105,9 @@ pub(crate) fn packed_size(input: &Fields) -> Result<Option<i64>, ApiError> {
         );
         return Err(ApiError::new(Code::ValidationError, message));
     }
-    for tag in input.structures("Tags") {
-        texts.extend(["Key", "Value"].map(|member| tag.text_or_empty(member)));
+    // The operations for federated identities have no `Tags`.
+    if input.probe("Tags").is_some() {
+        texts.extend(shapes::read_tags(input).into_iter().flat_map(|tag| [tag.key, tag.value]));
     }
     texts.extend(inline_policies(input));
     if texts.is_empty() {
@@ -143,8 +141,7 @@ pub(crate) fn credentials(
 
 /// Returns the requested session duration; 0 selects the default.
 pub(crate) fn duration_seconds(input: &Fields) -> u32 {
-    let duration_seconds = input.integer("DurationSeconds").unwrap_or_default();
-    u32::try_from(duration_seconds).unwrap_or_default()
+    input.unsigned("DurationSeconds").unwrap_or_default()
 }
 
 /// Returns the Raft groups that hold the caller's account and `other`.
@@ -164,14 +161,14 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     check_can_assume_roles(cx.caller()?)?;
     let packed_size = packed_size(input)?;
     let mfa_at = mfa_codes::consume(cx, input).await?;
-    let role_arn = input.text_or_empty("RoleArn");
+    let role_arn = input.required_text("RoleArn");
     let role_account = Arn::parse(&role_arn).ok().and_then(|arn| arn.account_id());
     let view = cx.view_of(&groups_of(cx, role_account)?).await?;
     let caller = cx.revalidate(&view)?;
     let (policies, policies_found) = session_policies(input, view.account(cx.caller()?.account)?);
     let request = AssumeRole {
         role_arn,
-        session_name: input.text_or_empty("RoleSessionName"),
+        session_name: input.required_text("RoleSessionName"),
         duration_seconds: duration_seconds(input),
         policies,
         tags: shapes::read_tags(input),
@@ -226,7 +223,7 @@ pub(crate) async fn get_federation_token(cx: &Context, input: &Fields) -> Result
     let caller = cx.revalidate(&view)?;
     let (policies, policies_found) = session_policies(input, view.account(cx.caller()?.account)?);
     let request = GetFederationToken {
-        name: input.text_or_empty("Name"),
+        name: input.required_text("Name"),
         duration_seconds: duration_seconds(input),
         policies,
         tags: shapes::read_tags(input),
@@ -252,7 +249,7 @@ pub(crate) async fn get_federation_token(cx: &Context, input: &Fields) -> Result
 /// Decodes the details of an authorization failure in the caller's account.
 pub(crate) async fn decode_message(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     cx.read(ResourceRef::Account).await?;
-    let (key, encoded) = (cx.cluster_key(), input.text_or_empty("EncodedMessage"));
+    let (key, encoded) = (cx.cluster_key(), input.required_text("EncodedMessage"));
     let message = decode_authorization_message(key, cx.caller()?.account, &encoded);
     let message = message.map_err(|_| {
         let message =
@@ -263,7 +260,7 @@ pub(crate) async fn decode_message(cx: &Context, input: &Fields) -> Result<Field
 }
 
 pub(crate) async fn get_access_key_info(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let id = input.text_or_empty("AccessKeyId");
+    let id = input.required_text("AccessKeyId");
     let (view, _) = cx.read(ResourceRef::Account).await?;
     let account = view.directory.account_of_key(&id).ok_or_else(|| {
         ApiError::new(Code::ValidationError, format!("Invalid AccessKeyId: {id}"))
@@ -282,7 +279,7 @@ fn parse_root_target(text: &str) -> Option<AccountId> {
 }
 
 pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let principal = input.text_or_empty("TargetPrincipal");
+    let principal = input.required_text("TargetPrincipal");
     let target_account = parse_root_target(&principal).ok_or_else(|| {
         let message = format!("The target {principal} is not an account ID or a root user ARN.");
         ApiError::new(Code::ValidationError, message)

@@ -73,7 +73,7 @@ impl Codec for RestJsonCodec {
         let input = operation.input(query, &payload.bytes()).map_err(input_error)?;
         let recorded = RECORDED_MEMBERS
             .iter()
-            .fold(Fields::new(), |fields, name| fields.with_some(name, input.get(name).cloned()));
+            .fold(Fields::new(), |fields, name| fields.with_some(name, input.probe(name).cloned()));
         cx.audit().request_fields(&recorded);
         Ok((route.handler, input))
     }

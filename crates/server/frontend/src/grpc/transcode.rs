@@ -83,7 +83,7 @@ pub(super) fn request(model: OperationRef, request: &DynamicMessage) -> Result<F
             None => input.set(&member_path(&field), value),
         }
     }
-    model.validate(&input)?;
+    model.validate(&mut input)?;
     // A page token can be longer than AWS's markers. The handler verifies its signature.
     Ok(input.with_some("Marker", page_token))
 }

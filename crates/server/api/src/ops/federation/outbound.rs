@@ -127,10 +127,7 @@ fn claims(
     sts_claim.insert("principal_id".to_owned(), json!(&*principal.arn));
     let principal_tags =
         principal.tags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    let request_tags = input
-        .structures("Tags")
-        .map(|t| (t.text_or_empty("Key"), t.text_or_empty("Value")))
-        .collect();
+    let request_tags = shapes::read_tags(input).into_iter().map(|t| (t.key, t.value)).collect();
     for (name, tags) in
         [("principal_tags", tags(principal_tags)), ("request_tags", tags(request_tags))]
     {
@@ -165,7 +162,7 @@ fn claims(
 }
 
 pub(crate) async fn get_token(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("SigningAlgorithm");
+    let name = input.required_text("SigningAlgorithm");
     let algorithm = SIGNING_ALGORITHMS.into_iter().find(|a| a.name() == name).ok_or_else(|| {
         let message = format!(
             "1 validation error detected: Value '{name}' at 'signingAlgorithm' failed to satisfy \

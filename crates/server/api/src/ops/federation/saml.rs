@@ -31,7 +31,7 @@ fn reject(cx: &Context, account: AccountId, provider: &str, rejection: SamlRejec
 
 pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (role_arn, provider_arn) =
-        (input.text_or_empty("RoleArn"), input.text_or_empty("PrincipalArn"));
+        (input.required_text("RoleArn"), input.required_text("PrincipalArn"));
     let account = account_of(&provider_arn)?;
     account_of(&role_arn)?;
     let (view, groups) = view_of_account(cx, account).await?;
@@ -50,7 +50,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         let message = "The provider's metadata has expired";
         return Err(ApiError::new(Code::ExpiredTokenException, message));
     }
-    let (assertion, account_id) = (input.text_or_empty("SAMLAssertion"), account.to_string());
+    let (assertion, account_id) = (input.required_text("SAMLAssertion"), account.to_string());
     let recipients = saml_recipients(&cx.config().federation.saml_recipients, state.partition());
     let name = resource.value.name.clone();
     let verify = move || {

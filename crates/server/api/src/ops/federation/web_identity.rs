@@ -40,9 +40,9 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
         let message = format!("OAuth 2.0 access tokens from provider {id} are not supported.");
         return Err(ApiError::new(Code::ValidationError, message));
     }
-    let account = account_of(&input.text_or_empty("RoleArn"))?;
+    let account = account_of(&input.required_text("RoleArn"))?;
     let token =
-        IdentityToken::parse(&input.text_or_empty("WebIdentityToken")).map_err(AwsError::from)?;
+        IdentityToken::parse(&input.required_text("WebIdentityToken")).map_err(AwsError::from)?;
     let (view, groups) = view_of_account(cx, account).await?;
     let development = Cluster::is_development(&view);
     let issuer = token.issuer().to_owned();
@@ -78,7 +78,7 @@ pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, 
     let output = Fields::new()
         .with("SubjectFromWebIdentityToken", &*identity.subject)
         .with("Provider", &*arn);
-    let name = input.text_or_empty("RoleSessionName");
+    let name = input.required_text("RoleSessionName");
     issue_session(cx, input, output, &claims, &name, account, &groups).await
 }
 

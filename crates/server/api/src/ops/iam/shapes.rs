@@ -25,8 +25,15 @@ pub(crate) fn tag(tag: &record::Tag) -> Fields {
 /// Returns the `Tags` of an input.
 pub(crate) fn read_tags(input: &Fields) -> Vec<record::Tag> {
     let tag =
-        |t: &Fields| record::Tag { key: t.text_or_empty("Key"), value: t.text_or_empty("Value") };
+        |t: &Fields| record::Tag { key: t.required_text("Key"), value: t.required_text("Value") };
     input.structures("Tags").map(tag).collect()
+}
+
+/// Returns the `Tags` to set and the `TagKeys` to remove. The operation need not have either.
+pub(crate) fn read_tag_changes(input: &Fields) -> (Vec<record::Tag>, Vec<String>) {
+    let set = if input.probe("Tags").is_some() { read_tags(input) } else { Vec::new() };
+    let remove = if input.probe("TagKeys").is_some() { input.texts("TagKeys") } else { Vec::new() };
+    (set, remove)
 }
 
 fn with_tags(fields: Fields, all: &[record::Tag]) -> Fields {

@@ -132,7 +132,8 @@ pub(crate) fn paginate<T>(
         let all = items.map(|(_, item)| item).collect();
         return Ok((all, Fields::new().with("IsTruncated", false)));
     }
-    let size = input.integer("MaxItems").and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
+    // `ListPoliciesGrantingServiceAccess` has no `MaxItems`.
+    let size = input.probe("MaxItems").and_then(Value::as_unsigned).unwrap_or(0);
     let marker = input.text("Marker").unwrap_or_default();
     let (page, next) =
         cx.page(size, marker, items).map_err(|_| ApiError::invalid("Invalid Marker."))?;

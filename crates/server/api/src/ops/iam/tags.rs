@@ -40,13 +40,13 @@ impl Tagged {
     fn name(self, cx: &Context, input: &Fields) -> Result<String, ApiError> {
         Ok(match self {
             Self::User => user_or_caller(cx, input)?,
-            Self::Role => input.text_or_empty("RoleName"),
-            Self::Policy => input.text_or_empty("PolicyArn"),
+            Self::Role => input.required_text("RoleName"),
+            Self::Policy => input.required_text("PolicyArn"),
             Self::Resource(ResourceKind::InstanceProfile) => {
-                input.text_or_empty("InstanceProfileName")
+                input.required_text("InstanceProfileName")
             }
             Self::Resource(ResourceKind::ServerCertificate) => {
-                input.text_or_empty("ServerCertificateName")
+                input.required_text("ServerCertificateName")
             }
             Self::Resource(ResourceKind::MfaDevice) => mfa::device_name(cx, input)?,
             Self::Resource(kind) => providers::name_from_arn(cx, input, kind)?,
@@ -60,7 +60,7 @@ pub(crate) async fn change(
     target: Tagged,
 ) -> Result<Fields, ApiError> {
     let name = target.name(cx, input)?;
-    let (put, remove) = (shapes::read_tags(input), input.texts("TagKeys"));
+    let (put, remove) = shapes::read_tag_changes(input);
     if put.is_empty() && remove.is_empty() {
         let message = "At least one tag or tag key is required.";
         return Err(ApiError::new(Code::InvalidInput, message));

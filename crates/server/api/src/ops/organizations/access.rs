@@ -2,7 +2,7 @@
 //!
 //! Resources and condition keys follow AWS's Service Authorization Reference.
 
-use tidegate_aws_protocol::Fields;
+use tidegate_aws_protocol::{Fields, Value};
 use tidegate_base::AccountId;
 use tidegate_model::{
     OrganizationState, Rejection, RequiredPermission, TAGS_MAX, TargetResource,
@@ -15,7 +15,7 @@ use crate::{
     context::{CommitResult, Context},
     error::ApiError,
     operation::Kind,
-    ops::iam::shapes::read_tags,
+    ops::iam::shapes::read_tag_changes,
 };
 
 /// The input members that name a resource. The operation's action is checked on each of them.
@@ -72,7 +72,8 @@ impl<'a> Access<'a> {
         audience: Audience,
     ) -> Result<Self, ApiError> {
         // Each tag becomes a condition key, so their number is limited before the check.
-        if input.list("Tags").len() + input.list("TagKeys").len() > TAGS_MAX {
+        let (tags, removed) = read_tag_changes(input);
+        if tags.len() + removed.len() > TAGS_MAX {
             let message = format!("A request can have at most {TAGS_MAX} tags.");
             let error = OrganizationError::ConstraintViolation;
             return Err(error.because("MAX_TAG_LIMIT_EXCEEDED", message).into());
@@ -132,8 +133,13 @@ impl<'a> Access<'a> {
         Box::pin(self.cx.commit_to_directory(&self.caller, command)).await
     }
 
+    /// Returns a string member, if the operation has it and the request sets it.
+    fn text(&self, member: &str) -> Option<&str> {
+        self.input.probe(member).and_then(Value::as_text)
+    }
+
     fn resource_ids(&self) -> impl Iterator<Item = &str> {
-        RESOURCE_MEMBERS.into_iter().filter_map(|member| self.input.text(member))
+        RESOURCE_MEMBERS.into_iter().filter_map(|member| self.text(member))
     }
 
     /// Returns the resources that the request names, or else `*`.
@@ -160,7 +166,7 @@ impl<'a> Access<'a> {
 
     /// Returns the type in the request, or else that of the policy that it names.
     fn policy_type(&self) -> Option<&str> {
-        POLICY_TYPE_MEMBERS.into_iter().find_map(|member| self.input.text(member)).or_else(|| {
+        POLICY_TYPE_MEMBERS.into_iter().find_map(|member| self.text(member)).or_else(|| {
             let organization = self.organization().ok()?;
             let policy = self.resource_ids().find_map(|id| organization.policy(id))?;
             Some(policy.policy_type().aws_name())
@@ -168,10 +174,10 @@ impl<'a> Access<'a> {
     }
 
     fn check(&self, action: &str, resources: Vec<TargetResource>) -> Result<(), ServiceError> {
-        let (tags, removed) = (read_tags(self.input), self.input.texts("TagKeys"));
+        let (tags, removed) = read_tag_changes(self.input);
         let keys = [
             ("organizations:PolicyType", self.policy_type()),
-            ("organizations:ServicePrincipal", self.input.text("ServicePrincipal")),
+            ("organizations:ServicePrincipal", self.text("ServicePrincipal")),
         ];
         let permission = |resource| {
             let mut permission = RequiredPermission::new(action, resource);

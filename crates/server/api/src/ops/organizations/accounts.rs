@@ -33,7 +33,7 @@ const SUCCEEDED: &str = "SUCCEEDED";
 
 /// Returns the `AccountId` of an input.
 pub(super) fn account_id(input: &Fields) -> Result<AccountId, ApiError> {
-    parse_account_id(input.text("AccountId").unwrap_or_default())
+    parse_account_id(&input.required_text("AccountId"))
 }
 
 /// Returns an account's entry in the directory.
@@ -93,7 +93,7 @@ fn creation_status(view: &View, creation: &AccountCreation) -> Fields {
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
     access.check_tagging(&access.organization()?.record().target_arn("*"))?;
-    let (name, email) = (input.text_or_empty("AccountName"), input.text_or_empty("Email"));
+    let (name, email) = (input.required_text("AccountName"), input.required_text("Email"));
     let command = Command::ReserveAccount(ReserveAccount {
         placement: Some(new_member(cx, name, email, &input.text_or_empty("RoleName"))?),
         member: Some(NewMember {
@@ -113,7 +113,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn describe_creation(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let id = input.text_or_empty("CreateAccountRequestId");
+    let id = input.required_text("CreateAccountRequestId");
     let creation = access.organization()?.require_account_creation(&id)?;
     Ok(Fields::new().with("CreateAccountStatus", creation_status(&access.view, creation)))
 }
@@ -139,7 +139,8 @@ pub(crate) async fn describe(cx: &Context, input: &Fields) -> Result<Fields, Api
 /// Lists all members, or those directly under `ParentId`.
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let (organization, parent) = (access.organization()?, input.text("ParentId"));
+    let organization = access.organization()?;
+    let parent = input.probe("ParentId").and_then(Value::as_text);
     if let Some(parent) = parent {
         organization.require_parent(parent)?;
     }
@@ -151,8 +152,8 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 pub(crate) async fn move_to_parent(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let change = OrganizationChange::MoveAccount(AccountMove {
         account: account_id(input)?.as_u64(),
-        source: input.text_or_empty("SourceParentId"),
-        destination: input.text_or_empty("DestinationParentId"),
+        source: input.required_text("SourceParentId"),
+        destination: input.required_text("DestinationParentId"),
     });
     commit(cx, input, change).await
 }

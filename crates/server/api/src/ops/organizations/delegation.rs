@@ -31,11 +31,11 @@ fn page_of_services(
 }
 
 pub(crate) async fn enable_access(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, input, OrganizationChange::EnableServiceAccess(input.text_or_empty(SERVICE))).await
+    commit(cx, input, OrganizationChange::EnableServiceAccess(input.required_text(SERVICE))).await
 }
 
 pub(crate) async fn disable_access(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, input, OrganizationChange::DisableServiceAccess(input.text_or_empty(SERVICE))).await
+    commit(cx, input, OrganizationChange::DisableServiceAccess(input.required_text(SERVICE))).await
 }
 
 pub(crate) async fn list_access(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -46,7 +46,7 @@ pub(crate) async fn list_access(cx: &Context, input: &Fields) -> Result<Fields, 
 
 fn delegation(input: &Fields) -> Result<Delegation, ApiError> {
     let account = account_id(input)?.as_u64();
-    Ok(Delegation { account, service_principal: input.text_or_empty(SERVICE) })
+    Ok(Delegation { account, service_principal: input.required_text(SERVICE) })
 }
 
 pub(crate) async fn register(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

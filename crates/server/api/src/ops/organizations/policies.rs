@@ -42,8 +42,8 @@ fn output(policy: &ControlPolicy, content: Option<&str>) -> Fields {
 
 /// Returns the policy type in the input's `member`, or fails if Tidegate does not have it.
 fn available_type(input: &Fields, member: &str) -> Result<ControlPolicyType, ApiError> {
-    let name = input.text(member).unwrap_or_default();
-    ControlPolicyType::from_aws_name(name).ok_or_else(|| {
+    let name = input.required_text(member);
+    ControlPolicyType::from_aws_name(&name).ok_or_else(|| {
         let message = format!("Tidegate supports only SCPs and RCPs, not {name}.");
         invalid("PolicyTypeNotAvailableForOrganizationException", message).into()
     })
@@ -62,14 +62,14 @@ fn check_content(content: &str, policy_type: ControlPolicyType) -> Result<(), Ap
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
-    let (policy_type, document) = (available_type(input, "Type")?, input.text_or_empty("Content"));
+    let (policy_type, document) = (available_type(input, "Type")?, input.required_text("Content"));
     access.check_tagging(&access.organization()?.record().policy_arn(policy_type, "p-*"))?;
     check_content(&document, policy_type)?;
     let policy = NewControlPolicy {
         id: new_policy_id(&cx.random_id()),
         policy_type: policy_type.into(),
-        name: input.text_or_empty("Name"),
-        description: input.text_or_empty("Description"),
+        name: input.required_text("Name"),
+        description: input.required_text("Description"),
         document,
         tags: read_tags(input),
     };
@@ -79,7 +79,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn describe(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let policy = access.organization()?.require_policy(&input.text_or_empty("PolicyId"))?;
+    let policy = access.organization()?.require_policy(&input.required_text("PolicyId"))?;
     Ok(output(policy, Some(&policy.document)))
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn describe_effective(cx: &Context, input: &Fields) -> Result<F
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
-    let (id, content) = (input.text_or_empty("PolicyId"), input.text("Content"));
+    let (id, content) = (input.required_text("PolicyId"), input.text("Content"));
     let current = access.organization()?.policy(&id);
     if let Some((content, current)) = content.zip(current) {
         check_content(content, current.policy_type())?;
@@ -106,13 +106,13 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, input, OrganizationChange::DeletePolicy(input.text_or_empty("PolicyId"))).await
+    commit(cx, input, OrganizationChange::DeletePolicy(input.required_text("PolicyId"))).await
 }
 
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
     let organization = access.organization()?;
-    let policy_type = input.text("Filter").and_then(ControlPolicyType::from_aws_name);
+    let policy_type = ControlPolicyType::from_aws_name(&input.required_text("Filter"));
     let policies = policy_type.into_iter().flat_map(|t| organization.policies(t));
     page(cx, input, "Policies", policies.map(|policy| (policy.id.clone(), policy)), summary)
 }
@@ -120,8 +120,8 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 pub(crate) async fn list_for_target(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
     let organization = access.organization()?;
-    let target = organization.require_target(&input.text_or_empty("TargetId"))?;
-    let policy_type = input.text("Filter").and_then(ControlPolicyType::from_aws_name);
+    let target = organization.require_target(&input.required_text("TargetId"))?;
+    let policy_type = ControlPolicyType::from_aws_name(&input.required_text("Filter"));
     let policies = policy_type.into_iter().flat_map(|t| organization.attached_policies(target, t));
     let sorted: BTreeMap<_, _> = policies.map(|policy| (policy.id.clone(), policy)).collect();
     page(cx, input, "Policies", sorted.into_iter(), summary)
@@ -130,7 +130,7 @@ pub(crate) async fn list_for_target(cx: &Context, input: &Fields) -> Result<Fiel
 pub(crate) async fn list_targets(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
     let organization = access.organization()?;
-    let policy = organization.require_policy(&input.text_or_empty("PolicyId"))?;
+    let policy = organization.require_policy(&input.required_text("PolicyId"))?;
     let targets = organization.targets_of(policy).map(|target| {
         let rank = match target {
             Target::Root(_) => 0,
@@ -155,8 +155,8 @@ pub(crate) async fn list_targets(cx: &Context, input: &Fields) -> Result<Fields,
 
 fn attachment(input: &Fields) -> PolicyTarget {
     PolicyTarget {
-        policy: input.text_or_empty("PolicyId"),
-        target: input.text_or_empty("TargetId"),
+        policy: input.required_text("PolicyId"),
+        target: input.required_text("TargetId"),
     }
 }
 
@@ -175,7 +175,7 @@ async fn change_type(
 ) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
     let change = change(RootPolicyType {
-        root_id: input.text_or_empty("RootId"),
+        root_id: input.required_text("RootId"),
         policy_type: available_type(input, "PolicyType")?.into(),
     });
     let committed = access.commit(change).await?;

@@ -50,11 +50,11 @@ fn output(access: &Access<'_>, unit: &OrganizationalUnit) -> Result<Fields, ApiE
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
     access.check_tagging(&access.organization()?.record().target_arn("ou-*"))?;
-    let parent = input.text_or_empty("ParentId");
+    let parent = input.required_text("ParentId");
     let unit = NewUnit {
         id: new_unit_id(&parent, &cx.random_id()),
         parent,
-        name: input.text_or_empty("Name"),
+        name: input.required_text("Name"),
         tags: read_tags(input),
     };
     let committed = access.commit(OrganizationChange::CreateUnit(unit)).await?;
@@ -63,14 +63,14 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn describe(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let id = input.text_or_empty("OrganizationalUnitId");
+    let id = input.required_text("OrganizationalUnitId");
     output(&access, access.organization()?.require_unit(&id)?)
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::write(cx, input).await?;
     let update = UnitUpdate {
-        id: input.text_or_empty("OrganizationalUnitId"),
+        id: input.required_text("OrganizationalUnitId"),
         name: input.text("Name").map(str::to_owned),
     };
     let committed = access.commit(OrganizationChange::UpdateUnit(update)).await?;
@@ -78,13 +78,13 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let id = input.text_or_empty("OrganizationalUnitId");
+    let id = input.required_text("OrganizationalUnitId");
     commit(cx, input, OrganizationChange::DeleteUnit(id)).await
 }
 
 pub(crate) async fn list_for_parent(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let (organization, parent) = (access.organization()?, input.text_or_empty("ParentId"));
+    let (organization, parent) = (access.organization()?, input.required_text("ParentId"));
     organization.require_parent(&parent)?;
     let units = organization.units().filter(|unit| unit.parent == parent);
     let units = units.map(|unit| (unit.id.clone(), unit));
@@ -93,7 +93,7 @@ pub(crate) async fn list_for_parent(cx: &Context, input: &Fields) -> Result<Fiel
 
 pub(crate) async fn list_children(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
-    let (organization, parent) = (access.organization()?, input.text_or_empty("ParentId"));
+    let (organization, parent) = (access.organization()?, input.required_text("ParentId"));
     organization.require_parent(&parent)?;
     let children = organization.targets().filter(|child| {
         child.parent() == Some(&*parent) && input.text("ChildType") == Some(target_type(*child))
@@ -104,7 +104,7 @@ pub(crate) async fn list_children(cx: &Context, input: &Fields) -> Result<Fields
 pub(crate) async fn list_parents(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let access = Access::read(cx, input).await?;
     let organization = access.organization()?;
-    let child = organization.target(&input.text_or_empty("ChildId"));
+    let child = organization.target(&input.required_text("ChildId"));
     let id = child.and_then(Target::parent).ok_or(OrganizationError::ChildNotFound)?;
     let parent = organization.require_parent(id)?;
     page(cx, input, "Parents", core::iter::once((parent.id(), parent)), relative)

@@ -57,7 +57,7 @@ async fn release(cx: &Context, committed: &CommitResult, retained: String) {
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let alias = input.text_or_empty("AccountAlias");
+    let alias = input.required_text("AccountAlias");
     let command = |reserved| {
         let new = new_resource(&alias, ResourceBody::AccountAlias(AccountAlias { reserved }));
         change_resource(ALIAS, alias.clone(), ResourceChange::Create(new))
@@ -75,7 +75,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let alias = input.text_or_empty("AccountAlias");
+    let alias = input.required_text("AccountAlias");
     let committed = cx.commit(change_resource(ALIAS, alias, ResourceChange::Delete(true))).await?;
     release(cx, &committed, String::new()).await;
     Ok(Fields::new())

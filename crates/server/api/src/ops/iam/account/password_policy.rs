@@ -19,16 +19,15 @@ const LENGTH_DEFAULT: u32 = 6;
 /// Replaces the whole policy: omitted members revert to their defaults.
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let flag = |name: &str| input.boolean(name).unwrap_or(false);
-    let number = |name: &str| input.integer(name).and_then(|n| u32::try_from(n).ok());
     let policy = PasswordPolicy {
-        length_min: number("MinimumPasswordLength").unwrap_or(LENGTH_DEFAULT),
+        length_min: input.unsigned("MinimumPasswordLength").unwrap_or(LENGTH_DEFAULT),
         symbols: flag("RequireSymbols"),
         numbers: flag("RequireNumbers"),
         uppercase: flag("RequireUppercaseCharacters"),
         lowercase: flag("RequireLowercaseCharacters"),
         users_can_change: flag("AllowUsersToChangePassword"),
-        age_days_max: number("MaxPasswordAge").unwrap_or(0),
-        reuse_prevention: number("PasswordReusePrevention").unwrap_or(0),
+        age_days_max: input.unsigned("MaxPasswordAge").unwrap_or(0),
+        reuse_prevention: input.unsigned("PasswordReusePrevention").unwrap_or(0),
         hard_expiry: input.boolean("HardExpiry"),
     };
     let name = cx.caller()?.account.to_string();

@@ -56,7 +56,7 @@ pub(crate) fn token_version(account: &AccountState) -> usize {
 /// Only affects the account summary: tokens are valid in all regions, whatever the version.
 pub(crate) async fn set_token_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let version =
-        if input.text_or_empty("GlobalEndpointTokenVersion") == "v2Token" { 2 } else { 1 };
+        if input.required_text("GlobalEndpointTokenVersion") == "v2Token" { 2 } else { 1 };
     let name = cx.caller()?.account.to_string();
     let body = ResourceBody::TokenPreferences(TokenPreferences { version });
     let update = new_resource(&name, body);

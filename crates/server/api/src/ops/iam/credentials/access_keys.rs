@@ -37,7 +37,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         cx,
         Command::UpdateAccessKey(command::UpdateAccessKey {
             user: user_or_caller(cx, input)?,
-            id: input.text_or_empty("AccessKeyId"),
+            id: input.required_text("AccessKeyId"),
             active: owned::read_status(input)?,
             delete: false,
         }),
@@ -50,7 +50,7 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         cx,
         Command::UpdateAccessKey(command::UpdateAccessKey {
             user: user_or_caller(cx, input)?,
-            id: input.text_or_empty("AccessKeyId"),
+            id: input.required_text("AccessKeyId"),
             active: false,
             delete: true,
         }),
@@ -72,7 +72,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 }
 
 pub(crate) async fn last_used(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let id = input.text_or_empty("AccessKeyId");
+    let id = input.required_text("AccessKeyId");
 
     let owner = |account: &AccountState| account.access_key(&id).map(|k| k.user.clone());
     let user = owner(&cx.caller()?.state);

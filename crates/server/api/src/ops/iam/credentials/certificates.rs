@@ -72,7 +72,7 @@ fn with_tags(fields: Fields, resource: &Resource) -> Fields {
 /// The private key only proves ownership of the certificate. Nothing here serves TLS with it, so it
 /// is not stored.
 pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("ServerCertificateName");
+    let name = input.required_text("ServerCertificateName");
     let new = Resource {
         name: name.clone(),
         path: input.text_or_empty("Path"),
@@ -85,9 +85,9 @@ pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields
         change_resource(SERVER, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(ServerCertificate::default()))?;
-    let text = input.text_or_empty("CertificateBody");
+    let text = input.required_text("CertificateBody");
     let certificate = Certificate::parse(&text).map_err(|e| to_api_error(&e))?;
-    certificate.check_key(&input.text_or_empty("PrivateKey")).map_err(|e| to_api_error(&e))?;
+    certificate.check_key(&input.required_text("PrivateKey")).map_err(|e| to_api_error(&e))?;
     let chain = input.text_or_empty("CertificateChain");
     if !chain.is_empty() {
         certificate.check_chain(&chain).map_err(|e| to_api_error(&e))?;
@@ -104,7 +104,7 @@ pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields
 }
 
 pub(crate) async fn get_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("ServerCertificateName");
+    let name = input.required_text("ServerCertificateName");
     let (_, account) = cx.read(ResourceRef::Resource(SERVER, &name)).await?;
     let found = find_resource(&account, SERVER, &name)?;
     let body = server_body(found);
@@ -137,12 +137,12 @@ pub(crate) async fn update_server(cx: &Context, input: &Fields) -> Result<Fields
         body: Some(ResourceBody::ServerCertificate(ServerCertificate::default())),
         ..Resource::default()
     };
-    let name = input.text_or_empty("ServerCertificateName");
+    let name = input.required_text("ServerCertificateName");
     commit(cx, change_resource(SERVER, name, ResourceChange::Update(new))).await
 }
 
 pub(crate) async fn delete_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("ServerCertificateName");
+    let name = input.required_text("ServerCertificateName");
     commit(cx, change_resource(SERVER, name, ResourceChange::Delete(true))).await
 }
 
@@ -167,7 +167,7 @@ pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Field
         change_resource(SIGNING, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(SigningCertificate::default()))?;
-    let text = input.text_or_empty("CertificateBody");
+    let text = input.required_text("CertificateBody");
     let certificate = Certificate::parse(&text).map_err(|error| {
         ApiError::new(Code::MalformedCertificate, format!("Certificate {text} is malformed."))
             .with_hint(error.to_string())

@@ -127,7 +127,7 @@ pub(crate) async fn change_password(cx: &Context, input: &Fields) -> Result<Fiel
     let view = cx.current_view()?;
     let account = view.account(cx.caller()?.account)?;
     change.old_hash.clone_from(&account.password(name).ok_or_else(|| no_password(name))?.hash);
-    match passwords::is_current(cx, account, name, &input.text_or_empty("OldPassword")).await? {
+    match passwords::is_current(cx, account, name, &input.required_text("OldPassword")).await? {
         None => return Err(ApiError::throttled()),
         Some(false) => {
             let error = ApiError::new(Code::AccessDenied, "The old password was incorrect.");
@@ -142,7 +142,7 @@ pub(crate) async fn change_password(cx: &Context, input: &Fields) -> Result<Fiel
     }
     let remembered = account.password_history_len(name);
     change.hash =
-        passwords::hash(cx, account, name, &input.text_or_empty("NewPassword"), remembered).await?;
+        passwords::hash(cx, account, name, &input.required_text("NewPassword"), remembered).await?;
     commit(cx, Command::ChangePassword(change)).await
 }
 
@@ -153,7 +153,7 @@ async fn is_already_changed(
     account: &AccountState,
     target_user: &str,
 ) -> Result<bool, ApiError> {
-    let (old, new) = (input.text_or_empty("OldPassword"), input.text_or_empty("NewPassword"));
+    let (old, new) = (input.required_text("OldPassword"), input.required_text("NewPassword"));
     Ok(account
         .password(target_user)
         .is_some_and(|login_profile_fields| !login_profile_fields.previous.is_empty())

@@ -44,7 +44,7 @@ fn bad_code() -> ApiError {
 
 /// Returns the name in the serial number of a virtual device in the caller's account.
 pub(crate) fn device_name(cx: &Context, input: &Fields) -> Result<String, ApiError> {
-    let serial = input.text_or_empty("SerialNumber");
+    let serial = input.required_text("SerialNumber");
     let prefix =
         format!("arn:{}:iam::{}:mfa/", cx.caller()?.state.partition(), cx.caller()?.account);
     let name = serial.strip_prefix(&prefix).filter(|name| !name.is_empty());
@@ -80,7 +80,7 @@ fn otpauth_uri(caller: &Caller, device: &str, seed: &Seed) -> String {
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let caller = cx.caller()?;
-    let (device, path) = (input.text_or_empty("VirtualMFADeviceName"), input.text_or_empty("Path"));
+    let (device, path) = (input.required_text("VirtualMFADeviceName"), input.text_or_empty("Path"));
     let mut bytes = vec![0; SEED_BYTES];
     cx.fill_random(&mut bytes);
     let seed = Seed::new(bytes).map_err(ApiError::internal)?;
@@ -123,7 +123,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 /// Returns the time step of the second of the request's two consecutive codes, if it is in `steps`.
 fn step_of_codes(input: &Fields, seed: &Seed, steps: RangeInclusive<u64>) -> Option<u64> {
     let [first, second] =
-        ["AuthenticationCode1", "AuthenticationCode2"].map(|member| input.text_or_empty(member));
+        ["AuthenticationCode1", "AuthenticationCode2"].map(|member| input.required_text(member));
     seed.find_step_of_pair((&first, &second), steps)
 }
 
@@ -149,7 +149,7 @@ pub(crate) async fn enable(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         return Ok(Fields::new());
     }
     // For the same reason, attempts on an unassigned device are counted per user.
-    let counter = format!("{} {user}", input.text_or_empty("SerialNumber"));
+    let counter = format!("{} {user}", input.required_text("SerialNumber"));
     mfa_codes::count_attempt(cx, authorized, &counter)?;
     let seed = mfa_codes::open_seed(cx, authorized, &caller.state.mfa_arn(resource), device)?;
     let steps = MfaDevice { drift: 0, ..device.clone() }.valid_steps(cx.now().0);
@@ -168,7 +168,7 @@ pub(crate) async fn resync(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let (authorized, found) = authorize_device(cx, input, |resource| command(resource, 0))?;
     let user_first = |error| missing_user_or(&caller.state, &user, error);
     let (resource, device) = found.map_err(user_first)?;
-    let serial = input.text_or_empty("SerialNumber");
+    let serial = input.required_text("SerialNumber");
     if !device.user.as_ref().is_some_and(|owner| owner.eq_ignore_ascii_case(&user)) {
         return Err(user_first(device_not_found(&serial)));
     }
@@ -195,7 +195,7 @@ fn authorize_device<'a>(
     input: &Fields,
     command: impl FnOnce(&Resource) -> Command,
 ) -> Result<(Authorized, DeviceLookup<'a>), ApiError> {
-    let serial = input.text_or_empty("SerialNumber");
+    let serial = input.required_text("SerialNumber");
     let found = cx.caller()?.state.mfa_device(&serial);
     let absent = Resource::default();
     let authorized =
@@ -206,14 +206,14 @@ fn authorize_device<'a>(
 pub(crate) async fn deactivate(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = device_user(cx, input, &cx.caller()?.state)?;
     if let Some((_, id)) = input
-        .text_or_empty("SerialNumber")
+        .required_text("SerialNumber")
         .split_once(":u2f/")
         .and_then(|(_, name)| name.rsplit_once('-'))
     {
         let change = Some(SignInChange::RemovePasskey(id.to_owned()));
         return commit(cx, Command::ChangeSignIn(ChangeSignIn { user, change })).await;
     }
-    let name = hardware_name(&input.text_or_empty("SerialNumber"))
+    let name = hardware_name(&input.required_text("SerialNumber"))
         .map_or_else(|| device_name(cx, input), Ok)?;
     commit(cx, Command::DeactivateMfaDevice(DeactivateMfaDevice { name, user })).await
 }
@@ -221,7 +221,7 @@ pub(crate) async fn deactivate(cx: &Context, input: &Fields) -> Result<Fields, A
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let command = change_resource(MFA, device_name(cx, input)?, ResourceChange::Delete(true));
     commit(cx, command).await.map_err(|error| match error.aws().code {
-        Code::NoSuchEntity => device_not_found(&input.text_or_empty("SerialNumber")),
+        Code::NoSuchEntity => device_not_found(&input.required_text("SerialNumber")),
         _ => error,
     })
 }
@@ -247,7 +247,7 @@ fn device_fields(account: &AccountState, resource: &Resource, device: &MfaDevice
 /// Requires the permission on the named user or, if the request names none, on the device's user.
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let (serial, requested_user) =
-        (input.text_or_empty("SerialNumber"), input.text_or_empty("UserName"));
+        (input.required_text("SerialNumber"), input.text_or_empty("UserName"));
 
     let owner_of = |account: &AccountState| account.mfa_device(&serial)?.1.user.clone();
     let found = owner_of(&cx.caller()?.state).filter(|_| requested_user.is_empty());

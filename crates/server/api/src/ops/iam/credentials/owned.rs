@@ -20,7 +20,7 @@ pub(crate) fn status(active: bool) -> &'static str {
 
 /// Returns true if the request's `Status` is `Active`. `Expired` cannot be set.
 pub(crate) fn read_status(input: &Fields) -> Result<bool, ApiError> {
-    match input.text_or_empty("Status").as_str() {
+    match input.required_text("Status").as_str() {
         "Active" => Ok(true),
         "Inactive" => Ok(false),
         other => {
@@ -82,7 +82,7 @@ pub(crate) async fn update(
     member: &str,
     body: ResourceBody,
 ) -> Result<Fields, ApiError> {
-    let name = owned_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    let name = owned_name(&user_or_caller(cx, input)?, &input.required_text(member));
     let update = new_resource(&name, body);
     commit(cx, change_resource(kind, name, ResourceChange::Update(update))).await
 }
@@ -94,6 +94,6 @@ pub(crate) async fn delete(
     kind: ResourceKind,
     member: &str,
 ) -> Result<Fields, ApiError> {
-    let name = owned_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    let name = owned_name(&user_or_caller(cx, input)?, &input.required_text(member));
     commit(cx, change_resource(kind, name, ResourceChange::Delete(true))).await
 }

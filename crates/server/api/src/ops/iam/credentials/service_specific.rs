@@ -151,7 +151,7 @@ fn service_user(account: &AccountState, user: &str, service: &str, id: &str) -> 
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let (user, service) = (input.text_or_empty("UserName"), input.text_or_empty("ServiceName"));
+    let (user, service) = (input.required_text("UserName"), input.required_text("ServiceName"));
     let days = input.integer("CredentialAgeDays").and_then(|d| u64::try_from(d).ok());
     let id = ids::unique_id(IdKind::ServiceCredential, &cx.random_id());
     let name = owned_name(&user, &id);
@@ -199,7 +199,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = user_or_caller(cx, input)?;
-    let name = owned_name(&user, &input.text_or_empty("ServiceSpecificCredentialId"));
+    let name = owned_name(&user, &input.required_text("ServiceSpecificCredentialId"));
     let command = |hash| {
         let body = ServiceCredential { hash, ..ServiceCredential::default() };
         let update = new_resource(&name, ResourceBody::ServiceCredential(body));

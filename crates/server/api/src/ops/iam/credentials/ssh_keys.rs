@@ -54,7 +54,7 @@ fn key_output(user: &str, resource: &Resource, encoded: &str) -> Fields {
 }
 
 pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let user = input.text_or_empty("UserName");
+    let user = input.required_text("UserName");
     let id = ids::unique_id(IdKind::PublicKey, &cx.random_id());
     let name = owned_name(&user, &id);
     let command = |body| {
@@ -63,7 +63,7 @@ pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         change_resource(KIND, name.clone(), ResourceChange::Create(new))
     };
     cx.authorize_command(&command(SshPublicKey::default()))?;
-    let key = SshKey::parse(&input.text_or_empty("SSHPublicKeyBody")).map_err(to_api_error)?;
+    let key = SshKey::parse(&input.required_text("SSHPublicKeyBody")).map_err(to_api_error)?;
     let body =
         SshPublicKey { key: key.to_open_ssh(), fingerprint: key.fingerprint(), active: true };
     let committed = cx.commit(command(body)).await?;
@@ -73,13 +73,13 @@ pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let user = input.text_or_empty("UserName");
+    let user = input.required_text("UserName");
     let (_, account) = cx.read(ResourceRef::User(&user)).await?;
     account.user(&user).ok_or_else(|| no_such("user", &user))?;
-    let name = owned_name(&user, &input.text_or_empty("SSHPublicKeyId"));
+    let name = owned_name(&user, &input.required_text("SSHPublicKeyId"));
     let found = &owned::effective(&account, find_resource(&account, KIND, &name)?, cx.now().0);
     let stored = body(found).key;
-    let encoded = if input.text_or_empty("Encoding") == "PEM" {
+    let encoded = if input.required_text("Encoding") == "PEM" {
         let key = SshKey::parse(&stored).map_err(ApiError::internal)?;
         key.to_pem().ok_or_else(|| ApiError::internal(SshKeyError::Invalid))?
     } else {

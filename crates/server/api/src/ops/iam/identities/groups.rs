@@ -19,7 +19,7 @@ use crate::{
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::CreateGroup(command::CreateGroup {
-            name: input.text_or_empty("GroupName"),
+            name: input.required_text("GroupName"),
             path: input.text_or_empty("Path"),
             id: ids::unique_id(IdKind::Group, &cx.random_id()),
         }))
@@ -30,7 +30,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("GroupName");
+    let name = input.required_text("GroupName");
     let (_, account) = cx.read(ResourceRef::Group(&name)).await?;
     let group = account.group(&name).ok_or_else(|| no_such("group", &name))?;
     let members =
@@ -46,7 +46,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     commit(
         cx,
         Command::UpdateGroup(resource::UpdateGroup {
-            name: input.text_or_empty("GroupName"),
+            name: input.required_text("GroupName"),
             new_name: input.text_or_empty("NewGroupName"),
             new_path: input.text_or_empty("NewPath"),
         }),
@@ -55,7 +55,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("GroupName");
+    let name = input.required_text("GroupName");
     let command = command::Delete::new(EntityKind::Group, name).with_etag(cx.options().etag);
     commit(cx, Command::Delete(command)).await
 }
@@ -72,7 +72,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 }
 
 async fn membership(cx: &Context, input: &Fields, member: bool) -> Result<Fields, ApiError> {
-    let (group, user) = (input.text_or_empty("GroupName"), input.text_or_empty("UserName"));
+    let (group, user) = (input.required_text("GroupName"), input.required_text("UserName"));
     commit(cx, Command::Membership(command::Membership { group, user, member })).await
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn remove_user(cx: &Context, input: &Fields) -> Result<Fields, 
 }
 
 pub(crate) async fn list_for_user(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("UserName");
+    let name = input.required_text("UserName");
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
     account.user(&name).ok_or_else(|| no_such("user", &name))?;
     let groups = account.groups_of(&name).filter_map(|n| Some((n.to_string(), account.group(n)?)));

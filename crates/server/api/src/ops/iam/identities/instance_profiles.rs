@@ -54,7 +54,7 @@ pub(crate) fn profiles_for_role<'a>(
 }
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("InstanceProfileName");
+    let name = input.required_text("InstanceProfileName");
     let new = Resource {
         name: name.clone(),
         path: input.text_or_empty("Path"),
@@ -71,7 +71,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("InstanceProfileName");
+    let name = input.required_text("InstanceProfileName");
     let (_, account) = cx.read(ResourceRef::Resource(KIND, &name)).await?;
     let found = find_resource(&account, KIND, &name)?;
     let fields = profile(&account, found).with("Tags", shapes::tags(&found.tags));
@@ -83,7 +83,7 @@ pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         cx,
         change_resource(
             KIND,
-            input.text_or_empty("InstanceProfileName"),
+            input.required_text("InstanceProfileName"),
             ResourceChange::Delete(true),
         ),
     )
@@ -95,8 +95,8 @@ pub(crate) async fn add_role(cx: &Context, input: &Fields) -> Result<Fields, Api
         cx,
         change_resource(
             KIND,
-            input.text_or_empty("InstanceProfileName"),
-            ResourceChange::Add(input.text_or_empty("RoleName")),
+            input.required_text("InstanceProfileName"),
+            ResourceChange::Add(input.required_text("RoleName")),
         ),
     )
     .await
@@ -107,8 +107,8 @@ pub(crate) async fn remove_role(cx: &Context, input: &Fields) -> Result<Fields, 
         cx,
         change_resource(
             KIND,
-            input.text_or_empty("InstanceProfileName"),
-            ResourceChange::Remove(input.text_or_empty("RoleName")),
+            input.required_text("InstanceProfileName"),
+            ResourceChange::Remove(input.required_text("RoleName")),
         ),
     )
     .await
@@ -127,7 +127,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
 }
 
 pub(crate) async fn list_for_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("RoleName");
+    let name = input.required_text("RoleName");
     let (_, account) = cx.read(ResourceRef::Role(&name)).await?;
     account.role(&name).ok_or_else(|| no_such("role", &name))?;
     page(cx, input, "InstanceProfiles", profiles_for_role(&account, &name))

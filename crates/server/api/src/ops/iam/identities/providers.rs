@@ -15,7 +15,7 @@ use crate::{
         federation::{self, saml_metadata},
         iam::{
             shapes,
-            support::{change_resource, commit, find_resource},
+            support::{change_resource, commit, find_resource, new_resource},
         },
     },
 };
@@ -37,7 +37,7 @@ pub(crate) fn name_from_arn(
         OIDC => ("OpenIDConnectProviderArn", "oidc-provider"),
         _ => ("SAMLProviderArn", "saml-provider"),
     };
-    let arn = input.text_or_empty(member);
+    let arn = input.required_text(member);
     let partition = cx.caller()?.state.partition();
     let prefix = format!("arn:{partition}:iam::{}:{resource_type}/", cx.caller()?.account);
     let name = arn.strip_prefix(&prefix).filter(|n| !n.is_empty());
@@ -57,15 +57,15 @@ fn providers(
         .map(move |resource| (kind.arn(account, "", &resource.value.name), &resource.value))
 }
 
-fn oidc_body(input: &Fields) -> ResourceBody {
+fn oidc_body(input: &Fields, client_ids: Vec<String>) -> ResourceBody {
     ResourceBody::OidcProvider(OidcProvider {
-        client_ids: input.texts("ClientIDList"),
+        client_ids,
         thumbprints: input.texts("ThumbprintList"),
     })
 }
 
 pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let url = input.text_or_empty("Url");
+    let url = input.required_text("Url");
     let development = cx.is_development();
     let name = federation::provider_name(&url, development).filter(|n| {
         !n.is_empty()
@@ -79,7 +79,7 @@ pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, 
     let new = Resource {
         name: name.clone(),
         tags: shapes::read_tags(input),
-        body: Some(oidc_body(input)),
+        body: Some(oidc_body(input, input.texts("ClientIDList"))),
         ..Resource::default()
     };
     let output = with_tags(Fields::new(), &new);
@@ -122,7 +122,7 @@ pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields
         change_resource(
             OIDC,
             name_from_arn(cx, input, OIDC)?,
-            ResourceChange::Add(input.text_or_empty("ClientID")),
+            ResourceChange::Add(input.required_text("ClientID")),
         ),
     )
     .await
@@ -134,7 +134,7 @@ pub(crate) async fn remove_client_id(cx: &Context, input: &Fields) -> Result<Fie
         change_resource(
             OIDC,
             name_from_arn(cx, input, OIDC)?,
-            ResourceChange::Remove(input.text_or_empty("ClientID")),
+            ResourceChange::Remove(input.required_text("ClientID")),
         ),
     )
     .await
@@ -142,8 +142,7 @@ pub(crate) async fn remove_client_id(cx: &Context, input: &Fields) -> Result<Fie
 
 pub(crate) async fn update_thumbprints(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = name_from_arn(cx, input, OIDC)?;
-    let update =
-        Resource { name: name.clone(), body: Some(oidc_body(input)), ..Resource::default() };
+    let update = new_resource(&name, oidc_body(input, Vec::new()));
     commit(cx, change_resource(OIDC, name, ResourceChange::Update(update))).await
 }
 
@@ -156,7 +155,7 @@ fn saml_body(
     let unsupported = ["AssertionEncryptionMode", "AddPrivateKey", "RemovePrivateKey"];
     let is_set = |name: &&str| match *name {
         "AssertionEncryptionMode" => input.text(name).is_some_and(|mode| mode != ENCRYPTION_MODE),
-        _ => input.get(name).is_some(),
+        _ => input.probe(name).is_some(),
     };
     if let Some(name) = unsupported.into_iter().find(is_set) {
         let message =
@@ -173,7 +172,7 @@ fn saml_body(
 }
 
 pub(crate) async fn create_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("Name");
+    let name = input.required_text("Name");
     let id = format!("SAML{}", hex::encode_upper(cx.random_id()));
     let mut new =
         Resource { name: name.clone(), id, tags: shapes::read_tags(input), ..Resource::default() };

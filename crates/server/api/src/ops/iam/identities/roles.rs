@@ -16,20 +16,15 @@ use crate::{
     },
 };
 
-fn max_session_seconds(input: &Fields) -> u32 {
-    let max_session_seconds = input.integer("MaxSessionDuration").unwrap_or_default();
-    u32::try_from(max_session_seconds).unwrap_or_default()
-}
-
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::CreateRole(command::CreateRole {
-            name: input.text_or_empty("RoleName"),
+            name: input.required_text("RoleName"),
             path: input.text_or_empty("Path"),
             id: ids::unique_id(IdKind::Role, &cx.random_id()),
-            trust_policy: input.text_or_empty("AssumeRolePolicyDocument"),
+            trust_policy: input.required_text("AssumeRolePolicyDocument"),
             description: input.text_or_empty("Description"),
-            session_seconds_max: max_session_seconds(input),
+            session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
             boundary: input.text_or_empty("PermissionsBoundary"),
             tags: shapes::read_tags(input),
             ..command::CreateRole::default()
@@ -38,12 +33,12 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let role = reply!(committed, Role)?;
     // Unlike reads, this response repeats the trust policy exactly as it was sent.
     let fields = shapes::new_role(&committed.account, &role)
-        .with("AssumeRolePolicyDocument", input.text_or_empty("AssumeRolePolicyDocument"));
+        .with("AssumeRolePolicyDocument", input.required_text("AssumeRolePolicyDocument"));
     Ok(Fields::new().with("Role", extensions::role(fields, &role, committed.reply.revision)))
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("RoleName");
+    let name = input.required_text("RoleName");
     let (view, account) = cx.read(ResourceRef::Role(&name)).await?;
     let role = account.role(&name).ok_or_else(|| no_such("role", &name))?;
     let used = cx.activity(&view, &account).last_use(&role.value.id, role.value.created);
@@ -57,9 +52,9 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     commit(
         cx,
         Command::UpdateRole(command::UpdateRole {
-            name: input.text_or_empty("RoleName"),
+            name: input.required_text("RoleName"),
             description: input.text("Description").map(ToOwned::to_owned),
-            session_seconds_max: max_session_seconds(input),
+            session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
             etag: cx.options().etag,
             ..command::UpdateRole::default()
         }),
@@ -70,8 +65,8 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::UpdateRole(command::UpdateRole {
-            name: input.text_or_empty("RoleName"),
-            description: Some(input.text_or_empty("Description")),
+            name: input.required_text("RoleName"),
+            description: Some(input.required_text("Description")),
             description_only: true,
             etag: cx.options().etag,
             ..command::UpdateRole::default()
@@ -86,8 +81,8 @@ pub(crate) async fn update_trust(cx: &Context, input: &Fields) -> Result<Fields,
     commit(
         cx,
         Command::UpdateRole(command::UpdateRole {
-            name: input.text_or_empty("RoleName"),
-            trust_policy: input.text_or_empty("PolicyDocument"),
+            name: input.required_text("RoleName"),
+            trust_policy: input.required_text("PolicyDocument"),
             etag: cx.options().etag,
             ..command::UpdateRole::default()
         }),
@@ -96,7 +91,7 @@ pub(crate) async fn update_trust(cx: &Context, input: &Fields) -> Result<Fields,
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("RoleName");
+    let name = input.required_text("RoleName");
     let command = command::Delete::new(EntityKind::Role, name).with_etag(cx.options().etag);
     commit(cx, Command::Delete(command)).await
 }

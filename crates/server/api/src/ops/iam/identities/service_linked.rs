@@ -17,7 +17,7 @@ use crate::{
 
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let command = command::CreateServiceLinkedRole {
-        service: input.text_or_empty("AWSServiceName"),
+        service: input.required_text("AWSServiceName"),
         suffix: input.text_or_empty("CustomSuffix"),
         description: input.text_or_empty("Description"),
         id: ids::unique_id(IdKind::Role, &cx.random_id()),
@@ -29,7 +29,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let command = command::DeleteServiceLinkedRole {
-        name: input.text_or_empty("RoleName"),
+        name: input.required_text("RoleName"),
         task: random_uuid(cx),
     };
     let committed = cx.commit(Command::DeleteServiceLinkedRole(command)).await?;
@@ -47,7 +47,7 @@ fn role_path(task: &str) -> Option<&str> {
 
 /// A stored task has succeeded, because the command that created it also deleted the role.
 pub(crate) async fn deletion_status(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let task = input.text_or_empty("DeletionTaskId");
+    let task = input.required_text("DeletionTaskId");
     let path = role_path(&task).ok_or_else(|| {
         let message = format!("The deletion task id {task} is not valid.");
         ApiError::new(Code::InvalidInput, message)

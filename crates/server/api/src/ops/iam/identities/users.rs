@@ -18,7 +18,7 @@ use crate::{
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::CreateUser(command::CreateUser {
-            name: input.text_or_empty("UserName"),
+            name: input.required_text("UserName"),
             path: input.text_or_empty("Path"),
             id: ids::unique_id(IdKind::User, &cx.random_id()),
             boundary: input.text_or_empty("PermissionsBoundary"),
@@ -52,7 +52,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::UpdateUser(command::UpdateUser {
-            name: input.text_or_empty("UserName"),
+            name: input.required_text("UserName"),
             new_name: input.text_or_empty("NewUserName"),
             new_path: input.text_or_empty("NewPath"),
             etag: cx.options().etag,
@@ -62,7 +62,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("UserName");
+    let name = input.required_text("UserName");
     let command = command::Delete::new(EntityKind::User, name).with_etag(cx.options().etag);
     commit(cx, Command::Delete(command)).await
 }

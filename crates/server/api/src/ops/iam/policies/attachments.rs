@@ -18,7 +18,7 @@ async fn change(
     kind: EntityKind,
     attached: bool,
 ) -> Result<Fields, ApiError> {
-    let (name, arn) = (input.text_or_empty(name_member(kind)), input.text_or_empty("PolicyArn"));
+    let (name, arn) = (input.required_text(name_member(kind)), input.required_text("PolicyArn"));
     commit(cx, Command::Attach(command::Attach::new(kind, name, arn, attached))).await
 }
 
@@ -43,7 +43,7 @@ pub(crate) async fn list(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty(name_member(kind));
+    let name = input.required_text(name_member(kind));
     let (_, account) = cx.read(entity_ref(kind, &name)).await?;
     check_exists(&account, kind, &name)?;
     let prefix = input.text_or_empty("PathPrefix");
@@ -59,8 +59,8 @@ pub(crate) async fn put_boundary(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty(name_member(kind));
-    let arn = input.text_or_empty("PermissionsBoundary");
+    let name = input.required_text(name_member(kind));
+    let arn = input.required_text("PermissionsBoundary");
     commit(cx, Command::PutBoundary(command::PutBoundary::new(kind, name, arn))).await
 }
 
@@ -69,6 +69,6 @@ pub(crate) async fn delete_boundary(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty(name_member(kind));
+    let name = input.required_text(name_member(kind));
     commit(cx, Command::PutBoundary(command::PutBoundary::new(kind, name, String::new()))).await
 }

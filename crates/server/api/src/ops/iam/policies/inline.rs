@@ -15,8 +15,8 @@ async fn write(
     kind: EntityKind,
     document: String,
 ) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty(name_member(kind));
-    let policy = input.text_or_empty("PolicyName");
+    let name = input.required_text(name_member(kind));
+    let policy = input.required_text("PolicyName");
     commit(cx, Command::PutInline(command::PutInline::new(kind, name, policy, document))).await
 }
 
@@ -25,7 +25,7 @@ pub(crate) async fn put(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    write(cx, input, kind, input.text_or_empty("PolicyDocument")).await
+    write(cx, input, kind, input.required_text("PolicyDocument")).await
 }
 
 pub(crate) async fn delete(
@@ -42,7 +42,7 @@ pub(crate) async fn get(
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
     let (name, policy) =
-        (input.text_or_empty(name_member(kind)), input.text_or_empty("PolicyName"));
+        (input.required_text(name_member(kind)), input.required_text("PolicyName"));
 
     let (_, account) = cx.read(entity_ref(kind, &name)).await?;
     check_exists(&account, kind, &name)?;
@@ -62,7 +62,7 @@ pub(crate) async fn list(
     input: &Fields,
     kind: EntityKind,
 ) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty(name_member(kind));
+    let name = input.required_text(name_member(kind));
     let (_, account) = cx.read(entity_ref(kind, &name)).await?;
     check_exists(&account, kind, &name)?;
     let names = account

@@ -69,10 +69,10 @@ fn no_version(arn: &str, version: &str) -> ApiError {
 pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let committed = cx
         .commit(Command::CreatePolicy(command::CreatePolicy {
-            name: input.text_or_empty("PolicyName"),
+            name: input.required_text("PolicyName"),
             path: input.text_or_empty("Path"),
             id: ids::unique_id(IdKind::ManagedPolicy, &cx.random_id()),
-            document: input.text_or_empty("PolicyDocument"),
+            document: input.required_text("PolicyDocument"),
             description: input.text_or_empty("Description"),
             tags: shapes::read_tags(input),
         }))
@@ -86,7 +86,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty("PolicyArn");
+    let arn = input.required_text("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let (policy, tags) = match find(&account, &arn)? {
         PolicyLookup::Customer(p) => (
@@ -100,7 +100,7 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let name = input.text_or_empty("PolicyArn");
+    let name = input.required_text("PolicyArn");
     let command = command::Delete::new(ObjectKind::Policy, name).with_etag(cx.options().etag);
     commit(cx, Command::Delete(command)).await
 }
@@ -152,8 +152,8 @@ pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Field
     let set_default = input.boolean("SetAsDefault").unwrap_or(false);
     let committed = cx
         .commit(Command::CreatePolicyVersion(command::CreatePolicyVersion {
-            arn: input.text_or_empty("PolicyArn"),
-            document: input.text_or_empty("PolicyDocument"),
+            arn: input.required_text("PolicyArn"),
+            document: input.required_text("PolicyDocument"),
             set_default,
         }))
         .await?;
@@ -166,7 +166,7 @@ pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Field
 }
 
 pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
+    let (arn, id) = (input.required_text("PolicyArn"), input.required_text("VersionId"));
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let policy = find_attachable(&account, &arn, &format!("{arn} version {id}"))?;
     let version = match policy {
@@ -181,7 +181,7 @@ pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, 
 }
 
 pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty("PolicyArn");
+    let arn = input.required_text("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let versions: Vec<(String, Fields)> = match find(&account, &arn)? {
         // The newest comes first.
@@ -209,7 +209,7 @@ fn parse_version_id(id: &str) -> Option<u32> {
 }
 
 async fn change_version(cx: &Context, input: &Fields, delete: bool) -> Result<Fields, ApiError> {
-    let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
+    let (arn, id) = (input.required_text("PolicyArn"), input.required_text("VersionId"));
     let version = parse_version_id(&id).ok_or_else(|| no_version(&arn, &id))?;
     commit(cx, Command::PolicyVersion(command::PolicyVersion { arn, version, delete })).await
 }
@@ -241,7 +241,7 @@ fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(Strin
 }
 
 pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty("PolicyArn");
+    let arn = input.required_text("PolicyArn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     find_attachable(&account, &arn, &arn)?;
     let prefix = input.text_or_empty("PathPrefix");

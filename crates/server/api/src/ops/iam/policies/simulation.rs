@@ -126,7 +126,7 @@ pub(crate) async fn custom(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty(SOURCE);
+    let arn = input.required_text(SOURCE);
     let (view, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let source = source(cx, &view, &account, &arn)?;
     let mut request = request(input)?;
@@ -154,7 +154,7 @@ pub(crate) async fn custom_keys(cx: &Context, input: &Fields) -> Result<Fields, 
 }
 
 pub(crate) async fn principal_keys(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty(SOURCE);
+    let arn = input.required_text(SOURCE);
     let (view, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let source = source(cx, &view, &account, &arn)?;
     let names = principal_context_keys(&source, &input.texts("PolicyInputList"));

@@ -40,7 +40,7 @@ async fn create_job(cx: &Context, kind: ReportKind, target: String) -> Result<Fi
 }
 
 pub(crate) async fn generate(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty("Arn");
+    let arn = input.required_text("Arn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     grants::target(&account, &arn)?;
     let kind = match input.text_or_empty("Granularity").as_str() {
@@ -153,7 +153,7 @@ fn action_usage(
 }
 
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let job = input.text_or_empty("JobId");
+    let job = input.required_text("JobId");
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
@@ -208,8 +208,8 @@ fn find_service(
 }
 
 pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let job = input.text_or_empty("JobId");
-    let service = find_service(cx, &input.text_or_empty("ServiceNamespace"))?;
+    let job = input.required_text("JobId");
+    let service = find_service(cx, &input.required_text("ServiceNamespace"))?;
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, false)?;
     let target = grants::target(&account, &report.subject)?;
@@ -235,7 +235,7 @@ pub(crate) async fn get_with_entities(cx: &Context, input: &Fields) -> Result<Fi
 }
 
 pub(crate) async fn list_granting(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let arn = input.text_or_empty("Arn");
+    let arn = input.required_text("Arn");
     let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
     let target = grants::target(&account, &arn)?;
     if let grants::Target::Policy(_) = target {
@@ -264,7 +264,7 @@ pub(crate) async fn generate_organization(
     cx: &Context,
     input: &Fields,
 ) -> Result<Fields, ApiError> {
-    let (path, state) = (input.text_or_empty("EntityPath"), &cx.caller()?.state);
+    let (path, state) = (input.required_text("EntityPath"), &cx.caller()?.state);
     let report = format!("arn:{}:iam::{}:access-report/{path}", state.partition(), state.id());
     let (view, _) = cx.read(ResourceRef::Arn(&report)).await?;
     require_management_account(cx, &view)?;
@@ -337,7 +337,7 @@ fn service_usage<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, 
 
 /// Reports on all services, unlike AWS, which omits those that SCPs do not allow.
 pub(crate) async fn get_organization(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    let job = input.text_or_empty("JobId");
+    let job = input.required_text("JobId");
     let (view, account) = cx.read(ResourceRef::Account).await?;
     let (resource, report) = find_job(&account, &job, true)?;
     let organization = require_management_account(cx, &view)?;
