@@ -264,8 +264,7 @@ fn scope(parts: &Parts, body: &[u8]) -> tidegate_aws_protocol::Service {
 }
 
 fn new_request_id(api: &Api) -> String {
-    let id = hex::encode(random_id(api.cluster.platform.as_ref()));
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| id.get(part).unwrap_or_default()).join("-")
+    tidegate_audit::uuid(&random_id(api.cluster.platform.as_ref()))
 }
 
 fn response(status: StatusCode, content_type: &'static str, body: String) -> HttpResponse {

@@ -4,6 +4,7 @@ use core::fmt::Display;
 
 use tidegate_audit::{Check, Event, Identity, alarms, elide, resource_type, truncate_text};
 use tidegate_audit_log::DAY_MILLIS;
+use tidegate_base::ArnRef;
 use tidegate_cluster::ClusterHandle;
 use tidegate_model::{AccountState, EntityKind, TargetResource};
 use tidegate_policy::{Effect, PrincipalKind};
@@ -204,12 +205,8 @@ pub(super) fn other_account(
 ) -> Option<u64> {
     let own_account = event.account;
     let other = |text: &str| {
-        text.split(':')
-            .nth(4)
-            .unwrap_or(text)
-            .parse()
-            .ok()
-            .filter(|account| *account != own_account)
+        let account = ArnRef::parse(text).map_or(text, |arn| arn.account);
+        account.parse().ok().filter(|account| *account != own_account)
     };
     let found = match operation.service {
         _ if operation.has(Flag::CrossAccount) => other(request.get(TARGET).or(request.get(ROLE))?),

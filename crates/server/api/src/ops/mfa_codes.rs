@@ -11,6 +11,7 @@ use tidegate_service::Reason;
 use crate::{
     context::{Authorized, Context},
     error::ApiError,
+    ops::iam::support::is_root,
 };
 
 /// AWS does not reveal what is wrong with the device.
@@ -66,8 +67,7 @@ pub(crate) async fn consume(cx: &Context, input: &Fields) -> Result<Option<u64>,
     }
     let caller = cx.caller()?;
     let (account, principal) = (&caller.state, &caller.resolved.principal);
-    let is_root = principal.arn.ends_with(":root");
-    let user = if is_root { Some("") } else { principal.username.as_deref() };
+    let user = if is_root(caller) { Some("") } else { principal.username.as_deref() };
     let (resource, device) = account
         .mfa_devices_of(user.ok_or_else(unknown_device)?)
         .find(|(r, _)| account.mfa_serial(r) == serial)

@@ -38,7 +38,7 @@ pub(crate) async fn get(
     let missing = || ServiceError::from(Rejection::no_such("service definition", &prefix));
     let stored = account.resource(KIND, &prefix).ok_or_else(missing)?;
     Ok(pb::GetServiceDefinitionResponse {
-        definition: Some(to_definition(&account, &stored.value)),
+        definition: Some(to_definition(&account, &stored.value)?),
         consistency_metadata: wire::read_metadata(cx)?,
     })
 }
@@ -50,7 +50,7 @@ pub(crate) async fn list(
     let (_, account) = cx.read(ResourceRef::Account).await?;
     let definitions = account.resources(KIND).map(|stored| to_definition(&account, &stored.value));
     Ok(pb::ListServiceDefinitionsResponse {
-        definitions: definitions.collect(),
+        definitions: definitions.collect::<Result<_, _>>()?,
         consistency_metadata: wire::read_metadata(cx)?,
     })
 }
@@ -63,11 +63,16 @@ pub(crate) async fn delete(
     Ok(pb::DeleteServiceDefinitionResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
-fn to_definition(account: &AccountState, stored: &Resource) -> pb::ServiceDefinition {
-    pb::ServiceDefinition {
+fn to_definition(
+    account: &AccountState,
+    stored: &Resource,
+) -> Result<pb::ServiceDefinition, ApiError> {
+    let document = StoredDefinition::document_of(stored)
+        .ok_or_else(|| ApiError::internal("a stored service definition has no document"))?;
+    Ok(pb::ServiceDefinition {
         prefix: stored.name.clone(),
         arn: KIND.arn(account, "", &stored.name),
-        document: StoredDefinition::document_of(stored).unwrap_or_default().to_owned(),
+        document: document.to_owned(),
         create_date: Some(wire::timestamp(UnixMillis(stored.created))),
-    }
+    })
 }

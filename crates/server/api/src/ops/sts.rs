@@ -270,10 +270,7 @@ pub(crate) async fn get_access_key_info(cx: &Context, input: &Fields) -> Result<
 
 /// Parses an account ID or the ARN of a root user.
 fn parse_root_target(text: &str) -> Option<AccountId> {
-    if !text.starts_with("arn:") {
-        return text.parse().ok();
-    }
-    let arn = Arn::parse(text).ok()?;
+    let Ok(arn) = Arn::parse(text) else { return text.parse().ok() };
     let is_root = arn.service() == "iam" && arn.region().is_empty() && arn.resource() == "root";
     arn.account_id().filter(|_| is_root)
 }

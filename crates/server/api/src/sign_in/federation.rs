@@ -109,8 +109,9 @@ impl SelectedProvider {
     }
 
     fn check_request(&self, req: &StepContext<'_>, id: &str) -> Result<(), ServiceError> {
-        let time = id.split('_').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default();
-        if req.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_LIFETIME_MS
+        let time = id.split('_').nth(1).and_then(|time| time.parse::<u64>().ok());
+        if let Some(time) = time
+            && req.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_LIFETIME_MS
             && hash(&[id]) == hash(&[&self.request_id(req, time)])
         {
             return Ok(());
@@ -348,7 +349,8 @@ impl SelectedProvider {
                 "the authorization code was already used, or the client secret is wrong ({reason})"
             ))
         })?;
-        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+        let response: Value =
+            serde_json::from_slice(&response).map_err(|_| rejected("it is not valid JSON"))?;
         response
             .get("id_token")
             .and_then(Value::as_str)

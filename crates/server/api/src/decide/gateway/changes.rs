@@ -6,7 +6,7 @@
 use serde_json::{Map, Value, json};
 use tidegate_audit::{Event, OUTCOME, OutboxEvent, Pool};
 use tidegate_audit_log::{Payer, Purpose, over_budget};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_gateway_protocol::{DOCUMENT_BYTES_MAX, changes_configuration, s3::Operation};
 use tidegate_policy::catalog;
 use tidegate_service::{Caller, GatewayDecision, Reason, ServiceError, check};
@@ -57,8 +57,9 @@ impl Recorder<'_> {
         decisions.sort_by_key(|(_, outcome)| outcome.decision.is_allowed());
         self.describe(&mut event, &decisions, true);
         let mut members: Map<_, _> = serde_json::from_str(&event.request).unwrap_or_default();
-        if let Some((_, bucket)) = first.and_then(|first| first.resource.split_once(":s3:::")) {
-            members.insert("bucketName".to_owned(), json!(bucket));
+        let arn = first.and_then(|first| ArnRef::parse(&first.resource));
+        if let Some(ArnRef { service: "s3", region: "", account: "", resource, .. }) = arn {
+            members.insert("bucketName".to_owned(), json!(resource));
         }
         event.request = Value::Object(members).to_string();
         event.is_data = false;

@@ -80,7 +80,7 @@ fn to_exception(exception: &Exception, now: u64) -> pb::ControlException {
     };
     pb::ControlException {
         exception_id: exception.id.clone(),
-        control: exception.control().map(Control::name).unwrap_or_default().to_owned(),
+        control: exception.control().map_or("unknown", Control::name).to_owned(),
         subject: exception.subject.clone(),
         reason: exception.reason.clone(),
         approver: exception.approver.clone(),

@@ -4,10 +4,12 @@
 //! for shapes that have all of the members it can set.
 
 use tidegate_aws_protocol::{Fields, Value};
-use tidegate_base::{Arn, UnixMillis};
+use tidegate_base::{ArnRef, UnixMillis, path_and_name};
 use tidegate_model::{AccountState, EntityKind, PolicyState, record};
 use tidegate_policy::aws_managed;
 use tidegate_service::{display_trust_policy, inactivity::LastUse};
+
+use super::support::name_in;
 
 /// The `PermissionsBoundaryType` of every boundary.
 const BOUNDARY_TYPE: &str = "Policy";
@@ -36,7 +38,8 @@ pub(crate) fn read_tag_changes(input: &Fields) -> (Vec<record::Tag>, Vec<String>
     (set, remove)
 }
 
-fn with_tags(fields: Fields, all: &[record::Tag]) -> Fields {
+/// Adds `Tags`, unless there are none.
+pub(crate) fn with_tags(fields: Fields, all: &[record::Tag]) -> Fields {
     fields.with_some("Tags", (!all.is_empty()).then(|| tags(all)))
 }
 
@@ -178,6 +181,7 @@ pub(crate) fn policy(account: &AccountState, p: &record::Policy) -> Fields {
     with_tags(policy_summary(account, p).with_text("Description", &p.description), &p.tags)
 }
 
+/// Parses a date of an AWS managed policy. An imported policy without one reports the Unix epoch.
 fn date(text: &str) -> UnixMillis {
     UnixMillis::parse(text).unwrap_or_default()
 }
@@ -224,15 +228,13 @@ pub(crate) fn aws_version(p: &aws_managed::ManagedPolicy, document: bool) -> Fie
 
 /// Returns an `AttachedPolicy`.
 pub(crate) fn attached(arn: &str) -> Fields {
-    let name = arn.rsplit('/').next().unwrap_or_default();
-    Fields::new().with("PolicyName", name).with("PolicyArn", arn)
+    Fields::new().with("PolicyName", name_in(arn)).with("PolicyArn", arn)
 }
 
 /// Returns the path in a managed policy's ARN.
-pub(crate) fn policy_path(arn: &str) -> String {
-    let resource = Arn::parse(arn).map(|a| a.resource().to_owned()).unwrap_or_default();
-    let path = resource.strip_prefix("policy").unwrap_or_default();
-    path.rsplit_once('/').map_or_else(|| "/".to_owned(), |(folder, _)| format!("{folder}/"))
+pub(crate) fn policy_path(arn: &str) -> &str {
+    let path = ArnRef::parse(arn).and_then(|arn| arn.resource.strip_prefix("policy"));
+    path.and_then(path_and_name).map_or("/", |(path, _)| path)
 }
 
 /// Returns an access key without its secret.

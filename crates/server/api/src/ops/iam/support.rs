@@ -1,11 +1,12 @@
 //! Helpers that the IAM and STS handlers share: commits, pagination, names and errors.
 
 use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_base::ArnRef;
 use tidegate_model::{
     AccountState, Command, EntityKind, ResourceKind, no_such_resource,
     resource::{ChangeResource, Resource, ResourceBody, ResourceChange},
 };
-use tidegate_service::Reason;
+use tidegate_service::{Caller, Reason};
 
 use crate::{
     context::{CommitResult, Context, ResourceRef},
@@ -56,6 +57,21 @@ pub(crate) fn change_resource(kind: ResourceKind, name: String, change: Resource
     Command::ChangeResource(ChangeResource::new(kind, name, change))
 }
 
+/// Commits a change to a resource, for an operation that has no output.
+pub(crate) async fn commit_change(
+    cx: &Context,
+    kind: ResourceKind,
+    name: String,
+    change: ResourceChange,
+) -> Result<Fields, ApiError> {
+    commit(cx, change_resource(kind, name, change)).await
+}
+
+/// Returns the command that updates the body of a resource.
+pub(crate) fn update_resource(kind: ResourceKind, name: &str, body: ResourceBody) -> Command {
+    change_resource(kind, name.to_owned(), ResourceChange::Update(new_resource(name, body)))
+}
+
 /// Returns a resource without an ID, path or tags.
 pub(crate) fn new_resource(name: &str, body: ResourceBody) -> Resource {
     Resource { name: name.to_owned(), body: Some(body), ..Resource::default() }
@@ -66,6 +82,16 @@ pub(crate) fn user_or_caller(cx: &Context, input: &Fields) -> Result<String, Api
     let caller_name = cx.caller()?.resolved.principal.username.as_deref();
     let requested = input.text("UserName").filter(|name| !name.is_empty());
     Ok(requested.or(caller_name).unwrap_or_default().to_owned())
+}
+
+/// Returns true if the caller acts as its account's root user.
+pub(crate) fn is_root(caller: &Caller) -> bool {
+    ArnRef::parse(&caller.resolved.principal.arn).is_some_and(|arn| arn.resource == "root")
+}
+
+/// Returns the name at the end of an IAM ARN or path.
+pub(crate) fn name_in(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
 }
 
 /// Returns the input member that names an entity of `kind`.
@@ -88,8 +114,7 @@ pub(crate) fn entity_ref(kind: EntityKind, name: &str) -> ResourceRef<'_> {
 
 /// Returns a random ID in the format of a UUID.
 pub(crate) fn random_uuid(cx: &Context) -> String {
-    let id = hex::encode(cx.random_id());
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| id.get(range).unwrap_or_default()).join("-")
+    tidegate_audit::uuid(&cx.random_id())
 }
 
 /// Returns the key that `Marker` continues from; see [`Context::page_start`].
@@ -145,10 +170,15 @@ pub(crate) fn no_such(kind: &str, name: &str) -> ApiError {
     ApiError::new(Code::NoSuchEntity, format!("The {kind} with name {name} cannot be found."))
 }
 
+/// Fails with `NoSuchEntity` unless the user exists. An empty name means the root user.
+pub(crate) fn check_user(account: &AccountState, name: &str) -> Result<(), ApiError> {
+    if name.is_empty() { Ok(()) } else { check_exists(account, EntityKind::User, name) }
+}
+
 /// Returns `NoSuchEntity` in place of `error` if the user does not exist, because AWS reports that
 /// first. An empty name means the root user. Use it only after authorization.
 pub(crate) fn missing_user_or(account: &AccountState, user: &str, error: ApiError) -> ApiError {
-    if user.is_empty() || account.user(user).is_some() { error } else { no_such("user", user) }
+    check_user(account, user).err().unwrap_or(error)
 }
 
 /// Returns a resource, or AWS's `NoSuchEntity` error for it.

@@ -65,8 +65,8 @@ pub(super) async fn resolve_endpoints(
             provider.issuer = discovery.issuer;
         }
         Some(ResourceBody::SamlProvider(saml)) if provider.client_id.is_empty() => {
-            let metadata = saml_metadata::parse(saml).ok();
-            provider.sign_in_url = metadata.and_then(|m| m.sign_in_url).unwrap_or_default();
+            let metadata = saml_metadata::parse(saml).map_err(ApiError::internal)?;
+            provider.sign_in_url = metadata.sign_in_url.unwrap_or_default();
         }
         _ => {
             return Err(ApiError::invalid(

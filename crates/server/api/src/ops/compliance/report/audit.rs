@@ -127,7 +127,7 @@ fn to_record(LoggedEvent { event, .. }: &LoggedEvent) -> FindingRecord {
         event_id: uuid(&event.id),
         event_time: Some(wire::timestamp(UnixMillis(event.time))),
         event_name: rule.unwrap_or(&event.name).clone(),
-        principal: principal.cloned().unwrap_or_default(),
+        principal: principal.map_or("unknown", String::as_str).to_owned(),
         error_code: event.error_code.clone(),
     }
 }

@@ -9,7 +9,7 @@ use tidegate_model::{
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::support::{change_resource, commit, new_resource},
+    ops::iam::support::{commit, commit_change, update_resource},
 };
 
 const POLICY: ResourceKind = ResourceKind::PasswordPolicy;
@@ -31,8 +31,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
         hard_expiry: input.boolean("HardExpiry"),
     };
     let name = cx.caller()?.account.to_string();
-    let update = new_resource(&name, ResourceBody::PasswordPolicy(policy));
-    commit(cx, change_resource(POLICY, name, ResourceChange::Update(update))).await
+    commit(cx, update_resource(POLICY, &name, ResourceBody::PasswordPolicy(policy))).await
 }
 
 pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
@@ -58,9 +57,5 @@ pub(crate) async fn get(cx: &Context, _input: &Fields) -> Result<Fields, ApiErro
 }
 
 pub(crate) async fn delete(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(POLICY, cx.caller()?.account.to_string(), ResourceChange::Delete(true)),
-    )
-    .await
+    commit_change(cx, POLICY, cx.caller()?.account.to_string(), ResourceChange::Delete(true)).await
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{
     AccountState, ResourceKind,
-    resource::{AccountProperties, ResourceBody, ResourceChange, TokenPreferences},
+    resource::{AccountProperties, ResourceBody, TokenPreferences},
 };
 
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::support::{change_resource, commit, new_resource},
+    ops::iam::support::{commit, update_resource},
 };
 
 const PROPERTIES: ResourceKind = ResourceKind::AccountProperties;
@@ -40,8 +40,7 @@ pub(crate) async fn put_properties(cx: &Context, input: &Fields) -> Result<Field
     let properties = requested.into_iter().filter_map(text).collect();
     let name = cx.caller()?.account.to_string();
     let body = ResourceBody::AccountProperties(AccountProperties { properties });
-    let update = new_resource(&name, body);
-    commit(cx, change_resource(PROPERTIES, name, ResourceChange::Update(update))).await
+    commit(cx, update_resource(PROPERTIES, &name, body)).await
 }
 
 /// Returns the account's preferred session token version, 1 by default.
@@ -59,6 +58,5 @@ pub(crate) async fn set_token_version(cx: &Context, input: &Fields) -> Result<Fi
         if input.required_text("GlobalEndpointTokenVersion") == "v2Token" { 2 } else { 1 };
     let name = cx.caller()?.account.to_string();
     let body = ResourceBody::TokenPreferences(TokenPreferences { version });
-    let update = new_resource(&name, body);
-    commit(cx, change_resource(TOKENS, name, ResourceChange::Update(update))).await
+    commit(cx, update_resource(TOKENS, &name, body)).await
 }

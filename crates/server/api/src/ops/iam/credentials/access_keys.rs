@@ -11,7 +11,7 @@ use crate::{
     ops::iam::{
         credentials::owned,
         extensions, shapes,
-        support::{commit, no_such, page_with, reply, user_or_caller},
+        support::{check_user, commit, page_with, reply, user_or_caller},
     },
 };
 
@@ -33,37 +33,22 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        Command::UpdateAccessKey(command::UpdateAccessKey {
-            user: user_or_caller(cx, input)?,
-            id: input.required_text("AccessKeyId"),
-            active: owned::read_status(input)?,
-            delete: false,
-        }),
-    )
-    .await
+    let (user, id) = (user_or_caller(cx, input)?, input.required_text("AccessKeyId"));
+    let active = owned::read_status(input)?;
+    let command = command::UpdateAccessKey { user, id, active, delete: false };
+    commit(cx, Command::UpdateAccessKey(command)).await
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        Command::UpdateAccessKey(command::UpdateAccessKey {
-            user: user_or_caller(cx, input)?,
-            id: input.required_text("AccessKeyId"),
-            active: false,
-            delete: true,
-        }),
-    )
-    .await
+    let (user, id) = (user_or_caller(cx, input)?, input.required_text("AccessKeyId"));
+    let command = command::UpdateAccessKey { user, id, active: false, delete: true };
+    commit(cx, Command::UpdateAccessKey(command)).await
 }
 
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = user_or_caller(cx, input)?;
     let (view, account) = cx.read(ResourceRef::User(&name)).await?;
-    if !name.is_empty() {
-        account.user(&name).ok_or_else(|| no_such("user", &name))?;
-    }
+    check_user(&account, &name)?;
     let keys = account.access_keys(&name).map(|k| (k.id.clone(), k));
     let activity = cx.activity(&view, &account);
     page_with(cx, input, "AccessKeyMetadata", keys, |k| {

@@ -19,7 +19,7 @@ use crate::{
         credentials::owned::{self, status},
         shapes,
         support::{
-            change_resource, commit, find_resource, new_resource, page, page_start, reply,
+            change_resource, commit_change, find_resource, new_resource, page, page_start, reply,
             user_or_caller,
         },
     },
@@ -65,10 +65,6 @@ fn metadata(account: &AccountState, resource: &Resource) -> Fields {
         .with("Expiration", UnixMillis(server_body(resource).expires))
 }
 
-fn with_tags(fields: Fields, resource: &Resource) -> Fields {
-    fields.with_some("Tags", (!resource.tags.is_empty()).then(|| shapes::tags(&resource.tags)))
-}
-
 /// The private key only proves ownership of the certificate. Nothing here serves TLS with it, so it
 /// is not stored.
 pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -100,7 +96,7 @@ pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields
     let created = reply!(committed, Resource)?;
     let output =
         Fields::new().with("ServerCertificateMetadata", metadata(&committed.account, &created));
-    Ok(with_tags(output, &created))
+    Ok(shapes::with_tags(output, &created.tags))
 }
 
 pub(crate) async fn get_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -138,12 +134,12 @@ pub(crate) async fn update_server(cx: &Context, input: &Fields) -> Result<Fields
         ..Resource::default()
     };
     let name = input.required_text("ServerCertificateName");
-    commit(cx, change_resource(SERVER, name, ResourceChange::Update(new))).await
+    commit_change(cx, SERVER, name, ResourceChange::Update(new)).await
 }
 
 pub(crate) async fn delete_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = input.required_text("ServerCertificateName");
-    commit(cx, change_resource(SERVER, name, ResourceChange::Delete(true))).await
+    commit_change(cx, SERVER, name, ResourceChange::Delete(true)).await
 }
 
 fn signing_certificate_fields(user: &str, resource: &Resource) -> Fields {

@@ -12,8 +12,8 @@ use crate::{
     context::{Authorized, Context, ResourceRef},
     error::ApiError,
     ops::iam::support::{
-        change_resource, commit, find_resource, new_resource, no_such, replay_or, reply,
-        user_or_caller,
+        change_resource, commit, commit_change, find_resource, new_resource, no_such, replay_or,
+        reply, update_resource, user_or_caller,
     },
     passwords,
 };
@@ -103,8 +103,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let name = target_user(cx, input)?;
     let reset_required = input.boolean("PasswordResetRequired");
     let command = |hash| {
-        let update = new_resource(&name, ResourceBody::LoginProfile(profile(hash, reset_required)));
-        change_resource(LOGIN, name.clone(), ResourceChange::Update(update))
+        update_resource(LOGIN, &name, ResourceBody::LoginProfile(profile(hash, reset_required)))
     };
     let authorized = cx.authorize_command(&command(String::new()))?;
     let hash = hash(cx, input, authorized, &name).await?;
@@ -112,8 +111,7 @@ pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(LOGIN, user_or_caller(cx, input)?, ResourceChange::Delete(true)))
-        .await
+    commit_change(cx, LOGIN, user_or_caller(cx, input)?, ResourceChange::Delete(true)).await
 }
 
 /// Changes the caller's own password.

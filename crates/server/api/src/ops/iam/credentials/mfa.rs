@@ -4,7 +4,7 @@ use core::ops::RangeInclusive;
 
 use tidegate_authn::{SEED_BYTES, Seed, qr_code_png};
 use tidegate_aws_protocol::{Code, Fields, Value};
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState, Command, Rejection, ResourceKind,
     mfa::{
@@ -23,8 +23,8 @@ use crate::{
         iam::{
             shapes,
             support::{
-                change_resource, commit, missing_user_or, new_resource, no_such, page, page_start,
-                replay_or, reply, user_or_caller,
+                change_resource, check_user, commit, is_root, missing_user_or, new_resource, page,
+                page_start, replay_or, reply, user_or_caller,
             },
         },
         mfa_codes,
@@ -59,13 +59,9 @@ pub(crate) fn device_name(cx: &Context, input: &Fields) -> Result<String, ApiErr
 /// account's name, as `GetUser` reports it.
 fn device_user(cx: &Context, input: &Fields, account: &AccountState) -> Result<String, ApiError> {
     let name = user_or_caller(cx, input)?;
-    let is_root = cx.caller()?.resolved.principal.arn.ends_with(":root");
     let is_account_name = account.account().is_some_and(|a| a.name == name);
-    Ok(if is_root && is_account_name && account.user(&name).is_none() {
-        String::new()
-    } else {
-        name
-    })
+    let names_root = is_root(cx.caller()?) && is_account_name && account.user(&name).is_none();
+    Ok(if names_root { String::new() } else { name })
 }
 
 /// Returns the contents of a new device's QR code: `otpauth://totp/NAME@USER?secret=SEED`.
@@ -115,9 +111,8 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let fields = Fields::new()
         .with("SerialNumber", serial)
         .with("Base32StringSeed", seed.base32().expose().as_bytes().to_vec())
-        .with("QRCodePNG", png)
-        .with_some("Tags", (!created.tags.is_empty()).then(|| shapes::tags(&created.tags)));
-    Ok(Fields::new().with("VirtualMFADevice", fields))
+        .with("QRCodePNG", png);
+    Ok(Fields::new().with("VirtualMFADevice", shapes::with_tags(fields, &created.tags)))
 }
 
 /// Returns the time step of the second of the request's two consecutive codes, if it is in `steps`.
@@ -205,16 +200,13 @@ fn authorize_device<'a>(
 
 pub(crate) async fn deactivate(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let user = device_user(cx, input, &cx.caller()?.state)?;
-    if let Some((_, id)) = input
-        .required_text("SerialNumber")
-        .split_once(":u2f/")
-        .and_then(|(_, name)| name.rsplit_once('-'))
-    {
+    let serial = input.required_text("SerialNumber");
+    let passkey = ArnRef::parse(&serial).and_then(|arn| arn.resource.strip_prefix("u2f/"));
+    if let Some((_, id)) = passkey.and_then(|name| name.rsplit_once('-')) {
         let change = Some(SignInChange::RemovePasskey(id.to_owned()));
         return commit(cx, Command::ChangeSignIn(ChangeSignIn { user, change })).await;
     }
-    let name = hardware_name(&input.required_text("SerialNumber"))
-        .map_or_else(|| device_name(cx, input), Ok)?;
+    let name = hardware_name(&serial).map_or_else(|| device_name(cx, input), Ok)?;
     commit(cx, Command::DeactivateMfaDevice(DeactivateMfaDevice { name, user })).await
 }
 
@@ -271,9 +263,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let name = user_or_caller(cx, input)?;
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
     let user_name = device_user(cx, input, &account)?;
-    if !user_name.is_empty() {
-        account.user(&user_name).ok_or_else(|| no_such("user", &user_name))?;
-    }
+    check_user(&account, &user_name)?;
     let devices = account.mfa_devices_of(&user_name).map(|(r, d)| {
         (r.name.to_ascii_lowercase(), Value::Structure(device_fields(&account, r, d)))
     });

@@ -10,7 +10,7 @@ use tidegate_model::{
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::support::{change_resource, commit, new_resource, no_such, page, user_or_caller},
+    ops::iam::support::{check_user, commit, commit_change, page, update_resource, user_or_caller},
 };
 
 /// Returns the `Status` of a credential.
@@ -60,9 +60,7 @@ pub(crate) async fn list(
 ) -> Result<Fields, ApiError> {
     let name = user_or_caller(cx, input)?;
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
-    if !name.is_empty() {
-        account.user(&name).ok_or_else(|| no_such("user", &name))?;
-    }
+    check_user(&account, &name)?;
     let user = canonical_user_name(&account, &name);
     let now = cx.now().0;
     let items = account.owned_by(kind, &name).map(|r| {
@@ -83,8 +81,7 @@ pub(crate) async fn update(
     body: ResourceBody,
 ) -> Result<Fields, ApiError> {
     let name = owned_name(&user_or_caller(cx, input)?, &input.required_text(member));
-    let update = new_resource(&name, body);
-    commit(cx, change_resource(kind, name, ResourceChange::Update(update))).await
+    commit(cx, update_resource(kind, &name, body)).await
 }
 
 /// Deletes the credential whose ID is in `member`.
@@ -95,5 +92,5 @@ pub(crate) async fn delete(
     member: &str,
 ) -> Result<Fields, ApiError> {
     let name = owned_name(&user_or_caller(cx, input)?, &input.required_text(member));
-    commit(cx, change_resource(kind, name, ResourceChange::Delete(true))).await
+    commit_change(cx, kind, name, ResourceChange::Delete(true)).await
 }

@@ -19,8 +19,8 @@ use crate::{
     ops::iam::{
         credentials::owned::{self, status},
         support::{
-            change_resource, missing_user_or, new_resource, no_such, page, page_start, reply,
-            user_or_caller,
+            change_resource, check_user, missing_user_or, new_resource, page, page_start, reply,
+            update_resource, user_or_caller,
         },
     },
 };
@@ -202,8 +202,7 @@ pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiErr
     let name = owned_name(&user, &input.required_text("ServiceSpecificCredentialId"));
     let command = |hash| {
         let body = ServiceCredential { hash, ..ServiceCredential::default() };
-        let update = new_resource(&name, ResourceBody::ServiceCredential(body));
-        change_resource(KIND, name.clone(), ResourceChange::Update(update))
+        update_resource(KIND, &name, ResourceBody::ServiceCredential(body))
     };
     // A non-empty hash distinguishes a reset from an update.
     let authorized = cx.authorize_command(&command("-".to_owned()))?;
@@ -224,9 +223,7 @@ pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiErro
     let name = if all { String::new() } else { user_or_caller(cx, input)? };
     let resource = if all { ResourceRef::All(Collection::Users) } else { ResourceRef::User(&name) };
     let (_, account) = cx.read(resource).await?;
-    if !name.is_empty() {
-        account.user(&name).ok_or_else(|| no_such("user", &name))?;
-    }
+    check_user(&account, &name)?;
     let now = cx.now().0;
     let matches_service =
         |resource: &Resource| service.is_empty() || body(resource).service == service;

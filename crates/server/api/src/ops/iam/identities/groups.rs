@@ -43,15 +43,12 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        Command::UpdateGroup(resource::UpdateGroup {
-            name: input.required_text("GroupName"),
-            new_name: input.text_or_empty("NewGroupName"),
-            new_path: input.text_or_empty("NewPath"),
-        }),
-    )
-    .await
+    let command = resource::UpdateGroup {
+        name: input.required_text("GroupName"),
+        new_name: input.text_or_empty("NewGroupName"),
+        new_path: input.text_or_empty("NewPath"),
+    };
+    commit(cx, Command::UpdateGroup(command)).await
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

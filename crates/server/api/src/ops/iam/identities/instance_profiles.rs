@@ -13,7 +13,9 @@ use crate::{
     error::ApiError,
     ops::iam::{
         shapes,
-        support::{change_resource, commit, find_resource, no_such, page, page_start, reply},
+        support::{
+            change_resource, commit_change, find_resource, no_such, page, page_start, reply,
+        },
     },
 };
 
@@ -65,8 +67,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     };
     let committed = cx.commit(change_resource(KIND, name, ResourceChange::Create(new))).await?;
     let created = reply!(committed, Resource)?;
-    let tags = (!created.tags.is_empty()).then(|| shapes::tags(&created.tags));
-    let fields = profile(&committed.account, &created).with_some("Tags", tags);
+    let fields = shapes::with_tags(profile(&committed.account, &created), &created.tags);
     Ok(Fields::new().with("InstanceProfile", fields))
 }
 
@@ -79,39 +80,18 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(
-            KIND,
-            input.required_text("InstanceProfileName"),
-            ResourceChange::Delete(true),
-        ),
-    )
-    .await
+    let name = input.required_text("InstanceProfileName");
+    commit_change(cx, KIND, name, ResourceChange::Delete(true)).await
 }
 
 pub(crate) async fn add_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(
-            KIND,
-            input.required_text("InstanceProfileName"),
-            ResourceChange::Add(input.required_text("RoleName")),
-        ),
-    )
-    .await
+    let name = input.required_text("InstanceProfileName");
+    commit_change(cx, KIND, name, ResourceChange::Add(input.required_text("RoleName"))).await
 }
 
 pub(crate) async fn remove_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(
-            KIND,
-            input.required_text("InstanceProfileName"),
-            ResourceChange::Remove(input.required_text("RoleName")),
-        ),
-    )
-    .await
+    let name = input.required_text("InstanceProfileName");
+    commit_change(cx, KIND, name, ResourceChange::Remove(input.required_text("RoleName"))).await
 }
 
 pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

@@ -15,7 +15,7 @@ use crate::{
         federation::{self, saml_metadata},
         iam::{
             shapes,
-            support::{change_resource, commit, find_resource, new_resource},
+            support::{change_resource, commit, commit_change, find_resource, update_resource},
         },
     },
 };
@@ -42,10 +42,6 @@ pub(crate) fn name_from_arn(
     let prefix = format!("arn:{partition}:iam::{}:{resource_type}/", cx.caller()?.account);
     let name = arn.strip_prefix(&prefix).filter(|n| !n.is_empty());
     name.map(ToOwned::to_owned).ok_or_else(|| Rejection::invalid_arn(&arn).into())
-}
-
-fn with_tags(fields: Fields, resource: &Resource) -> Fields {
-    fields.with_some("Tags", (!resource.tags.is_empty()).then(|| shapes::tags(&resource.tags)))
 }
 
 fn providers(
@@ -82,7 +78,7 @@ pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, 
         body: Some(oidc_body(input, input.texts("ClientIDList"))),
         ..Resource::default()
     };
-    let output = with_tags(Fields::new(), &new);
+    let output = shapes::with_tags(Fields::new(), &new.tags);
     let committed =
         cx.commit(change_resource(OIDC, name.clone(), ResourceChange::Create(new))).await?;
     let arn = OIDC.arn(&committed.account, "", &name);
@@ -112,38 +108,22 @@ pub(crate) async fn list_oidc(cx: &Context, _input: &Fields) -> Result<Fields, A
 }
 
 pub(crate) async fn delete_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(OIDC, name_from_arn(cx, input, OIDC)?, ResourceChange::Delete(true)))
-        .await
+    commit_change(cx, OIDC, name_from_arn(cx, input, OIDC)?, ResourceChange::Delete(true)).await
 }
 
 pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(
-            OIDC,
-            name_from_arn(cx, input, OIDC)?,
-            ResourceChange::Add(input.required_text("ClientID")),
-        ),
-    )
-    .await
+    let name = name_from_arn(cx, input, OIDC)?;
+    commit_change(cx, OIDC, name, ResourceChange::Add(input.required_text("ClientID"))).await
 }
 
 pub(crate) async fn remove_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        change_resource(
-            OIDC,
-            name_from_arn(cx, input, OIDC)?,
-            ResourceChange::Remove(input.required_text("ClientID")),
-        ),
-    )
-    .await
+    let name = name_from_arn(cx, input, OIDC)?;
+    commit_change(cx, OIDC, name, ResourceChange::Remove(input.required_text("ClientID"))).await
 }
 
 pub(crate) async fn update_thumbprints(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = name_from_arn(cx, input, OIDC)?;
-    let update = new_resource(&name, oidc_body(input, Vec::new()));
-    commit(cx, change_resource(OIDC, name, ResourceChange::Update(update))).await
+    commit(cx, update_resource(OIDC, &name, oidc_body(input, Vec::new()))).await
 }
 
 /// Parses the request's metadata document.
@@ -182,7 +162,7 @@ pub(crate) async fn create_saml(cx: &Context, input: &Fields) -> Result<Fields, 
         ResourceChange::Create(new.clone()),
     ))?;
     new.body = Some(saml_body(cx, input, authorized)?);
-    let output = with_tags(Fields::new(), &new);
+    let output = shapes::with_tags(Fields::new(), &new.tags);
     let committed =
         cx.commit(change_resource(SAML, name.clone(), ResourceChange::Create(new))).await?;
     let arn = SAML.arn(&committed.account, "", &name);
@@ -240,6 +220,5 @@ pub(crate) async fn update_saml(cx: &Context, input: &Fields) -> Result<Fields, 
 }
 
 pub(crate) async fn delete_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(cx, change_resource(SAML, name_from_arn(cx, input, SAML)?, ResourceChange::Delete(true)))
-        .await
+    commit_change(cx, SAML, name_from_arn(cx, input, SAML)?, ResourceChange::Delete(true)).await
 }

@@ -49,17 +49,14 @@ pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError
 }
 
 pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        Command::UpdateRole(command::UpdateRole {
-            name: input.required_text("RoleName"),
-            description: input.text("Description").map(ToOwned::to_owned),
-            session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
-            etag: cx.options().etag,
-            ..command::UpdateRole::default()
-        }),
-    )
-    .await
+    let command = command::UpdateRole {
+        name: input.required_text("RoleName"),
+        description: input.text("Description").map(ToOwned::to_owned),
+        session_seconds_max: input.unsigned("MaxSessionDuration").unwrap_or_default(),
+        etag: cx.options().etag,
+        ..command::UpdateRole::default()
+    };
+    commit(cx, Command::UpdateRole(command)).await
 }
 
 pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -78,16 +75,13 @@ pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<F
 }
 
 pub(crate) async fn update_trust(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
-    commit(
-        cx,
-        Command::UpdateRole(command::UpdateRole {
-            name: input.required_text("RoleName"),
-            trust_policy: input.required_text("PolicyDocument"),
-            etag: cx.options().etag,
-            ..command::UpdateRole::default()
-        }),
-    )
-    .await
+    let command = command::UpdateRole {
+        name: input.required_text("RoleName"),
+        trust_policy: input.required_text("PolicyDocument"),
+        etag: cx.options().etag,
+        ..command::UpdateRole::default()
+    };
+    commit(cx, Command::UpdateRole(command)).await
 }
 
 pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {

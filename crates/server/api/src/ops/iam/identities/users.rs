@@ -11,7 +11,7 @@ use crate::{
     error::ApiError,
     ops::iam::{
         extensions, shapes,
-        support::{commit, no_such, page_start, page_with, reply, user_or_caller},
+        support::{commit, is_root, no_such, page_start, page_with, reply, user_or_caller},
     },
 };
 
@@ -36,10 +36,9 @@ fn committed_user(committed: &CommitResult) -> Result<Fields, ApiError> {
 pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     let name = user_or_caller(cx, input)?;
     let (_, account) = cx.read(ResourceRef::User(&name)).await?;
-    let is_root = cx.caller()?.resolved.principal.arn.ends_with(":root");
     let user = match account.user(&name) {
         Some(u) => extensions::user(shapes::user(&account, &u.value), &u.value, u.revision),
-        None if name.is_empty() && is_root => shapes::root(&account),
+        None if name.is_empty() && is_root(cx.caller()?) => shapes::root(&account),
         None if name.is_empty() => {
             let message = "Must specify userName when calling with non-User credentials";
             return Err(ApiError::new(Code::ValidationError, message));

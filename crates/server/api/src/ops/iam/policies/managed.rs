@@ -80,8 +80,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let policy = reply!(committed, Policy)?;
     // AWS repeats the tags here, but not the description.
     let fields = shapes::policy_summary(&committed.account, &policy);
-    let fields =
-        fields.with_some("Tags", (!policy.tags.is_empty()).then(|| shapes::tags(&policy.tags)));
+    let fields = shapes::with_tags(fields, &policy.tags);
     Ok(Fields::new().with("Policy", extensions::policy(fields, &policy, committed.reply.revision)))
 }
 

@@ -18,7 +18,7 @@ use crate::{
     context::{Context, ResourceRef},
     decide::QUEUED_STEPS,
     error::ApiError,
-    ops::iam::support::no_such,
+    ops::iam::support::{name_in, no_such},
 };
 
 /// The member that names the simulated entity, which the engine takes separately.
@@ -99,7 +99,7 @@ fn source(
     if !["user", "group", "role"].contains(&resource_type) {
         return Err(invalid());
     }
-    let not_found = || no_such(resource_type, path.rsplit('/').next().unwrap_or_default());
+    let not_found = || no_such(resource_type, name_in(path));
     let (kind, name) = account.find_entity_by_arn(arn).ok_or_else(not_found)?;
     let resolved = match kind {
         EntityKind::User => account.resolve_user(name),

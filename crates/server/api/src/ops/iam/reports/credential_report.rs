@@ -8,19 +8,14 @@ use tidegate_base::UnixMillis;
 use tidegate_model::{
     AccountState, ResourceKind,
     record::AccessKey,
-    resource::{
-        CredentialReport, LoginProfile, PasswordPolicy, Resource, ResourceBody, ResourceChange,
-    },
+    resource::{CredentialReport, LoginProfile, PasswordPolicy, Resource, ResourceBody},
 };
 use tidegate_service::inactivity::{AccountActivity, LastUse};
 
 use crate::{
     context::{Context, ResourceRef},
     error::ApiError,
-    ops::iam::{
-        shapes,
-        support::{change_resource, new_resource},
-    },
+    ops::iam::{shapes, support::update_resource},
 };
 
 /// AWS's header row.
@@ -171,8 +166,7 @@ pub(crate) async fn generate(cx: &Context, _input: &Fields) -> Result<Fields, Ap
     }
     let name = account.id().to_string();
     let body = ResourceBody::CredentialReport(CredentialReport::default());
-    let update = new_resource(&name, body);
-    cx.commit(change_resource(REPORT, name, ResourceChange::Update(update))).await?;
+    cx.commit(update_resource(REPORT, &name, body)).await?;
     let output = Fields::new()
         .with("State", "STARTED")
         .with("Description", "No report exists. Starting a new report generation task");

@@ -8,7 +8,10 @@ use tidegate_base::Arn;
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{PolicyDocument, PolicyKind};
 
-use crate::{error::ApiError, ops::iam::support::no_such};
+use crate::{
+    error::ApiError,
+    ops::iam::support::{name_in, no_such},
+};
 
 /// The entity or policy that a report is about.
 pub(crate) enum Target {
@@ -49,7 +52,7 @@ pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiErr
         "user" | "group" | "role" => account
             .find_entity_by_arn(arn)
             .map(|(kind, name)| Target::Entity(kind, name.to_owned()))
-            .ok_or_else(|| no_such(resource_type, path.rsplit('/').next().unwrap_or_default())),
+            .ok_or_else(|| no_such(resource_type, name_in(path))),
         "policy" => {
             let exists = managed_text(account, arn).is_some();
             exists.then(|| Target::Policy(arn.to_owned())).ok_or_else(|| {
@@ -103,7 +106,7 @@ fn policies_of(
     let attached = account.attached(kind, name).map(|arn: &Arc<str>| {
         let document = managed_document(account, arn)?;
         let fields = Fields::new()
-            .with("PolicyName", arn.rsplit('/').next().unwrap_or_default())
+            .with("PolicyName", name_in(arn))
             .with("PolicyType", "MANAGED")
             .with("PolicyArn", &**arn);
         Ok(GrantingPolicy { fields, document })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidegate_authn::is_own_service;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::Action;
 
 use super::path::RequestPath;
@@ -138,8 +138,7 @@ fn parse_template<'a>(
 ) -> Result<(AccountId, Vec<Part<'a>>), String> {
     let mut pieces = template.split('{');
     let start = pieces.next().unwrap_or_default();
-    let is_arn = start.starts_with("arn:") && start.matches(':').count() >= 5;
-    let account = AccountId::in_arn(start).filter(|_| is_arn).ok_or(
+    let account = ArnRef::parse(start).and_then(ArnRef::account_id).ok_or(
         "tidegate_resource must be an ARN with an account ID, and no placeholder before that",
     )?;
     let mut parts = vec![Part::Literal(start)];
