@@ -12,7 +12,7 @@ use prost_types::Timestamp;
 use tidegate_model::compliance::{Control, Exception};
 use tidegate_proto::compliance::v1::{ComplianceFinding, FindingException};
 
-pub use self::identities::INACTIVE_DAYS_MAX;
+pub use self::identities::{INACTIVE_DAYS_MAX, SET_CONTROL};
 use self::requirements::{Check, REQUIREMENTS, Requirement};
 use crate::{
     facts::{Evidence, Facts},

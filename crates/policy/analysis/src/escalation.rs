@@ -27,8 +27,8 @@ mod world;
 pub use call::{ALLOW_ALL, Call, Tags};
 pub use input::{AccountInput, Facts, Goal, Input, Options, UserFacts};
 pub use report::{
-    Condition, ConditionKind, Finding, Limit, NotExamined, Outcome, Path, Report, StartKind,
-    StatementId, Step,
+    Condition, ConditionKind, ContextValue, Finding, Limit, NotExamined, Outcome, Path, Report,
+    StartKind, StatementId, Step,
 };
 pub use search::search;
 pub use services::{ServiceStep, service_steps};

@@ -63,7 +63,7 @@ pub use compare::{
     compare_policies, compare_while, compare_with_resource_policy, isolate_policy,
 };
 pub use external::{Exposure, ExternalAccess, ExternalAccessReport, TrustZone, external_access};
-pub use formula::{Formula, Literal};
+pub use formula::{Formula, Literal, Predicate};
 pub use known::Unknowns;
 pub use prove::Outcome;
 pub use registered::{Registered, StatementAccess};

@@ -65,6 +65,15 @@ pub enum ActionBlock {
     NotAction(Vec<Box<str>>),
 }
 
+impl ActionBlock {
+    /// Returns the listed patterns, whether or not the element is negated.
+    pub fn listed(&self) -> &[Box<str>] {
+        match self {
+            Self::Action(list) | Self::NotAction(list) => list,
+        }
+    }
+}
+
 /// `Resource` or `NotResource`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResourceBlock {
@@ -72,6 +81,16 @@ pub enum ResourceBlock {
     NotResource(Vec<Box<str>>),
     /// Omitted: the statement applies to the resource that the policy is attached to.
     None,
+}
+
+impl ResourceBlock {
+    /// Returns the listed patterns, whether or not the element is negated.
+    pub fn listed(&self) -> &[Box<str>] {
+        match self {
+            Self::Resource(list) | Self::NotResource(list) => list,
+            Self::None => &[],
+        }
+    }
 }
 
 /// A principal type (`AWS`, `Service`, `Federated`, `CanonicalUser` or `*`) and its value.
@@ -84,6 +103,16 @@ pub enum PrincipalBlock {
     NotPrincipal(Vec<PrincipalPair>),
     /// Omitted: the statement applies to the identity that the policy is attached to.
     None,
+}
+
+impl PrincipalBlock {
+    /// Returns the listed principals, whether or not the element is negated.
+    pub fn listed(&self) -> &[PrincipalPair] {
+        match self {
+            Self::Principal(list) | Self::NotPrincipal(list) => list,
+            Self::None => &[],
+        }
+    }
 }
 
 /// One condition: an operator, a key and its values.

@@ -29,7 +29,7 @@ mod text;
 pub use crate::combine::Exemption;
 pub use change::{Change, Edit, KeySource, PolicyChange, RequestChange, ValueList};
 pub use check::{Check, CheckOutcome, PolicyGroupResult};
-pub use compare::{ElementComparison, FailedElement, NearMiss, StatementMatch};
+pub use compare::{ConditionName, ElementComparison, FailedElement, NearMiss, StatementMatch};
 pub use hint::Hint;
 pub use location::SourceRange;
 pub use suggest::Suggestion;

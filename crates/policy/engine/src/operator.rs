@@ -158,9 +158,32 @@ impl Operator {
         matches!(self.comparison, C::StringEquals | C::StringLike | C::ArnLike) && !self.negated
     }
 
+    /// Returns the operator with another set qualifier.
+    #[must_use]
+    pub fn with_qualifier(self, qualifier: Qualifier) -> Self {
+        Self { qualifier, ..self }
+    }
+
+    /// Returns the operator without its qualifier, negation and `IfExists` suffix.
+    #[must_use]
+    pub fn plain(self) -> Self {
+        let name = match self.name {
+            "StringNotEquals" => "StringEquals",
+            "StringNotEqualsIgnoreCase" => "StringEqualsIgnoreCase",
+            "StringNotLike" => "StringLike",
+            "NumericNotEquals" => "NumericEquals",
+            "DateNotEquals" => "DateEquals",
+            "NotIpAddress" => "IpAddress",
+            "ArnNotEquals" => "ArnEquals",
+            "ArnNotLike" => "ArnLike",
+            name => name,
+        };
+        Self { qualifier: Qualifier::None, negated: false, if_exists: false, name, ..self }
+    }
+
     /// Returns the wildcard equivalent of `StringEquals` or `StringNotEquals`, or `None` for other
     /// operators.
-    pub(crate) fn with_wildcards(self) -> Option<Self> {
+    pub fn with_wildcards(self) -> Option<Self> {
         if self.comparison != C::StringEquals {
             return None;
         }
@@ -221,6 +244,15 @@ mod tests {
             "StringEqualsIfExist",
         ] {
             assert_eq!(Operator::parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_operator_has_a_plain_form() {
+        for (name, ..) in OPERATORS {
+            let suffix = if name == "Null" { "" } else { "IfExists" };
+            let operator = Operator::parse(&format!("ForAnyValue:{name}{suffix}")).unwrap();
+            assert_eq!(Some(operator.plain()), Operator::parse(&name.replace("Not", "")));
         }
     }
 }

@@ -19,13 +19,7 @@ impl PolicyDocument {
     }
 
     fn principals_of_type(&self, wanted: &'static str) -> impl Iterator<Item = &str> {
-        let entries = |block| match block {
-            &PrincipalBlock::Principal(ref all) | &PrincipalBlock::NotPrincipal(ref all) => {
-                all.as_slice()
-            }
-            PrincipalBlock::None => &[],
-        };
-        let all = self.statements.iter().flat_map(move |s| entries(&s.principals));
+        let all = self.statements.iter().flat_map(|s| s.principals.listed());
         all.filter(move |(kind, _)| **kind == *wanted).map(|(_, name)| &**name)
     }
 

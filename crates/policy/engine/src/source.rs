@@ -49,6 +49,25 @@ pub enum PolicySource {
     Input(Arc<str>),
 }
 
+impl PolicySource {
+    /// Returns the policy's name, ID or ARN, without the kind and the owner that it displays with.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Managed(arn) | Self::Boundary(arn) => arn.to_string(),
+            Self::Trust(_) => "trust".to_owned(),
+            Self::Session(number) => number.to_string(),
+            Self::UserInline { name, .. }
+            | Self::GroupInline { name, .. }
+            | Self::RoleInline { name, .. }
+            | Self::Resource(name)
+            | Self::ServiceControl(name)
+            | Self::ResourceControl(name)
+            | Self::VpcEndpoint(name)
+            | Self::Input(name) => name.to_string(),
+        }
+    }
+}
+
 impl fmt::Display for PolicySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -6,82 +6,55 @@
 //! Keys and values come from tenants. They are quoted and escaped unless they are harmless, so that
 //! they cannot pass for another condition.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeSet;
 
 use tidegate_base::parse_date;
 use tidegate_policy::{
-    CompiledPolicy, ConditionEntry, Operator, PolicyDocument,
+    ConditionEntry, Operator,
     internals::{Comparison, Network, Order, Qualifier},
 };
 use tidegate_policy_analysis::{
-    escalation::{Condition, Step},
-    reachability::{Formula, Literal},
+    escalation::{Condition, ContextValue},
+    reachability::{Formula, Predicate},
 };
 
 pub(crate) const TLS_KEY: &str = "aws:SecureTransport";
 
 /// Describes a formula. A test that has no plain wording keeps its operator and key.
 pub(crate) fn describe(formula: &Formula) -> String {
-    Documents::default().describe(formula)
+    let (parts, separator) = match formula {
+        Formula::All(parts) => (parts, " and "),
+        Formula::Any(parts) => (parts, " or "),
+        // An SCP or RCP must reveal no more than these words.
+        _ if is_tls_rule(formula) => return "over TLS".to_owned(),
+        Formula::Is(literal) => return describe_predicate(literal.predicate(), true),
+        Formula::Not(literal) => return describe_predicate(literal.predicate(), false),
+        Formula::True | Formula::False => return formula.to_string(),
+    };
+    let texts = parts.iter().map(|part| match part {
+        Formula::All(_) | Formula::Any(_) => format!("({})", describe(part)),
+        _ => describe(part),
+    });
+    let mut seen = BTreeSet::new();
+    texts.filter(|text| seen.insert(text.clone())).collect::<Vec<_>>().join(separator)
 }
 
-/// The policies that a formula refers to, each parsed once.
-#[derive(Default)]
-struct Documents(BTreeMap<*const CompiledPolicy, Option<PolicyDocument>>);
-
-impl Documents {
-    fn describe(&mut self, formula: &Formula) -> String {
-        let (parts, separator) = match formula {
-            Formula::All(parts) => (parts, " and "),
-            Formula::Any(parts) => (parts, " or "),
-            // An SCP or RCP must reveal no more than these words.
-            _ if is_tls_rule(formula) => return "over TLS".to_owned(),
-            Formula::Is(literal) => return self.describe_literal(literal, true),
-            Formula::Not(literal) => return self.describe_literal(literal, false),
-            Formula::True | Formula::False => return formula.to_string(),
-        };
-        let texts = parts.iter().map(|part| match part {
-            Formula::All(_) | Formula::Any(_) => format!("({})", self.describe(part)),
-            _ => self.describe(part),
-        });
-        let mut seen = BTreeSet::new();
-        texts.filter(|text| seen.insert(text.clone())).collect::<Vec<_>>().join(separator)
-    }
-
-    fn describe_literal(&mut self, literal: &Literal, outcome: bool) -> String {
-        let when = if outcome { "when" } else { "when not" };
-        if literal.condition_key().is_none() {
-            let text = requote(&literal.to_string());
-            return match text.strip_prefix("resource ") {
-                Some(pattern) if outcome => format!("for resources that match {pattern}"),
-                Some(pattern) => format!("for resources that do not match {pattern}"),
-                None => format!("{when} {text}"),
-            };
+/// Describes the requests for which `predicate` evaluates to `outcome`.
+fn describe_predicate(predicate: &Predicate, outcome: bool) -> String {
+    let (when, verb) = if outcome { ("when", "match") } else { ("when not", "do not match") };
+    match predicate {
+        Predicate::Action(pattern) => format!("{when} action {pattern:?}"),
+        Predicate::Resource { pattern, .. } => format!("for resources that {verb} {pattern:?}"),
+        Predicate::Resolves { pattern, .. } => {
+            format!("{when} the variables in {pattern:?} are set")
         }
-        let Some(ConditionEntry { operator, key, values }) = self.entry(literal) else {
-            return format!("{when} {:?}", literal.to_string());
-        };
-        let values: Vec<&str> = values.iter().map(|value| &**value).collect();
-        phrase(&format!("{operator} {key}"), &values, outcome).unwrap_or_else(|| {
-            let values: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
-            format!("{when} {operator} {} {}", quote_key(key), values.join(", "))
-        })
-    }
-
-    /// Returns the condition that a literal came from, or `None` if that is ambiguous.
-    fn entry(&mut self, literal: &Literal) -> Option<&ConditionEntry> {
-        let (source, text) = (literal.statement(), literal.to_string());
-        let document =
-            self.0.entry(Arc::as_ptr(&source.policy)).or_insert_with(|| source.policy.document());
-        let statement = document.as_ref()?.statements().get(source.index)?;
-        let mut entries = statement.conditions.iter().filter(|entry| {
-            literal.condition_key() == Some(&*entry.key)
-                && text.starts_with(&format!("{} ", entry.operator))
-        });
-        entries.next().filter(|_| entries.next().is_none())
+        Predicate::Condition { entry: ConditionEntry { operator, key, values }, .. } => {
+            let values: Vec<&str> = values.iter().map(|value| &**value).collect();
+            phrase(*operator, key, &values, outcome).unwrap_or_else(|| {
+                let values: Vec<_> = values.iter().map(|value| format!("{value:?}")).collect();
+                format!("{when} {operator} {} {}", quote_key(key), values.join(", "))
+            })
+        }
     }
 }
 
@@ -94,24 +67,15 @@ fn quote_key(key: &str) -> String {
     if is_quotable(key) && !key.contains(' ') { key.to_owned() } else { format!("{key:?}") }
 }
 
-/// Quotes and escapes the text between the first and the last backtick.
-fn requote(text: &str) -> String {
-    let quoted = text.split_once('`').and_then(|(start, rest)| {
-        rest.rsplit_once('`').map(|(value, end)| format!("{start}{value:?}{end}"))
-    });
-    quoted.unwrap_or_else(|| text.to_owned())
-}
-
 /// Returns `true` if the formula is a single condition that requires TLS.
 pub(crate) fn is_tls_rule(formula: &Formula) -> bool {
     let (Formula::Is(literal) | Formula::Not(literal)) = formula else { return false };
-    let value = matches!(formula, Formula::Is(_));
-    // This runs for every principal, so it parses no policy. Given the key, only one operator and
-    // value are displayed as each of these texts.
-    literal.condition_key().is_some_and(|key| key.eq_ignore_ascii_case(TLS_KEY))
-        && ["Bool", "BoolIfExists"].iter().any(|operator| {
-            literal.to_string().eq_ignore_ascii_case(&format!("{operator} {TLS_KEY} `{value}`"))
-        })
+    let Predicate::Condition { entry, .. } = literal.predicate() else { return false };
+    let expected = if matches!(formula, Formula::Is(_)) { "true" } else { "false" };
+    entry.key.eq_ignore_ascii_case(TLS_KEY)
+        && entry.operator.comparison == Comparison::Bool
+        && entry.operator.qualifier == Qualifier::None
+        && matches!(entry.values.as_slice(), [value] if value.eq_ignore_ascii_case(expected))
 }
 
 /// Returns `true` if using TLS is enough to satisfy the formula.
@@ -125,18 +89,12 @@ pub(crate) fn needs_only_tls(formula: &Formula) -> bool {
 
 /// Describes a condition of a step in a role chain, as a phrase that can follow "needs". The search
 /// finds one value that works, and not the whole range.
-pub(crate) fn requirement(step: &Step, condition: &Condition) -> String {
-    let found = step.context.iter().find_map(|(key, value)| {
-        let (start, end) = match value {
-            Some(value) => ("a value of ", format!(" such as `{value}`")),
-            None => ("a request without ", String::new()),
-        };
-        let written = condition.text.strip_prefix(start)?.strip_suffix(&end)?;
-        written.eq_ignore_ascii_case(key).then_some((key.as_str(), written, value))
-    });
-    let Some((key, written, value)) = found else { return requote(&condition.text) };
-    let name = subject(written).unwrap_or_else(|| quote_key(written));
-    match (key, value) {
+pub(crate) fn requirement(condition: &Condition) -> String {
+    let Some(ContextValue { key, value }) = &condition.context else {
+        return condition.text.clone();
+    };
+    let name = subject(key).unwrap_or_else(|| quote_key(key));
+    match (key.to_ascii_lowercase().as_str(), value) {
         ("aws:sourceip", Some(value)) => format!("an allowed IP address, such as {value:?}"),
         ("aws:sourceip", None) => "a request with no source IP address".to_owned(),
         ("aws:currenttime", Some(value)) => format!("an allowed time, such as {value:?}"),
@@ -159,11 +117,14 @@ fn subject(key: &str) -> Option<String> {
     })
 }
 
-/// Describes the requests for which a condition evaluates to `outcome`. `condition` is an operator
-/// and a key, such as `Bool aws:SecureTransport`. Returns `None` if no wording is exact.
-pub(crate) fn phrase(condition: &str, values: &[&str], outcome: bool) -> Option<String> {
-    let (operator, key) = condition.split_once(' ')?;
-    let operator = Operator::parse(operator)?;
+/// Describes the requests for which a condition evaluates to `outcome`. Returns `None` if no
+/// wording is exact.
+pub(crate) fn phrase(
+    operator: Operator,
+    key: &str,
+    values: &[&str],
+    outcome: bool,
+) -> Option<String> {
     let is_plain = |text: &&str| !text.is_empty() && !text.contains("${") && is_quotable(text);
     if operator.qualifier != Qualifier::None
         || values.is_empty()

@@ -42,7 +42,9 @@ pub(crate) fn is_old(then: UnixMillis, now: UnixMillis) -> bool {
 
 /// Formats a time, such as `2026-03-14 22:41:07 UTC`.
 pub(crate) fn date(time: UnixMillis) -> String {
-    time.to_string().replace('T', " ").replace('Z', " UTC")
+    let time = time.to_utc();
+    let (hour, minute, second) = time.as_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date())
 }
 
 pub(crate) fn from_proto_timestamp(time: prost_types::Timestamp) -> UnixMillis {

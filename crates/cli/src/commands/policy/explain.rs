@@ -177,7 +177,7 @@ fn comparison_json(comparison_json: &ElementComparison) -> Value {
     json!({
         "element": comparison_json.element.name(),
         "negated": comparison_json.negated,
-        "condition": comparison_json.condition,
+        "condition": comparison_json.condition.as_ref().map(ToString::to_string),
         "expected": comparison_json.expected,
         "resolved": comparison_json.resolved,
         "actual": comparison_json.actual,

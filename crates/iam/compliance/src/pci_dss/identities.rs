@@ -20,7 +20,8 @@ const USER_REVIEW_DAYS: u64 = 184;
 /// The standard leaves this interval to a risk analysis, which it requires once a year.
 const SERVICE_REVIEW_DAYS: u64 = 365;
 
-const SET_CONTROL: &str = "Run `tidegate compliance controls set --preset pci-dss`.";
+/// The remediation of every finding that fails because of how a control is set.
+pub const SET_CONTROL: &str = "Run `tidegate compliance controls set --preset pci-dss`.";
 const SET_RULES: &str = "Run `tidegate sign-in set-rules pci`.";
 const START_REVIEW: &str =
     "Start a review with `tidegate compliance review start`, and sign it off.";

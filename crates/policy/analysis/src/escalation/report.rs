@@ -189,9 +189,28 @@ pub struct Condition {
     pub kind: ConditionKind,
     /// A noun phrase that can follow "needs".
     pub text: String,
+    /// The value that `text` describes, if the condition is about a condition key. It is not
+    /// serialized, so it is `None` in a report that was read from JSON.
+    #[serde(skip)]
+    pub context: Option<ContextValue>,
+}
+
+/// A value of a condition key with which a step is allowed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ContextValue {
+    /// The key as spelled in the policy.
+    pub key: String,
+    /// One value that works, or `None` if the request must not have the key.
+    pub value: Option<String>,
 }
 
 impl Condition {
+    /// Returns every text that can mention an entity.
+    pub(super) fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let context = self.context.iter_mut().flat_map(|c| c.value.iter_mut().chain([&mut c.key]));
+        context.chain([&mut self.text])
+    }
+
     pub(super) fn hidden() -> Self {
         ConditionKind::Guardrail.needs("a condition of an organization policy")
     }
@@ -225,7 +244,16 @@ pub enum ConditionKind {
 
 impl ConditionKind {
     pub(super) fn needs(self, text: impl Into<String>) -> Condition {
-        Condition { kind: self, text: text.into() }
+        Condition { kind: self, text: text.into(), context: None }
+    }
+
+    /// Returns the condition that `key` has a value such as `value`, or is absent.
+    pub(super) fn needs_value(self, key: &str, value: Option<String>) -> Condition {
+        let text = match &value {
+            Some(value) => format!("a value of {key} such as `{value}`"),
+            None => format!("a request without {key}"),
+        };
+        Condition { kind: self, text, context: Some(ContextValue { key: key.to_owned(), value }) }
     }
 }
 

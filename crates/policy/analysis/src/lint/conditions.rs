@@ -241,13 +241,13 @@ fn check_qualifier(
 
 /// Returns the operator name with its qualifier added or removed.
 fn fix_qualifier(operator: Operator, code: LintCode) -> String {
-    let name = operator.to_string();
-    match name.split_once(':') {
-        Some((_, bare)) => bare.to_owned(),
+    let qualifier = match operator.qualifier {
+        Qualifier::ForAllValues | Qualifier::ForAnyValue => Qualifier::None,
         // With `ForAnyValue`, one non-matching value would satisfy a negated operator.
-        None if code == LintCode::MissingQualifier && operator.negated => {
-            format!("ForAllValues:{name}")
+        Qualifier::None if code == LintCode::MissingQualifier && operator.negated => {
+            Qualifier::ForAllValues
         }
-        None => format!("ForAnyValue:{name}"),
-    }
+        Qualifier::None => Qualifier::ForAnyValue,
+    };
+    operator.with_qualifier(qualifier).to_string()
 }

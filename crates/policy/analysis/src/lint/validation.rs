@@ -7,7 +7,7 @@ mod codes;
 mod location;
 
 use tidegate_policy::{
-    ActionBlock, PolicyDocument, PolicyKind, ResourceBlock, Span, Statement,
+    PolicyDocument, PolicyKind, ResourceBlock, Span, Statement,
     catalog::{Catalog, Service},
     internals::json::{self, Json, Located},
     wildcard_matches,
@@ -119,7 +119,7 @@ fn comparisons(catalog: &Catalog<'_>, statement: &Statement) -> usize {
         }
         _ => catalog.services().map(count).sum(),
     };
-    let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
+    let actions = statement.actions.listed();
     let resources = match &statement.resources {
         ResourceBlock::Resource(resources) => resources.len(),
         ResourceBlock::NotResource(_) | ResourceBlock::None => 0,

@@ -9,7 +9,7 @@ use super::{
 };
 use tidegate_base::parse_date;
 use tidegate_policy::{
-    Operator, Version,
+    Version,
     internals::{Comparison, Network, Template},
 };
 
@@ -86,11 +86,10 @@ fn check_literal_wildcard(
         _ => part.split_once('}').map_or(part, |(_, after)| after),
     });
     if literal && outside.any(|part| part.contains(['*', '?'])) {
-        let name = like_operator(operator);
         let fix = condition
             .sole_operator_span
-            .zip(name)
-            .map(|(span, name)| Fix::replace_string(span, &name));
+            .zip(operator.with_wildcards())
+            .map(|(span, like)| Fix::replace_string(span, &like.to_string()));
         diagnostics.add_with_fix(
             LintCode::WildcardWithoutLikeOperator,
             value.span,
@@ -98,13 +97,6 @@ fn check_literal_wildcard(
             fix,
         );
     }
-}
-
-/// Returns the `Like` form of an operator. There is none for the `IgnoreCase` operators.
-fn like_operator(operator: Operator) -> Option<String> {
-    let name = operator.to_string().replace("StringEquals", "StringLike");
-    let name = name.replace("StringNotEquals", "StringNotLike");
-    (operator.comparison == Comparison::StringEquals).then_some(name)
 }
 
 /// Flags values that AWS interprets in a surprising way and that no other code covers.

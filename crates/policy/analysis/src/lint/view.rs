@@ -60,11 +60,8 @@ impl<'a> StatementView<'a> {
             let json = located.and_then(|l| names.iter().find_map(|name| member(l, name)));
             with_spans(values, json, statement.span)
         };
-        let (ActionBlock::Action(actions) | ActionBlock::NotAction(actions)) = &statement.actions;
-        let resources: &[Box<str>] = match &statement.resources {
-            ResourceBlock::Resource(resources) | ResourceBlock::NotResource(resources) => resources,
-            ResourceBlock::None => &[],
-        };
+        let actions = statement.actions.listed();
+        let resources = statement.resources.listed();
         Self {
             catalog,
             kind: document.kind(),

@@ -217,12 +217,7 @@ pub(crate) fn principal_entries<'a>(
     documents: impl IntoIterator<Item = &'a tidegate_policy::PolicyDocument>,
 ) -> BTreeSet<&'a PrincipalPair> {
     let statements = documents.into_iter().flat_map(tidegate_policy::PolicyDocument::statements);
-    statements
-        .flat_map(|statement| match &statement.principals {
-            PrincipalBlock::Principal(list) | PrincipalBlock::NotPrincipal(list) => list.as_slice(),
-            PrincipalBlock::None => &[],
-        })
-        .collect()
+    statements.flat_map(|statement| statement.principals.listed()).collect()
 }
 
 /// Returns `true` if any statement uses `NotPrincipal`.

@@ -4,7 +4,7 @@ use core::fmt;
 use std::collections::BTreeSet;
 
 use tidegate_policy::{
-    Request, StatementRef,
+    ConditionEntry, Request, StatementRef,
     internals::{Rules, Truth},
     wildcard_matches,
 };
@@ -41,7 +41,7 @@ pub struct Literal {
 
 /// The test that a literal performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Predicate {
+pub enum Predicate {
     /// The action matches.
     Action(Box<str>),
     /// The resource matches. `variables` is set if `${...}` is substituted.
@@ -49,7 +49,7 @@ pub(crate) enum Predicate {
     /// Every variable in a pattern has a value.
     Resolves { pattern: Box<str>, variables: bool },
     /// A condition is true.
-    Condition { operator: Box<str>, key: Box<str>, values: Box<[Box<str>]>, variables: bool },
+    Condition { entry: ConditionEntry, variables: bool },
 }
 
 impl PartialEq for Literal {
@@ -65,12 +65,9 @@ impl Literal {
         &self.statement
     }
 
-    /// Returns the condition key as written, or `None` for an action or resource literal.
-    pub fn condition_key(&self) -> Option<&str> {
-        match &self.predicate {
-            Predicate::Condition { key, .. } => Some(key),
-            _ => None,
-        }
+    /// Returns the test that the literal performs.
+    pub fn predicate(&self) -> &Predicate {
+        &self.predicate
     }
 
     /// Evaluates the literal against a request.
@@ -230,7 +227,7 @@ impl fmt::Display for Literal {
             Predicate::Resolves { pattern, .. } => {
                 write!(f, "the variables in `{pattern}` are set")
             }
-            Predicate::Condition { operator, key, values, .. } => {
+            Predicate::Condition { entry: ConditionEntry { operator, key, values }, .. } => {
                 write!(f, "{operator} {key} `{}`", values.join("`, `"))
             }
         }

@@ -35,7 +35,6 @@ mod patterns;
 mod search;
 
 pub(crate) use callers::{CallerClass, all_classes};
-pub(crate) use keys::plain_operator;
 
 /// The result of checking a claim that there is no request of some kind. Ordered so that the
 /// maximum is the result for several claims together.

@@ -14,8 +14,8 @@ use super::{
 };
 use tidegate_base::AccountId;
 use tidegate_policy::{
-    Action, ActionBlock, CompiledPolicy, Context, PolicySet, PolicyType, Principal, Request,
-    ResourceBlock, ResourceFacts, Statement, StatementEffect, StatementRef,
+    Action, CompiledPolicy, Context, PolicySet, PolicyType, Principal, Request, ResourceFacts,
+    Statement, StatementEffect, StatementRef,
     internals::{
         CompiledStatement, Logic, PrincipalMatch, Requirement, Rules, Truth, requirements,
     },
@@ -283,7 +283,7 @@ impl SymbolicEvaluator<'_> {
         statement: &CompiledStatement,
         source: &Statement,
     ) -> Formula {
-        let (ActionBlock::Action(texts) | ActionBlock::NotAction(texts)) = &source.actions;
+        let texts = source.actions.listed();
         let matches = |(index, pattern): (usize, &str)| {
             if self.action.is_trivially_disjoint(pattern) {
                 return Formula::False;
@@ -317,10 +317,7 @@ impl SymbolicEvaluator<'_> {
         rules: Rules,
     ) -> Formula {
         let Some(element) = &statement.resources else { return Formula::True };
-        let texts = match &source.resources {
-            ResourceBlock::Resource(texts) | ResourceBlock::NotResource(texts) => texts.as_slice(),
-            ResourceBlock::None => &[],
-        };
+        let texts = source.resources.listed();
         let mut resolved = Vec::new();
         let mut listed = Vec::new();
         let is_wide = |step: &Step| matches!(step, Step::Char(c) if c.len_utf16() > 1);
@@ -376,9 +373,7 @@ impl SymbolicEvaluator<'_> {
             let mut literal = context.literal(
                 index,
                 Predicate::Condition {
-                    operator: entry.operator.to_string().into(),
-                    key: entry.key.clone(),
-                    values: entry.values.clone().into(),
+                    entry: entry.clone(),
                     variables: context.has_variables
                         && entry.values.iter().any(|v| v.contains("${")),
                 },

@@ -9,7 +9,7 @@ use crate::{
     ResourceFacts, SessionContext, Statement, Version,
 };
 
-use super::{FailedElement, SourceRange, location::ReparsedPolicy};
+use super::{ElementComparison, FailedElement, SourceRange, location::ReparsedPolicy};
 
 /// A change that is part of a suggestion.
 #[derive(Clone, Debug)]
@@ -69,16 +69,13 @@ pub enum ValueList {
 }
 
 impl ValueList {
-    pub(super) fn from_element(
-        element: FailedElement,
-        number: usize,
-        condition: Option<&str>,
-    ) -> Option<Self> {
-        match element {
+    pub(super) fn from_element(compared: &ElementComparison) -> Option<Self> {
+        match compared.element {
             FailedElement::Action => Some(Self::Action),
             FailedElement::Resource => Some(Self::Resource),
             FailedElement::Condition => {
-                Some(Self::Condition(number, condition.unwrap_or_default().to_owned()))
+                let label = compared.condition.as_ref()?.to_string();
+                Some(Self::Condition(compared.condition_index, label))
             }
             FailedElement::Principal => None,
         }

@@ -4,7 +4,7 @@ use core::cell::LazyCell;
 use std::sync::Arc;
 
 use crate::{
-    ActionBlock, CompiledPolicy, ConditionEntry, PrincipalBlock, PrincipalKind, Request,
+    ActionBlock, CompiledPolicy, ConditionEntry, Operator, PrincipalBlock, PrincipalKind, Request,
     ResourceBlock, Statement, StatementRef, Version,
     document::StatementEffect,
     key::Key,
@@ -28,14 +28,23 @@ pub enum FailedElement {
     Condition,
 }
 
+/// The operator and key of a condition. Displays as `StringEquals aws:RequestedRegion`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConditionName {
+    /// The operator with its qualifier and suffix.
+    pub operator: Operator,
+    /// The condition key as written.
+    pub key: String,
+}
+
 /// A comparison between a statement element and the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementComparison {
     pub element: FailedElement,
     /// Whether the element is `NotAction`, `NotResource` or `NotPrincipal`.
     pub negated: bool,
-    /// For a condition, its operator and key, such as `StringEquals aws:RequestedRegion`.
-    pub condition: Option<String>,
+    /// For a condition, its operator and key.
+    pub condition: Option<ConditionName>,
     /// For a condition, its zero-based index in the statement.
     pub condition_index: usize,
     /// The policy's values as written.
@@ -272,7 +281,7 @@ impl StatementComparer<'_> {
         ElementComparison {
             element: FailedElement::Condition,
             negated: false,
-            condition: Some(format!("{} {}", entry.operator, entry.key)),
+            condition: Some(ConditionName { operator: entry.operator, key: entry.key.to_string() }),
             condition_index: number,
             expected,
             resolved,

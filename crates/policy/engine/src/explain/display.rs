@@ -5,8 +5,8 @@ use core::fmt;
 use crate::{PolicySource, StatementRef, document::StatementEffect};
 
 use super::{
-    Change, Edit, ElementComparison, FailedElement, Hint, KeySource, NearMiss, PolicyChange,
-    RequestChange, ValueList,
+    Change, ConditionName, Edit, ElementComparison, FailedElement, Hint, KeySource, NearMiss,
+    PolicyChange, RequestChange, ValueList,
 };
 
 /// Maximum number of values shown per list.
@@ -45,6 +45,12 @@ fn format_values(list: &[String]) -> String {
     }
 }
 
+impl fmt::Display for ConditionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.operator, self.key)
+    }
+}
+
 impl ElementComparison {
     /// Returns the element name as written, including any `Not` prefix.
     pub(super) fn element_name(&self) -> String {
@@ -65,7 +71,8 @@ impl ElementComparison {
     }
 
     pub(super) fn format_sides(&self) -> (String, String) {
-        let policy_name = self.condition.clone().unwrap_or_else(|| self.element_name());
+        let policy_name =
+            self.condition.as_ref().map_or_else(|| self.element_name(), ToString::to_string);
         let resolved = self.resolved.as_ref().filter(|resolved| **resolved != self.expected);
         let resolved = resolved
             .map(|list| format!(" (resolves to {})", format_values(list)))
@@ -73,10 +80,7 @@ impl ElementComparison {
         let expected =
             format!("{policy_name} {}{resolved}", format_values(&self.relevant_values()));
         let actual = match (&self.condition, self.actual.is_empty()) {
-            (Some(policy_name), true) => {
-                let key = policy_name.split_once(' ').map_or("", |(_, key)| key);
-                format!("{key} is not present")
-            }
+            (Some(condition), true) => format!("{} is not present", condition.key),
             _ => format_values(&self.actual),
         };
         (expected, actual)

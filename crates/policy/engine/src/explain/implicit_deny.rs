@@ -63,11 +63,7 @@ fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
                 return statement_change(blocker, miss, failed, Edit::UpgradeVersion);
             }
             Hint::Wildcard { operator, .. } => {
-                let condition = ValueList::from_element(
-                    failed.element,
-                    failed.condition_index,
-                    failed.condition.as_deref(),
-                );
+                let condition = ValueList::from_element(failed);
                 let edit = Edit::ReplaceOperator(condition?, *operator);
                 return statement_change(blocker, miss, failed, edit);
             }
@@ -76,11 +72,7 @@ fn apply_hints(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
         let (original, corrected) = hint.correction()?;
         // Hints refer to substituted values, so only values that appear literally can be replaced.
         failed.expected.iter().find(|written| *written == original)?;
-        let listed = ValueList::from_element(
-            failed.element,
-            failed.condition_index,
-            failed.condition.as_deref(),
-        )?;
+        let listed = ValueList::from_element(failed)?;
         let edit = match hint {
             // The statement's other actions may still need the existing value.
             Hint::MissingContents { .. } | Hint::MissingContainer { .. } => {
@@ -106,11 +98,7 @@ fn add_value(blocker: &Blocker<'_>, miss: &NearMiss) -> Option<Vec<Change>> {
         PrincipalBlock::None => false,
     };
     let request = blocker.request;
-    let listed = ValueList::from_element(
-        failed.element,
-        failed.condition_index,
-        failed.condition.as_deref(),
-    )?;
+    let listed = ValueList::from_element(failed)?;
     let value = match failed.element {
         FailedElement::Action => {
             let limited = match &statement.resources {

@@ -5,11 +5,14 @@ use core::fmt;
 
 use tidegate_base::text::escape;
 
-use crate::{Effect, PolicyType, PrincipalBlock, StatementRef, document::StatementEffect};
+use crate::{
+    Effect, PolicyType, PrincipalBlock, StatementRef, document::StatementEffect,
+    operator::Comparison,
+};
 
 use super::{
-    Change, Check, CheckOutcome, Edit, ElementComparison, Exemption, Explanation, NearMiss,
-    PolicyChange, PolicyGroupResult, StatementMatch,
+    Change, Check, CheckOutcome, ConditionName, Edit, ElementComparison, Exemption, Explanation,
+    NearMiss, PolicyChange, PolicyGroupResult, StatementMatch,
     display::{describe_statement, policy_name},
     suggest::is_blocking,
 };
@@ -228,10 +231,9 @@ fn write_explicit_deny(text: &mut LineBuffer, found: &StatementMatch) {
 
 /// Returns a note if a deny's condition matched only because its key is missing.
 fn note_on_deny(condition: &ElementComparison) -> Option<String> {
-    let name = condition.condition.as_deref().unwrap_or_default();
-    let (operator, key) = name.split_once(' ')?;
+    let ConditionName { operator, key } = condition.condition.as_ref()?;
     let missing = condition.missing_keys.first().is_some_and(|missing| missing == key);
-    (missing && operator != "Null")
+    (missing && operator.comparison != Comparison::Null)
         .then(|| format!("{operator} evaluates to true when {key} is not in the request context."))
 }
 

@@ -3,7 +3,7 @@
 use super::{SimulationError, SimulationSource};
 use crate::{
     PolicyDocument, PolicyKind,
-    document::{ResourceBlock, Statement, Version},
+    document::{Statement, Version},
     key::Key,
     template::variable_names,
 };
@@ -71,10 +71,7 @@ fn names(documents: &[PolicyDocument]) -> Vec<String> {
 /// Returns the keys that a statement references, including duplicates.
 pub(super) fn referenced_keys(statement: &Statement, version: Version) -> Vec<NamedKey> {
     let variables = version == Version::V2012;
-    let resources: &[Box<str>] = match &statement.resources {
-        ResourceBlock::Resource(list) | ResourceBlock::NotResource(list) if variables => list,
-        _ => &[],
-    };
+    let resources = if variables { statement.resources.listed() } else { &[] };
     let mut keys: Vec<NamedKey> = resources.iter().flat_map(|text| in_text(text)).collect();
     for condition in &statement.conditions {
         keys.push(named_key(&condition.key));

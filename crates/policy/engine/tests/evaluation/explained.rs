@@ -163,9 +163,10 @@ fn matching(text: &str, index: usize, failed: &ElementComparison, action: &str) 
     let name = failed.element.name();
     let value = match failed.element {
         FailedElement::Condition => {
-            let (operator, key) = failed.condition.as_ref().unwrap().split_once(' ').unwrap();
+            let condition = failed.condition.as_ref().unwrap();
+            let (operator, key) = (condition.operator.to_string(), &condition.key);
             let block = members["Condition"].as_object_mut().unwrap();
-            let same = |known: &&String| known.eq_ignore_ascii_case(operator);
+            let same = |known: &&String| known.eq_ignore_ascii_case(&operator);
             let operator = block.keys().find(same).unwrap().clone();
             block[&operator].as_object_mut().unwrap().remove(key).unwrap();
             return policy;
@@ -211,7 +212,7 @@ fn has_correct_location(text: &str, failed: &ElementComparison) -> bool {
     let there = &text[column - 1..failed.location.end.1 - 1];
     let not = if failed.negated { "Not" } else { "" };
     let key = match &failed.condition {
-        Some(condition) => condition.split_once(' ').unwrap().1.to_owned(),
+        Some(condition) => condition.key.clone(),
         None => format!("{not}{}", failed.element.name()),
     };
     line == 1 && there.starts_with(&format!("\"{key}\":"))

@@ -1,5 +1,7 @@
 //! Checks the wording of each key under negation and `IfExists`.
 
+use tidegate_policy::Operator;
+
 use super::phrase;
 
 /// Each case is a condition, its wording, and the wording of its negation. `-` means none.
@@ -43,8 +45,11 @@ when the caller’s organization is not set
 
 fn wordings(line: &str) -> [String; 2] {
     let (condition, values) = line.split_once(" = ").unwrap();
+    let (operator, key) = condition.split_once(' ').unwrap();
+    let operator = Operator::parse(operator).unwrap();
     let values: Vec<_> = values.split_whitespace().collect();
-    [true, false].map(|outcome| phrase(condition, &values, outcome).unwrap_or_else(|| "-".into()))
+    [true, false]
+        .map(|outcome| phrase(operator, key, &values, outcome).unwrap_or_else(|| "-".into()))
 }
 
 #[test]

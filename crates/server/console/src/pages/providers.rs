@@ -3,6 +3,7 @@
 use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{
     ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect,
+    internals::{Comparison, Qualifier},
 };
 
 use super::sign_in_settings;
@@ -264,15 +265,16 @@ fn is_audience(key: &str) -> bool {
 
 /// Returns whether a condition requires a claim other than the audience to have specific values.
 fn selects_identities(entry: &ConditionEntry) -> bool {
-    let (key, operator) = (entry.key.to_ascii_lowercase(), entry.operator.to_string());
+    let (key, operator) = (entry.key.to_ascii_lowercase(), entry.operator);
     let is_claim = !["aws:", "sts:"].iter().any(|prefix| key.starts_with(prefix));
     // These operators also accept a token that lacks the claim, but every token has a subject.
     let is_optional = !key.ends_with(":sub")
-        && (operator.ends_with("IfExists") || operator.starts_with("ForAllValues"));
+        && (operator.if_exists || operator.qualifier == Qualifier::ForAllValues);
     is_claim
         && !is_audience(&key)
         && !is_optional
-        && !["Not", "Null", "Bool"].iter().any(|word| operator.contains(word))
+        && !operator.negated
+        && !matches!(operator.comparison, Comparison::Null | Comparison::Bool)
         && entry.values.iter().all(|value| value.contains(char::is_alphanumeric))
 }
 

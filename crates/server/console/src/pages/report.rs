@@ -42,7 +42,7 @@ struct Entry<'a> {
 fn fix_page(finding: &pb::ComplianceFinding) -> Option<(String, &'static str)> {
     let (path, label) = match (finding.requirement.as_str(), finding.identities.as_slice()) {
         // Several requirements fail either because a control is off or because users violate it.
-        _ if finding.remediation.contains("compliance controls set") => {
+        _ if finding.remediation == pci_dss::SET_CONTROL => {
             ("/compliance/controls", "Change the controls")
         }
         ("7.2.4" | "7.2.5.1", _) => ("/compliance/reviews", "Start an access review"),

@@ -358,7 +358,7 @@ fn statement_name(statement: &StatementRef) -> String {
     if let Some(arn) = statement.policy.source().arn().filter(|_| statement.is_guardrail()) {
         return format!("Statement {name} of the organization’s policy {arn}");
     }
-    format!("Statement {name} of “{}”", short_name(&statement.policy.source().to_string()))
+    format!("Statement {name} of “{}”", short_name(&statement.policy.source().name()))
 }
 
 /// Describes why an element of a statement does not match the request.
@@ -368,7 +368,8 @@ fn describe_mismatch(failed: &ElementComparison) -> String {
         Some(condition) => {
             let values: Vec<&str> = failed.expected.iter().map(String::as_str).collect();
             // `join_names` shortens a longer list.
-            let plain = phrase(condition, &values, true).filter(|_| values.len() <= 3);
+            let plain = phrase(condition.operator, &condition.key, &values, true)
+                .filter(|_| values.len() <= 3);
             format!("only {}", plain.unwrap_or_else(|| format!("if {condition} {expected}")))
         }
         None if failed.negated => format!("not for {expected}"),

@@ -241,9 +241,6 @@ impl Solver<'_> {
             return;
         }
         step.context.insert(name.to_ascii_lowercase(), value.clone());
-        step.conditions.extend(kind.map(|kind| match value {
-            Some(value) => kind.needs(format!("a value of {name} such as `{value}`")),
-            None => kind.needs(format!("a request without {name}")),
-        }));
+        step.conditions.extend(kind.map(|kind| kind.needs_value(name, value.clone())));
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_policy::{PolicyDocument, Statement};
+
 use crate::escalation::{
     Call, Condition, Goal, NEW_NAME, Path, Step, Tags,
     engine::{Engine, Meter},
@@ -17,17 +19,24 @@ fn words(text: &str) -> impl Iterator<Item = String> {
     text.split(|c: char| !c.is_alphanumeric()).map(str::to_lowercase)
 }
 
+/// Returns every part of a statement that the search can copy into a path.
+fn names_and_values(statement: &Statement) -> impl Iterator<Item = &str> {
+    let principals = statement.principals.listed().iter().map(|(_, name)| name);
+    let patterns = statement.actions.listed().iter().chain(statement.resources.listed());
+    let conditions =
+        statement.conditions.iter().flat_map(|entry| entry.values.iter().chain([&entry.key]));
+    principals.chain(patterns).chain(conditions).map(|text| &**text)
+}
+
 impl Secrets {
     pub(super) fn new(engine: &Engine<'_>) -> Self {
         let accounts = engine.accounts.by_id.values().filter(|_| engine.options.hide_guardrails);
         let guardrails = accounts.flat_map(|account| account.scps.iter().chain(&account.rcps));
         let documents =
             guardrails.take_while(|_| engine.meter.poll()).flat_map(|policy| &policy.document);
-        let mut secrets = BTreeSet::new();
-        for statement in documents.flat_map(tidegate_policy::PolicyDocument::statements) {
-            let unnamed = tidegate_policy::Statement { sid: None, ..statement.clone() };
-            secrets.extend(words(&unnamed.to_json()));
-        }
+        let statements = documents.flat_map(PolicyDocument::statements);
+        let mut secrets: BTreeSet<_> =
+            statements.flat_map(names_and_values).flat_map(words).collect();
         if secrets.is_empty() {
             return Self(secrets);
         }
@@ -41,7 +50,8 @@ impl Secrets {
         }
         super::goal::PROBES.into_iter().for_each(&mut disclose);
         if let Goal::Access { action, resource } = &engine.options.goal {
-            disclose(&format!("{action} {resource}"));
+            disclose(action);
+            disclose(resource);
         }
         secrets.remove("");
         Self(secrets)
@@ -135,9 +145,28 @@ fn conceal_name(step: &mut Step, arn: &str) {
         _ => None,
     };
     let owners = step.statements.iter_mut().map(|statement| &mut statement.owner);
-    let conditions = step.conditions.iter_mut().map(|condition| &mut condition.text);
+    let conditions = step.conditions.iter_mut().flat_map(Condition::texts_mut);
     let others = [&mut step.actor, &mut step.resource].into_iter().chain(argument);
     for text in owners.chain(conditions).chain(others) {
         *text = text.replace(arn, HIDDEN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_policy::PolicyKind;
+
+    use super::*;
+
+    #[test]
+    fn secrets_contain_no_json_syntax() {
+        let text = r#"{"Statement": {
+            "Sid": "Name", "Effect": "Deny", "NotAction": "iam:Get*", "Resource": "*",
+            "Condition": {"StringEquals": {"sts:ExternalId": "top\nsecret"}}
+        }}"#;
+        let document = PolicyDocument::parse(text, PolicyKind::ServiceControl).unwrap();
+        let found = names_and_values(&document.statements()[0]).flat_map(words);
+        let found: Vec<_> = found.filter(|word| !word.is_empty()).collect();
+        assert_eq!(found, ["iam", "get", "top", "secret", "sts", "externalid"]);
     }
 }

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use tidegate_base::AccountId;
 use tidegate_policy::{
     ConditionEntry, PolicyDocument,
-    internals::{Comparison, Network},
+    internals::{Comparison, Network, Qualifier},
 };
 
-use crate::{reachability::prove::plain_operator, shared_providers};
+use crate::shared_providers;
 
 /// Keys that identify the source of a request. `aws:VpcSourceIp` does not, because anyone can
 /// create a VPC with any addresses.
@@ -56,8 +56,8 @@ pub(crate) fn restricting_conditions(documents: &[&PolicyDocument]) -> Vec<Condi
         if values.is_empty() {
             continue;
         }
-        let operators = ["", "ForAnyValue:"].map(|prefix| plain_operator(entry.operator, prefix));
-        for operator in operators.into_iter().flatten() {
+        let plain = entry.operator.plain();
+        for operator in [plain, plain.with_qualifier(Qualifier::ForAnyValue)] {
             all.push(ConditionEntry { operator, key: entry.key.clone(), values: values.clone() });
         }
     }

@@ -378,9 +378,8 @@ impl Builder<'_, '_> {
         let is_simple = is_two_valued
             && operator.qualifier == Qualifier::None
             && matches!(keys::arity(&name, self.circuit.set_keys), Arity::Single | Arity::Tags);
-        if let Some(plain) =
-            keys::plain_operator(operator, "").filter(|p| is_simple && *p != operator)
-        {
+        let plain = operator.plain();
+        if is_simple && plain != operator {
             let entry = ConditionEntry { operator: plain, ..entry.clone() };
             // A negated condition is true if the plain one is false, and unknown if that is
             // unknown.

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_policy::{
-    Action, ConditionEntry, Context, Operator, Principal, Request, TagKeyCase, Value,
+    Action, ConditionEntry, Context, Principal, Request, TagKeyCase, Value,
     internals::{Comparison, Condition, Truth, simulated_context},
 };
 
@@ -25,12 +25,6 @@ pub(super) use solver::{Solution, solve};
 
 /// Keys that are compared without regard to case in requests that tag IAM resources.
 pub(super) const TAG_KEY_KEYS: [&str; 2] = ["aws:tagkeys", "sts:transitivetagkeys"];
-
-/// Returns `operator` without negation and `IfExists`, and with the given qualifier.
-pub(crate) fn plain_operator(operator: Operator, qualifier: &str) -> Option<Operator> {
-    let text = operator.to_string().replace("Not", "").replace("IfExists", "");
-    Operator::parse(&format!("{qualifier}{}", text.rsplit(':').next()?))
-}
 
 /// A test of one key.
 #[derive(Debug)]

@@ -48,7 +48,8 @@ pub(super) fn compare_for_principal(
         }
     }
     let all: Vec<Statement> = sets.iter().flat_map(policies).flat_map(|p| statements(p)).collect();
-    let all: BTreeSet<&str> = all.iter().flat_map(patterns).map(|pattern| &**pattern).collect();
+    let all: BTreeSet<&str> =
+        all.iter().flat_map(|s| s.actions.listed()).map(|pattern| &**pattern).collect();
     if all.len() > PATTERNS_MAX {
         return Comparison::unknown(SearchLimit::Pairs);
     }
@@ -131,11 +132,6 @@ fn statements(policy: &CompiledPolicy) -> Vec<Statement> {
     document.map(|document| document.statements().to_vec()).unwrap_or_default()
 }
 
-fn patterns(statement: &Statement) -> &[Box<str>] {
-    let (ActionBlock::Action(patterns) | ActionBlock::NotAction(patterns)) = &statement.actions;
-    patterns
-}
-
 /// Returns a pattern's service prefix in lowercase, or `None` if it can match several services.
 pub(super) fn service(pattern: &str) -> Option<String> {
     let (name, _) = pattern.split_once(':')?;
@@ -169,7 +165,7 @@ fn restrict_to_services(
         if let ActionBlock::Action(patterns) = &mut statement.actions {
             patterns.retain(|p| service(p).is_none_or(|name| services.contains(&name)));
         }
-        if !patterns(&statement).is_empty() {
+        if !statement.actions.listed().is_empty() {
             retained.push(statement.to_json());
         }
     }

@@ -64,7 +64,8 @@ pub(super) fn time(timestamp: Option<prost_types::Timestamp>) -> UnixMillis {
 
 /// Formats the day of a timestamp, such as `2026-03-14`.
 pub(super) fn day(timestamp: Option<prost_types::Timestamp>) -> String {
-    humanize::date(time(timestamp)).chars().take_while(|c| *c != ' ').collect()
+    let time = timestamp.map(humanize::from_proto_timestamp);
+    time.map_or_else(|| "unknown".to_owned(), |time| time.to_utc().date().to_string())
 }
 
 pub(super) fn describe_scope(scope: pb::ReviewScope) -> &'static str {

@@ -220,11 +220,7 @@ fn best_chain(direct: &DirectAccess, caller: &Caller, paths: &[Path]) -> Option<
         if last.check.action == "sts:AssumeRole" && roles.contains(&last.check.resource) {
             return None;
         }
-        let steps = path.steps.iter().chain([&*path.end]);
-        let conditions: BTreeMap<_, _> = steps
-            .flat_map(|step| step.conditions.iter().map(move |c| (c, requirement(step, c))))
-            .collect();
-        let conditions = conditions.into_values().collect();
+        let conditions = path.conditions().into_iter().map(requirement).collect();
         let chain = Chain { caller: caller.clone(), roles, conditions };
         Some((Access { chain: Some(chain), ..last.clone() }, path.steps.len()))
     });
