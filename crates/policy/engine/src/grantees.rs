@@ -59,7 +59,7 @@ fn limits_to(entry: &ConditionEntry, owner: AccountId) -> bool {
     // A wildcard or a variable before the account could match another account's ID.
     let is_owners_arn = |value: &str| {
         let literal = value.split(['*', '?', '$']).next().unwrap_or_default();
-        literal.split(':').nth(4) == Some(owner.as_str())
+        AccountId::digits_in_arn(literal) == Some(owner.as_str())
     };
     is_among(&ACCOUNT_KEYS) && values.iter().all(|value| &**value == owner.as_str())
         || is_among(&ARN_KEYS) && values.iter().all(|value| is_owners_arn(value))

@@ -22,7 +22,7 @@ pub use crate::{
     template::{Template, TemplatePart, without_variables},
     truth::Truth,
     typo::is_typo,
-    wildcard::wildcard_covers,
+    wildcard::{literal_head, wildcard_covers},
 };
 
 /// Makes the entries of `context` override the keys derived from the principal and the resource, so

@@ -87,6 +87,7 @@ extern crate self as tidegate_policy;
 mod action;
 mod budget;
 mod context;
+pub mod iam_arn;
 mod organization;
 mod principal;
 mod request;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use tidegate_base::ArnRef;
+
 use crate::{
     AccountId, Action, Budget, Context, Organization, Principal, catalog::ServiceDefinitions,
 };
@@ -60,10 +62,12 @@ impl ResourceFacts {
 /// S3 authorizes `s3:ListAllMyBuckets` on the literal text `arn:aws:s3:::*`, and AWS's managed
 /// policies depend on that. `caller_arn` selects the partition.
 pub fn implied_resource(action: &str, caller_arn: &str) -> Option<&'static str> {
-    action.eq_ignore_ascii_case("s3:ListAllMyBuckets").then(|| match caller_arn.split(':').nth(1) {
-        Some("aws-cn") => "arn:aws-cn:s3:::*",
-        Some("aws-us-gov") => "arn:aws-us-gov:s3:::*",
-        _ => "arn:aws:s3:::*",
+    action.eq_ignore_ascii_case("s3:ListAllMyBuckets").then(|| {
+        match ArnRef::parse(caller_arn).map(|arn| arn.partition) {
+            Some("aws-cn") => "arn:aws-cn:s3:::*",
+            Some("aws-us-gov") => "arn:aws-us-gov:s3:::*",
+            _ => "arn:aws:s3:::*",
+        }
     })
 }
 

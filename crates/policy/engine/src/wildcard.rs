@@ -161,7 +161,7 @@ pub fn wildcard_covers(pattern: &str, other: &str) -> bool {
 }
 
 /// Returns the text before the first wildcard.
-pub(crate) fn literal_head(pattern: &str) -> &str {
+pub fn literal_head(pattern: &str) -> &str {
     pattern.get(..pattern.find(['*', '?']).unwrap_or(pattern.len())).unwrap_or_default()
 }
 

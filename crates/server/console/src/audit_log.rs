@@ -3,6 +3,7 @@
 use askama::Template;
 use serde_json::Value;
 use tidegate_base::UnixMillis;
+use tidegate_policy::iam_arn;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
 
 use crate::{
@@ -181,7 +182,7 @@ impl Event {
 
     pub(crate) fn caller_name(&self) -> &str {
         let arn = self.get("/userIdentity/arn");
-        let name = match humanize::resource_part(arn).strip_prefix("assumed-role/") {
+        let name = match iam_arn::qualified_name(arn, "assumed-role") {
             Some(session) => session,
             // An IAM user can be named `root` and must not be mistaken for the root user.
             None if arn.ends_with("/root") => arn,

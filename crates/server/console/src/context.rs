@@ -16,7 +16,7 @@ use futures::{
 };
 use prost::Message;
 use tidegate_base::UnixMillis;
-use tidegate_policy::PrincipalKind;
+use tidegate_policy::{PrincipalKind, iam_arn};
 
 use crate::{
     Request, humanize,
@@ -70,7 +70,7 @@ impl<'a> PageContext<'a> {
     /// Returns the user's name, or `role/session` for a role session.
     pub(crate) fn name(&self) -> &str {
         let arn = &*self.viewer.principal.arn;
-        let session = humanize::resource_part(arn).strip_prefix("assumed-role/");
+        let session = iam_arn::qualified_name(arn, "assumed-role");
         session.unwrap_or_else(|| humanize::short_name(arn))
     }
 

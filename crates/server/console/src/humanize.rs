@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tidegate_base::UnixMillis;
 pub(crate) use tidegate_base::units::duration;
+use tidegate_base::{ArnRef, UnixMillis};
 
 pub(crate) const DAY_MILLIS: u64 = 86_400_000;
 
@@ -61,10 +61,9 @@ pub(crate) fn short_name(arn: &str) -> &str {
     arn.rsplit(['/', ':']).next().unwrap_or(arn)
 }
 
-/// Returns the resource part of an ARN, such as `role/ci/deploy`. Match on its start, because a
-/// path can contain text such as `:role/`.
-pub(crate) fn resource_part(arn: &str) -> &str {
-    arn.splitn(6, ':').nth(5).unwrap_or_default()
+/// Returns the resource part of an ARN, such as `role/ci/deploy`, or `None` for other text.
+pub(crate) fn resource_part(arn: &str) -> Option<&str> {
+    ArnRef::parse(arn).map(|arn| arn.resource)
 }
 
 /// Joins names, as in `ada and tom` or `ada, mia, tom and 4 more`.

@@ -1,5 +1,6 @@
 //! The four IAM entity kinds, with their names in IAM operations and their page URLs.
 
+use tidegate_base::ArnRef;
 use tidegate_model::Collection;
 
 use crate::{humanize::short_name, request::link};
@@ -93,8 +94,11 @@ impl Kind {
 
 /// Returns the page URL for an ARN owned by `account` or AWS, or an empty string if there is none.
 pub(crate) fn page_url_for_arn(arn: &str, account: &str) -> String {
-    let parts: Vec<&str> = arn.splitn(6, ':').collect();
-    let ["arn", _, "iam", "", owner, resource] = parts[..] else { return String::new() };
+    let Some(ArnRef { service: "iam", region: "", account: owner, resource, .. }) =
+        ArnRef::parse(arn)
+    else {
+        return String::new();
+    };
     let kind = resource.split_once('/').and_then(|(name, _)| Kind::parse(name));
     match kind.filter(|_| [account, "aws"].contains(&owner) && !arn.ends_with('*')) {
         Some(Kind::Policy) => Kind::Policy.page_url(arn),

@@ -1,7 +1,8 @@
 //! The parameters of a `/switchrole` link, and the role that a browser has switched to.
 
 use serde::{Deserialize, Serialize};
-use tidegate_base::text::is_unprintable;
+use tidegate_base::{ArnRef, text::is_unprintable};
+use tidegate_policy::iam_arn;
 
 use crate::request::link;
 
@@ -41,9 +42,9 @@ impl RoleLink {
 
     /// Returns the link to a role, or `None` if `arn` is not a role's ARN.
     pub fn from_arn(arn: &str) -> Option<Self> {
-        let (prefix, role) = arn.split_once(":role/")?;
-        let account = prefix.rsplit(':').next()?.to_owned();
-        Some(Self { account, role: role.to_owned(), ..Self::default() })
+        let arn = ArnRef::parse(arn)?;
+        let role = arn.resource.strip_prefix("role/")?.to_owned();
+        Some(Self { account: arn.account.to_owned(), role, ..Self::default() })
     }
 
     /// Returns true if the role's name and path have IAM's syntax.
@@ -63,7 +64,7 @@ impl RoleLink {
 
     /// Returns the role's name without its path.
     pub fn name(&self) -> &str {
-        self.role.rsplit('/').next().unwrap_or_default()
+        iam_arn::name(&self.role)
     }
 
     /// Returns the link's path and query.

@@ -8,7 +8,7 @@ use serde_yaml_ng::Value as Yaml;
 use super::schema::{KindSpec, OrderedMap};
 use tidegate_base::Arn;
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Principal, aws_managed, iam_arn,
 };
 
 /// Returns the contents of a file that a test refers to, or a human-readable error.
@@ -118,9 +118,9 @@ pub(crate) fn identity_source(name: &str, principal: &Principal) -> PolicySource
     if let Ok(arn) = Arn::parse(name) {
         return PolicySource::Managed(arn);
     }
-    let owner: Arc<str> = principal.principal_arn.rsplit('/').next().unwrap_or_default().into();
+    let owner: Arc<str> = iam_arn::name(&principal.principal_arn).into();
     let name: Arc<str> = name.into();
-    if principal.principal_arn.contains(":role/") {
+    if iam_arn::has_type(&principal.principal_arn, "role") {
         PolicySource::RoleInline { role: owner, name }
     } else {
         PolicySource::UserInline { user: owner, name }

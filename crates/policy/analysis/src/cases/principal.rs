@@ -5,7 +5,7 @@ use serde_yaml_ng::Value as Yaml;
 
 use super::schema::{OneOrMany, OrderedMap, OrgSpec};
 use tidegate_base::{AccountId, Arn, path_and_name};
-use tidegate_policy::Principal;
+use tidegate_policy::{Principal, iam_arn};
 
 /// A principal (an ARN, a service name or `anonymous`) with its tags and session context.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -96,7 +96,7 @@ impl PrincipalSpec {
     /// Sets the session's issuer: its role, or the user that created a federated user session.
     #[must_use]
     pub fn with_issuer_arn(mut self, arn: Option<String>) -> Self {
-        let is_role = arn.as_deref().is_some_and(|arn| arn.contains(":role/"));
+        let is_role = arn.as_deref().is_some_and(|arn| iam_arn::has_type(arn, "role"));
         *(if is_role { &mut self.role } else { &mut self.user }) = arn;
         self
     }
@@ -132,8 +132,7 @@ impl PrincipalSpec {
             return if is_service { Ok(Principal::service(text)) } else { invalid(text, EXPECTED) };
         }
         let (account, resource) = split_arn(text)?;
-        let kind = resource.split('/').next().unwrap_or_default();
-        let rest = resource.get(kind.len()..).unwrap_or_default();
+        let (kind, rest) = resource.split_at(resource.find('/').unwrap_or(resource.len()));
         let id = |default: &str| self.id.clone().unwrap_or_else(|| default.to_owned());
         match (kind, path_and_name(rest)) {
             ("root", None) if rest.is_empty() => Ok(Principal::root(account)),

@@ -13,7 +13,7 @@ use super::{
 use tidegate_base::AccountId;
 use tidegate_policy::{
     Action, CompiledPolicy, Context, PolicyKind, PolicySet, PolicySource, Principal, Request,
-    ResourceFacts, SessionContext, Value, with_rcp_full_access,
+    ResourceFacts, SessionContext, Value, iam_arn, with_rcp_full_access,
 };
 
 /// Maximum requests per case (actions times resources).
@@ -277,7 +277,7 @@ impl PolicyResolver<'_> {
                 self.policy(value, PolicyKind::Resource, "resource", source).map(Some)
             }
             (None, Some(value)) => {
-                let role = resource.rsplit('/').next().unwrap_or_default();
+                let role = iam_arn::name(resource);
                 let source = |_: &str| Ok(PolicySource::Trust(role.into()));
                 self.policy(value, PolicyKind::Trust, "trust", source).map(Some)
             }

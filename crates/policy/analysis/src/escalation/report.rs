@@ -4,6 +4,7 @@ use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tidegate_policy::iam_arn;
 
 use super::{Call, Goal};
 
@@ -176,7 +177,9 @@ impl fmt::Display for StatementId {
         let (owner, new) = (&self.owner, if self.is_new { "new " } else { "" });
         match &self.policy {
             Some(name) => write!(f, " of the {new}inline policy {name} of {owner}"),
-            None if owner.contains(":role/") => write!(f, " of the {new}trust policy of {owner}"),
+            None if iam_arn::has_type(owner, "role") => {
+                write!(f, " of the {new}trust policy of {owner}")
+            }
             None if self.is_new => write!(f, " of the new version of {owner}"),
             None => write!(f, " of {owner}"),
         }

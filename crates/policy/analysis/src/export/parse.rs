@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use super::{ExportError, ExportedAccount, ExportedPolicy, ExportedUnit, OrganizationExport};
@@ -111,7 +111,9 @@ impl OrganizationExport {
             |name| root.policy_types.iter().any(|t| t.r#type == name && t.status == "ENABLED");
         let enabled = POLICY_TYPES.into_iter().filter(|(_, _, name)| is_enabled(*name));
         let mut export = Self {
-            partition: organization.arn.split(':').nth(1).unwrap_or("aws").to_owned(),
+            partition: ArnRef::parse(&organization.arn)
+                .map_or("aws", |arn| arn.partition)
+                .to_owned(),
             management_account: account_id("organization.json", &organization.master_account_id)?,
             has_all_features: organization.feature_set != "CONSOLIDATED_BILLING",
             id: organization.id,

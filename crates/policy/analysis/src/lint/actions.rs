@@ -7,6 +7,7 @@ use super::{
     suggest::{intended_action, nearest},
     view::{SpannedStr, StatementView, is_star},
 };
+use tidegate_base::ArnRef;
 use tidegate_policy::{
     PolicyKind, ResourceBlock,
     catalog::{AccessLevel, ArnPattern, Catalog, CatalogAction, ResourceType, Service},
@@ -113,9 +114,9 @@ fn matches_listing(action: &CatalogAction, resource: &str) -> bool {
         ("sqs", "ListQueues") => "",
         _ => return false,
     };
-    let fields: Vec<&str> = resource.splitn(6, ':').collect();
-    matches!(*fields, [_, _, service, _, _, pattern]
-        if wildcard_matches(service, action.service) && wildcard_matches(pattern, name))
+    ArnRef::parse(resource).is_some_and(|arn| {
+        wildcard_matches(arn.service, action.service) && wildcard_matches(arn.resource, name)
+    })
 }
 
 /// Returns whether an action is known to match no ARN, not even that of its whole service.
@@ -155,7 +156,7 @@ fn check_resource_match(
         .iter()
         .zip(&types)
         .filter(|(resource, types)| {
-            types.is_empty() || resource.text.splitn(6, ':').nth(5) == Some("*")
+            types.is_empty() || ArnRef::parse(resource.text).is_some_and(|arn| arn.resource == "*")
         })
         .map(|(resource, _)| resource.text.split(':').nth(2).unwrap_or_default())
         .collect();

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::shared_providers;
 use tidegate_base::{AccountId, Arn};
-use tidegate_policy::{PolicyKind, PrincipalBlock};
+use tidegate_policy::{PolicyKind, PrincipalBlock, iam_arn};
 
 /// The actions that a trust policy governs.
 const TRUST_ACTIONS: [&str; 6] = [
@@ -114,18 +114,10 @@ fn check_federated(view: &StatementView<'_>, diagnostics: &mut Diagnostics) {
 /// Returns the actions with which a principal can assume a role, or `None` for an invalid provider.
 fn assume_actions(principal: &SpannedPrincipal<'_>) -> Option<&'static [&'static str]> {
     let provider = principal.value.text;
-    let resource = || provider.splitn(6, ':').nth(5).unwrap_or_default();
     match principal.kind {
         "Federated" if BUILT_IN_PROVIDERS.contains(&provider) => Some(&[WITH_WEB_IDENTITY]),
-        "Federated" if provider.starts_with("arn:") => {
-            if resource().starts_with("oidc-provider/") {
-                Some(&[WITH_WEB_IDENTITY])
-            } else if resource().starts_with("saml-provider/") {
-                Some(&[WITH_SAML])
-            } else {
-                None
-            }
-        }
+        "Federated" if iam_arn::has_type(provider, "oidc-provider") => Some(&[WITH_WEB_IDENTITY]),
+        "Federated" if iam_arn::has_type(provider, "saml-provider") => Some(&[WITH_SAML]),
         "Federated" => None,
         "*" => Some(&[ASSUME, WITH_SAML, WITH_WEB_IDENTITY]),
         _ => Some(&[ASSUME]),

@@ -7,7 +7,7 @@ use super::{
     suggest::nearest,
     view::{SpannedStr, StatementView, is_star},
 };
-use tidegate_base::{AccountId, PARTITIONS};
+use tidegate_base::{AccountId, ArnRef, PARTITIONS};
 use tidegate_policy::{
     catalog::{self, ArnPattern, Catalog, ResourceType},
     internals::without_variables,
@@ -48,9 +48,9 @@ fn first_problem(
     resource: SpannedStr<'_>,
 ) -> Option<(LintCode, Option<Fix>)> {
     let plain = without_variables(resource.text);
-    let parts: Vec<&str> = plain.splitn(6, ':').collect();
     // A shorter ARN ends in a wildcard that covers the remaining fields.
-    let [_, partition, service, region, account, path] = parts.as_slice() else { return None };
+    let arn = ArnRef::parse(&plain)?;
+    let ArnRef { partition, service, region, account, resource: path } = arn;
     if !PARTITIONS.iter().any(|known| wildcard_matches(partition, known)) {
         return Some((LintCode::InvalidPartition, None));
     }
@@ -58,20 +58,20 @@ fn first_problem(
     let Some(types) = types_for_service(catalog, &lower) else {
         return Some(unknown_service(catalog, resource, service));
     };
-    if lower != *service {
+    if lower != service {
         let fixed = resource.text.replacen(service, &lower, 1);
         return Some((
             LintCode::InvalidArnServiceCase,
             Some(Fix::replace_string(resource.span, &fixed)),
         ));
     }
-    if types.is_empty() || matches_any_type(&types, [partition, service, region, account, path]) {
+    if types.is_empty() || matches_any_type(&types, arn) {
         return check_region_and_account(region, account).map(|code| (code, None));
     }
     let (likely, named) = likely_types(&types, path);
-    let code = if matches_any_type(&likely, [partition, service, "*", account, path]) {
+    let code = if matches_any_type(&likely, ArnRef { region: "*", ..arn }) {
         if region.is_empty() { LintCode::MissingArnRegion } else { LintCode::ArnRegionNotAllowed }
-    } else if matches_any_type(&likely, [partition, service, region, "*", path]) {
+    } else if matches_any_type(&likely, ArnRef { account: "*", ..arn }) {
         if account.is_empty() {
             LintCode::MissingArnAccount
         } else {
@@ -85,9 +85,9 @@ fn first_problem(
     Some((code, None))
 }
 
-/// Returns `true` if an ARN with these fields can match one of `types`.
-fn matches_any_type(types: &[&ResourceType], parts: [&str; 5]) -> bool {
-    let pattern = ArnPattern::from_policy(&format!("arn:{}", parts.join(":")));
+/// Returns `true` if `arn` can match one of `types`.
+fn matches_any_type(types: &[&ResourceType], arn: ArnRef<'_>) -> bool {
+    let pattern = ArnPattern::from_policy(&arn.to_string());
     types.iter().any(|resource_type| resource_type.pattern().overlaps(&pattern))
 }
 
@@ -108,8 +108,7 @@ fn likely_types<'a>(
     // A type whose resource field starts with a placeholder matches any path. Use such types only
     // if they agree on having a region and an account.
     let empty_fields = |resource_type: &ResourceType| {
-        let mut parts = resource_type.arn.split(':').skip(3).map(str::is_empty);
-        (parts.next(), parts.next())
+        ArnRef::parse(resource_type.arn).map(|arn| (arn.region.is_empty(), arn.account.is_empty()))
     };
     let open = types
         .iter()
@@ -124,7 +123,7 @@ fn likely_types<'a>(
 }
 
 fn resource_part<'a>(resource_type: &ResourceType<'a>) -> &'a str {
-    resource_type.arn.splitn(6, ':').last().unwrap_or_default()
+    ArnRef::parse(resource_type.arn).map_or(resource_type.arn, |arn| arn.resource)
 }
 
 /// Returns the resource types of the services that match `pattern`, or `None` if no service does.

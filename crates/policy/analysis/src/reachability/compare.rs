@@ -25,6 +25,7 @@ use super::{
     symbolic::{SymbolicDecision, Verdict, evaluate_symbolic_with},
     witness::{BaseRequest, Witness},
 };
+use tidegate_base::ArnRef;
 use tidegate_policy::{
     Action, Context, PolicySet, Request, StatementRef, authorize,
     catalog::{Catalog, CatalogAction, ResourceType, Service},
@@ -427,13 +428,13 @@ impl Comparer<'_> {
     ) -> Witness {
         const KEY: &str = "aws:RequestedRegion";
         const FALLBACKS: [&str; 4] = ["us-east-1", "ap-south-1", "sa-east-1", "af-south-1"];
-        let parts: Vec<&str> = pair.base.resource.splitn(5, ':').collect();
-        let &["arn", partition, service, own, rest] = parts.as_slice() else { return witness };
+        let Some(arn) = ArnRef::parse(&pair.base.resource) else { return witness };
+        let own = arn.region;
         if own.is_empty() || self.scope.resource.is_some() {
             return witness;
         }
         let in_region = |region: &str| Witness {
-            resource: format!("arn:{partition}:{service}:{region}:{rest}"),
+            resource: ArnRef { region, ..arn }.to_string(),
             context: witness.context.clone().with(KEY, region),
             ..witness.clone()
         };

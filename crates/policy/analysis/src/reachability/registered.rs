@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, ResourceBlock, Statement,
     StatementEffect, StatementRef, Version,
@@ -121,7 +121,7 @@ impl Registered {
     }
 
     fn service(&self) -> &str {
-        self.arn.split(':').nth(2).unwrap_or_default()
+        ArnRef::parse(&self.arn).map(|arn| arn.service).unwrap_or_default()
     }
 
     fn target<'a>(&self, action: &'a str, resource: &'a str) -> Target<'a> {

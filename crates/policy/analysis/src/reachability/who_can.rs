@@ -60,7 +60,7 @@ impl<'a> Target<'a> {
 
     /// Returns the account that owns the resource, if it is given or in the ARN.
     pub fn known_owner(&self) -> Option<AccountId> {
-        self.owner.or_else(|| self.resource.split(':').nth(4)?.parse().ok())
+        self.owner.or_else(|| AccountId::in_arn(self.resource))
     }
 
     /// Returns `true` if only trust policies can allow the requests.

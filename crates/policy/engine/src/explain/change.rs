@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     ActionBlock, CompiledPolicy, ConditionEntry, Context, Operator, PolicyDocument, PolicyKind,
     PolicySet, PolicySource, PolicyType, Principal, PrincipalKind, Request, ResourceBlock,
-    ResourceFacts, SessionContext, Statement, Version,
+    ResourceFacts, SessionContext, Statement, Version, iam_arn,
 };
 
 use super::{ElementComparison, FailedElement, SourceRange, location::ReparsedPolicy};
@@ -378,7 +378,7 @@ fn new_source(slot: PolicySlot, request: &Request<'_>) -> PolicySource {
         PolicyType::Trust => PolicySource::Trust(name),
         PolicyType::Resource => PolicySource::Resource(request.resource.into()),
         PolicyType::Identity | PolicyType::Boundary => {
-            let owner = request.principal.principal_arn.rsplit('/').next().unwrap_or_default();
+            let owner = iam_arn::name(&request.principal.principal_arn);
             if request.principal.kind == PrincipalKind::AssumedRole {
                 PolicySource::RoleInline { role: owner.into(), name }
             } else {

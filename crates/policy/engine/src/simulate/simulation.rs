@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     AccountId, Action, Arn, Budget, CompiledPolicy, Context, Guardrails, PolicyDocument,
-    PolicyKind, PolicySet, PolicySource, PolicyType, Principal,
+    PolicyKind, PolicySet, PolicySource, PolicyType, Principal, iam_arn,
 };
 
 /// Maximum number of actions times resources per response.
@@ -213,7 +213,7 @@ fn sources(set: &PolicySet) -> Vec<SimulatedPolicy> {
 fn id(source: &PolicySource) -> String {
     match source {
         PolicySource::Managed(arn) | PolicySource::Boundary(arn) => {
-            arn.resource().rsplit('/').next().unwrap_or_default().to_owned()
+            iam_arn::name(arn.resource()).to_owned()
         }
         PolicySource::UserInline { user, name } => format!("user_{user}_{name}"),
         PolicySource::GroupInline { group, name } => format!("group_{group}_{name}"),

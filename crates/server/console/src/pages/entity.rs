@@ -1,7 +1,7 @@
 //! The user, group and role pages, and the sections that they share.
 
 use tidegate_model::node_local::last_access_key;
-use tidegate_policy::catalog;
+use tidegate_policy::{catalog, iam_arn};
 
 use super::{
     create::usage, credentials, inherited, instance_profiles, listing::Manager, quarantine,
@@ -169,7 +169,7 @@ impl<'a> Entity<'a> {
     }
 
     pub(crate) fn is_aws_managed(&self) -> bool {
-        self.arn().split(':').nth(4) == Some("aws")
+        iam_arn::is_aws_managed(self.arn())
     }
 
     async fn policies(&self) -> Html {
@@ -441,7 +441,7 @@ impl<'a> Entity<'a> {
             ),
             Kind::Policy => None,
         };
-        let action = if humanize::resource_part(self.arn()).starts_with("role/aws-service-role/") {
+        let action = if iam_arn::is_service_linked_role(self.arn()) {
             "iam:DeleteServiceLinkedRole".to_owned()
         } else {
             format!("iam:Delete{}", self.kind.title())

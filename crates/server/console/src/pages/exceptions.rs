@@ -35,7 +35,7 @@ async fn list(ctx: &PageContext<'_>) -> Result<Vec<pb::ControlException>, Consol
 
 fn row(ctx: &PageContext<'_>, exception: &pb::ControlException) -> Row {
     let (id, subject) = (&exception.exception_id, short_name(&exception.subject));
-    let approver = exception.approver.splitn(6, ':').nth(5).unwrap_or("the cluster");
+    let approver = humanize::resource_part(&exception.approver).unwrap_or("the cluster");
     let end = date(exception.revoke_date.or(exception.expire_date).unwrap_or_default());
     let text = format!("{end}. “{}” Approved by {approver}.", exception.reason);
     let row = Row::new(format!("{subject}: {}", exception.control), text);

@@ -3,6 +3,7 @@
 use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{
     ConditionEntry, PolicyDocument, PolicyKind, PrincipalBlock, Statement, StatementEffect,
+    iam_arn,
     internals::{Comparison, Qualifier},
 };
 
@@ -124,7 +125,7 @@ fn is_expired(ctx: &PageContext<'_>, provider: &Xml) -> bool {
 
 pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
     let arn = ctx.query("name");
-    let resource = arn.splitn(6, ':').nth(5).and_then(|resource| resource.split_once('/'));
+    let resource = humanize::resource_part(arn).and_then(|resource| resource.split_once('/'));
     let (kind, parameter, is_oidc) = match resource {
         Some(("oidc-provider", _)) => ("OpenIDConnect", "OpenIDConnectProviderArn", true),
         Some(("saml-provider", _)) => ("SAML", "SAMLProviderArn", false),
@@ -231,7 +232,7 @@ struct TrustingRole {
 /// page.
 fn find_trusting_roles(account: &AccountState, arn: &str, start: &str) -> Vec<TrustingRole> {
     // Well-known OIDC providers can be named by their domain.
-    let domain = arn.split_once(":oidc-provider/").map(|(_, domain)| domain);
+    let domain = iam_arn::qualified_name(arn, "oidc-provider");
     let names_provider = |statement: &&Statement| match &statement.principals {
         PrincipalBlock::Principal(principals) if statement.effect == StatementEffect::Allow => {
             principals.iter().any(|(kind, name)| {
@@ -324,7 +325,7 @@ async fn trusting_roles(ctx: &PageContext<'_>, arn: &str) -> Html {
 fn new_role_url(arn: &str) -> String {
     let template = match name_of(arn) {
         GITHUB => "github",
-        _ if arn.contains(":oidc-provider/") => "oidc",
+        _ if iam_arn::has_type(arn, "oidc-provider") => "oidc",
         _ => "saml",
     };
     link("/roles/new", &[("template", template), ("provider", arn)])

@@ -1,5 +1,6 @@
 //! The resources behind gateways: a list, and one resource's owner, policy and public status.
 
+use tidegate_base::ArnRef;
 use tidegate_proto::resource::v1::{
     GetResourceRequest, GetResourceResponse, ListResourcesRequest, ListResourcesResponse,
     PublicAccessBlock, Resource,
@@ -36,8 +37,7 @@ pub(super) async fn get(ctx: &PageContext<'_>, arn: &str) -> Result<Resource, Co
 
 /// Returns the type and the name of a resource.
 pub(super) fn describe(arn: &str) -> (&'static str, &str) {
-    let mut fields = arn.splitn(6, ':');
-    let (service, name) = (fields.nth(2).unwrap_or_default(), fields.nth(2).unwrap_or(arn));
+    let (service, name) = ArnRef::parse(arn).map_or(("", arn), |arn| (arn.service, arn.resource));
     let (kind, prefix) = match service {
         "s3" => ("S3 bucket", ""),
         "sqs" => ("SQS queue", ""),
@@ -82,7 +82,8 @@ pub(super) async fn read_page(
 /// Returns a list row with the resource's type, owner and status.
 pub(super) fn row(ctx: &PageContext<'_>, resource: &Resource) -> Row {
     let (kind, name) = describe(&resource.arn);
-    let region = resource.arn.split(':').nth(3).filter(|region| !region.is_empty());
+    let region =
+        ArnRef::parse(&resource.arn).map(|arn| arn.region).filter(|region| !region.is_empty());
     let region = region.map(|region| format!(" in {region}")).unwrap_or_default();
     Row::new(name, format!("{kind}{region}, owned by {}", resource.account_id))
         .linked_if_open(ctx, page_url(&resource.arn))

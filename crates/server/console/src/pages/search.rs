@@ -3,6 +3,7 @@
 //! Each kind requires the permission of its list page. Its section reports "No matches" only if
 //! every name was examined.
 
+use tidegate_base::ArnRef;
 use tidegate_model::{AccountState, registered_resource::ResourceArn};
 
 use super::{
@@ -53,7 +54,7 @@ pub(crate) async fn page(ctx: &PageContext<'_>) -> Result<Page, ConsoleError> {
 /// Returns the name in an ARN, or any other query unchanged. A session stands for its role, and an
 /// object for its bucket.
 fn search_text(query: &str) -> &str {
-    match query.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(1)) {
+    match ArnRef::parse(query).map(|arn| arn.service) {
         Some("iam") => humanize::short_name(query),
         Some("sts") => query.split('/').nth(1).unwrap_or(query),
         Some(_) => {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use tidegate_base::parse_date;
 use tidegate_policy::{
-    ConditionEntry, Context, PrincipalKind,
+    ConditionEntry, Context, PrincipalKind, iam_arn,
     internals::{self, Key},
 };
 
@@ -138,7 +138,7 @@ impl Solver<'_> {
             Key::Session(_) => actor.session.origin >= Origin::Service,
             Key::PrincipalTag(_) => is_outsider,
             Key::PrincipalArn | Key::PrincipalType | Key::UserId | Key::Username => {
-                is_outsider && actor.entity.arn.ends_with(":root")
+                is_outsider && iam_arn::is_root(&actor.entity.arn)
             }
             // An export of an organization lists all of its accounts.
             Key::PrincipalOrgId | Key::PrincipalOrgPaths => {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::PrincipalKind;
+use tidegate_policy::{PrincipalKind, iam_arn};
 
 use super::{Hop, Scope};
 use crate::{
@@ -58,7 +58,7 @@ impl Engine<'_> {
     /// Returns the request to assume `role`, with the attributes that the new session inherits.
     pub(crate) fn assume_request<'r>(actor: &Identity, role: &'r Entity) -> Attempt<'r> {
         let action = match actor.principal.kind {
-            PrincipalKind::Federated if actor.entity.arn.contains(":saml-provider/") => {
+            PrincipalKind::Federated if iam_arn::has_type(&actor.entity.arn, "saml-provider") => {
                 "sts:AssumeRoleWithSAML"
             }
             PrincipalKind::Federated => "sts:AssumeRoleWithWebIdentity",

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use tidegate_policy::PolicyDocument;
+use tidegate_policy::{PolicyDocument, iam_arn};
 
 use super::{Act, Actor, Move, Scope, most_certain};
 use crate::escalation::{
@@ -158,7 +158,7 @@ impl Improver<'_> {
         for ((actor, step), grant) in engine.choose_policies(self.world, actors, attempt, key) {
             let is_best = grant.policy.is_unrestricted && step.is_certain();
             // A customer managed policy can be edited afterward.
-            if !grant.name.contains(":aws:policy/")
+            if !iam_arn::is_aws_managed(&grant.name)
                 || grant.policy.statements().any(|s| s.is_allow() && engine.is_relevant(s))
             {
                 choices.push((vec![(actor, step.calling(call(grant.name.to_string())))], grant));

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, rc::Rc};
 
 use tidegate_base::AccountId;
-use tidegate_policy::Principal;
+use tidegate_policy::{Principal, iam_arn};
 
 use super::{Actor, Move, Scope};
 use crate::escalation::{
@@ -179,7 +179,7 @@ impl Engine<'_> {
 
     /// Makes a provider that a role trusts accept the attacker's tokens.
     fn change_provider(&self, (number, actor): &Actor, home: &Account, arn: &str) -> Option<Move> {
-        let (create, delete, updates): (_, _, &[_]) = if arn.contains(":saml-provider/") {
+        let (create, delete, updates): (_, _, &[_]) = if iam_arn::has_type(arn, "saml-provider") {
             ("iam:CreateSAMLProvider", "iam:DeleteSAMLProvider", &["iam:UpdateSAMLProvider"])
         } else {
             (

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tidegate_policy::{
-    ConditionEntry, PolicyDocument,
+    ConditionEntry, PolicyDocument, iam_arn,
     internals::{Comparison, Condition, Key, Qualifier, Template, TemplatePart},
 };
 
@@ -178,7 +178,7 @@ impl Engine<'_> {
                 naming.flat_map(|trust| &trust.document).flat_map(PolicyDocument::aws_principals)
             {
                 if let Some((role, session)) = name.rsplit_once(['/', ':'])
-                    && (role.contains(":assumed-role/") || *role == *principal.entity_id)
+                    && (iam_arn::has_type(role, "assumed-role") || *role == *principal.entity_id)
                     && self.meter.spend_steps(16 * (1 + hints.0.len()))
                 {
                     hints.add(SESSION_NAME, [Hint::Matching(session.to_owned())]);

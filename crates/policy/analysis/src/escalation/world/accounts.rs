@@ -8,7 +8,10 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::{Organization, Principal, internals::Key};
+use tidegate_policy::{
+    Organization, Principal, iam_arn,
+    internals::{Key, literal_head},
+};
 
 use super::{Entity, Kind, Policy, PolicyStatement, load::Loader};
 use crate::{
@@ -61,7 +64,7 @@ impl Account {
         if rest.is_empty() && !is_possible_prefix(pattern, &self.arn(kind, "")) {
             return Vec::new();
         }
-        let prefix = self.arn(kind, rest.split(['*', '?']).next().unwrap_or_default());
+        let prefix = self.arn(kind, literal_head(rest));
         let from = self.entities.range::<str, _>((Bound::Included(&*prefix), Bound::Unbounded));
         from.take_while(|(arn, _)| arn.starts_with(&prefix)).map(|(_, entity)| entity).collect()
     }
@@ -69,7 +72,7 @@ impl Account {
 
 /// Returns `false` if no match of `pattern` can start with `prefix`.
 fn is_possible_prefix(pattern: &str, prefix: &str) -> bool {
-    let head = pattern.split(['*', '?']).next().unwrap_or_default();
+    let head = literal_head(pattern);
     head.starts_with(prefix) || prefix.starts_with(head)
 }
 
@@ -168,6 +171,7 @@ fn trust_key(name: &str) -> String {
         return name.split(':').next().unwrap_or_default().to_owned();
     };
     let mut segments = name.split('/').skip(1);
-    let entity = if name.contains(":assumed-role/") { segments.next() } else { segments.last() };
+    let entity =
+        if iam_arn::has_type(name, "assumed-role") { segments.next() } else { segments.last() };
     entity.map_or_else(|| account.to_owned(), |entity| format!("{account}/{entity}"))
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use tidegate_base::AccountId;
+use tidegate_policy::iam_arn;
 
 use super::Policy;
 use crate::escalation::{Tags, UserFacts};
@@ -104,7 +105,7 @@ impl Entity {
     }
 
     pub(crate) fn name(&self) -> &str {
-        self.arn.rsplit('/').next().unwrap_or_default()
+        iam_arn::name(&self.arn)
     }
 
     pub(crate) fn path(&self) -> &str {

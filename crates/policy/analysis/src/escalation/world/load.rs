@@ -4,7 +4,7 @@
 use core::cell::OnceCell;
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
-use tidegate_policy::{PolicyKind, aws_managed, with_rcp_full_access};
+use tidegate_policy::{PolicyKind, aws_managed, iam_arn, with_rcp_full_access};
 
 use super::{Account, Entity, Grant, Kind, Policy};
 use crate::{
@@ -70,7 +70,9 @@ impl<'a> Loader<'a> {
         let mut entity = Entity::new(Kind::Policy, account.id, &policy.arn);
         let versions = &policy.policy_version_list;
         let Some(default) = versions.iter().find(|v| v.is_default_version) else { return entity };
-        let others = versions.iter().filter(|v| !v.is_default_version && !is_aws(&policy.arn));
+        let others = versions
+            .iter()
+            .filter(|v| !v.is_default_version && !iam_arn::is_aws_managed(&policy.arn));
         for version in [default].into_iter().chain(others) {
             let compiled = self.compile(&version.document.0, PolicyKind::Identity, &policy.arn);
             entity.versions.push((version.version_id.clone(), compiled));
@@ -163,10 +165,6 @@ impl<'a> Loader<'a> {
     }
 }
 
-fn is_aws(arn: &str) -> bool {
-    arn.split(':').nth(4) == Some("aws")
-}
-
 fn missing(name: &str) -> Rc<Policy> {
     Rc::new(Policy::unreadable(format!("{name} is not in the account details")))
 }
@@ -183,7 +181,7 @@ fn insert(mut entity: Entity, tags: &[Tag], input: &AccountInput, account: &mut 
     entity.groups.sort();
     entity.versions.get_mut(1..).unwrap_or_default().sort_by(|a, b| a.0.cmp(&b.0));
     let entity = Rc::new(entity);
-    if !is_aws(&arn) {
+    if !iam_arn::is_aws_managed(&arn) {
         let name = entity.name().to_ascii_lowercase();
         account.by_name.insert((entity.kind, name), Rc::clone(&entity));
     }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_yaml_ng::Value as Yaml;
+use tidegate_base::ArnRef;
 
 /// The parts of a `GetAccountAuthorizationDetails` response that affect decisions. Other members
 /// are ignored, and missing lists are empty.
@@ -21,7 +22,7 @@ impl AccountDetails {
     pub(crate) fn partition(&self) -> &str {
         let users = self.user_detail_list.iter().map(|user| &user.arn);
         let first = users.chain(self.role_detail_list.iter().map(|role| &role.arn)).next();
-        first.and_then(|arn| arn.split(':').nth(1)).unwrap_or("aws")
+        first.and_then(|arn| ArnRef::parse(arn)).map_or("aws", |arn| arn.partition)
     }
 
     /// Parses a complete response.

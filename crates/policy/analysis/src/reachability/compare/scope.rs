@@ -11,7 +11,7 @@ use crate::reachability::{
     known::Unknowns,
     who_can::allow_all_policy,
 };
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, ConditionEntry, PolicyDocument, PolicyKind, PolicySet, Principal,
     PrincipalKind, PrincipalPair, catalog::ServiceDefinitions,
@@ -241,13 +241,9 @@ pub(crate) fn callers_in_condition(entry: &ConditionEntry, home: AccountId) -> V
 
 /// Creates a caller from an example of an ARN pattern. A wildcard account becomes `home`.
 fn caller_from_arn_pattern(text: &str, home: AccountId) -> Option<Caller> {
-    let parts: Vec<&str> = text.splitn(6, ':').collect();
-    let [arn, partition, service, region, account, resource] = parts.as_slice() else {
-        return None;
-    };
-    let account = if account.parse::<AccountId>().is_ok() { account } else { home.as_str() };
-    let region = if region.is_empty() { "" } else { region };
-    let found = Caller::from_arn(&[arn, partition, service, region, account, resource].join(":"));
+    let arn = ArnRef::parse(text)?;
+    let account = arn.account_id().unwrap_or(home);
+    let found = Caller::from_arn(&ArnRef { account: account.as_str(), ..arn }.to_string());
     // For an account, `aws:PrincipalArn` is the ARN of its root user.
     found.map(|caller| match (caller.kind, caller.principal.account) {
         (CallerKind::Account, Some(account)) => {

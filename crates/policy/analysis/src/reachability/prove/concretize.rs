@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     Action, Context, Principal, PrincipalKind, Request, TagKeyCase, Value, internals::Key,
 };
@@ -262,7 +262,7 @@ fn principal(class: &CallerClass, values: &Valuation) -> Option<Principal> {
         organization: usual.organization.clone(),
         session: usual.session.clone(),
         canonical_user_id: usual.canonical_user_id.clone(),
-        ..principal.in_partition(usual.arn.split(':').nth(1)?)
+        ..principal.in_partition(ArnRef::parse(&usual.arn)?.partition)
     })
 }
 

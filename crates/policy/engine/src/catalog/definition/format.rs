@@ -6,7 +6,7 @@ use serde::{
     Deserialize, Deserializer,
     de::{self, MapAccess, Visitor},
 };
-use tidegate_base::PARTITIONS;
+use tidegate_base::{ArnRef, PARTITIONS};
 
 use super::ServiceDefinition;
 use crate::catalog::{AccessLevel, ConditionKey};
@@ -169,17 +169,12 @@ impl Document {
         check_description(&resource_type.description)?;
         let (arn, prefix) = (&resource_type.arn, &self.prefix);
         ensure(arn.len() <= ARN_BYTES_MAX, || format!("the ARN exceeds {ARN_BYTES_MAX} bytes"))?;
-        let fields: Vec<&str> = arn.splitn(6, ':').collect();
-        let is_valid = match fields.as_slice() {
-            ["arn", partition, service, region, account, resource] => {
-                (PARTITIONS.contains(partition) || is_placeholder(partition))
-                    && service == prefix
-                    && [region, account].iter().all(|field| is_format(field))
-                    && !resource.is_empty()
-                    && is_format(resource)
-            }
-            _ => false,
-        };
+        let is_valid = ArnRef::parse(arn).is_some_and(|arn| {
+            (PARTITIONS.contains(&arn.partition) || is_placeholder(arn.partition))
+                && arn.service == prefix.as_str()
+                && !arn.resource.is_empty()
+                && [arn.region, arn.account, arn.resource].into_iter().all(is_format)
+        });
         ensure(is_valid, || {
             format!(
                 "expected an ARN of this service with placeholders instead of wildcards, such as \

@@ -1,6 +1,7 @@
 //! Instructions for assuming a role, derived from its trust policy.
 
 use serde_json::Value;
+use tidegate_policy::iam_arn;
 
 use super::{
     controls::snippet,
@@ -71,15 +72,15 @@ pub(super) fn sections(ctx: &PageContext<'_>, arn: &str, policy: &str) -> Vec<Ht
                 && principals.iter().filter_map(Value::as_str).any(matches)
         })
     };
-    let github = format!(":oidc-provider/{GITHUB_HOST}");
-    let is_other_oidc = |name: &str| name.contains(":oidc-provider/") && !name.ends_with(&github);
+    let is_github =
+        |name: &str| iam_arn::qualified_name(name, "oidc-provider") == Some(GITHUB_HOST);
+    let is_other_oidc = |name: &str| iam_arn::has_type(name, "oidc-provider") && !is_github(name);
     let all = [
         Some(section("Role", "", [snippet("ARN", arn)])),
         trusting("AWS", &|_| true).map(|statement| accounts(ctx, arn, statement)),
-        trusting("Federated", &|name| name.ends_with(&github))
-            .map(|statement| github_actions(ctx, arn, statement)),
+        trusting("Federated", &is_github).map(|statement| github_actions(ctx, arn, statement)),
         trusting("Federated", &is_other_oidc).map(|_| web_identity(ctx, arn)),
-        trusting("Federated", &|name| name.contains(":saml-provider/"))
+        trusting("Federated", &|name| iam_arn::has_type(name, "saml-provider"))
             .map(|statement| saml(arn, statement)),
         trusting("Service", &|name| name == INSTANCE_SERVICE).map(|_| instance(arn)),
     ];
@@ -170,7 +171,8 @@ fn web_identity(ctx: &PageContext<'_>, arn: &str) -> Section {
 
 fn saml(arn: &str, statement: &Value) -> Section {
     let providers = elements(statement.pointer("/Principal/Federated")).iter();
-    let providers = providers.filter_map(Value::as_str).filter(|p| p.contains(":saml-provider/"));
+    let providers =
+        providers.filter_map(Value::as_str).filter(|p| iam_arn::has_type(p, "saml-provider"));
     let values: Vec<_> = providers.map(|provider| format!("{arn},{provider}")).collect();
     let parts = [
         snippet("Attribute name", "https://aws.amazon.com/SAML/Attributes/Role"),

@@ -5,7 +5,7 @@
 //! entity with the same name.
 
 use tidegate_model::EntityKind;
-use tidegate_policy::{PolicyDocument, PolicyKind, StatementEffect, aws_managed};
+use tidegate_policy::{PolicyDocument, PolicyKind, StatementEffect, aws_managed, iam_arn};
 use tidegate_proto::{
     common::v1::{Consistency, consistency::Mode},
     iam::v1 as pb,
@@ -87,11 +87,10 @@ fn parse_subject(kind: Kind, details: &Xml) -> Subject {
 
 /// Plans the deletion of an entity.
 pub(super) async fn plan(ctx: &PageContext<'_>, subject: Subject) -> Result<Plan, ConsoleError> {
-    let is_service_linked =
-        humanize::resource_part(&subject.arn).starts_with("role/aws-service-role/");
+    let is_service_linked = iam_arn::is_service_linked_role(&subject.arn);
     let operation = if is_service_linked { "DeleteServiceLinkedRole" } else { "Delete*" };
     let mut plan = Plan::new(subject.clone(), operation);
-    if subject.arn.split(':').nth(4) == Some("aws") {
+    if iam_arn::is_aws_managed(&subject.arn) {
         plan.conflicts.push("Built-in policies can’t be deleted.".to_owned());
         return Ok(plan);
     }

@@ -51,7 +51,7 @@ pub(super) fn reviewer(input: &str) -> String {
 
 /// Returns `user/NAME`, `role/NAME` or `root`: an ARN without its prefix and path.
 pub(super) fn short_form(arn: &str) -> String {
-    let resource = arn.splitn(6, ':').last().unwrap_or(arn);
+    let resource = humanize::resource_part(arn).unwrap_or(arn);
     match resource.split_once('/') {
         Some((kind, _)) => format!("{kind}/{}", humanize::short_name(arn)),
         None => resource.to_owned(),

@@ -5,10 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::{Membership, ResolvedCaller, record::Role};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal,
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, Principal, iam_arn,
 };
 use tidegate_policy_analysis::reachability::{
     Account, Caller, CallerKind, Formula, Member, Outcome, PrincipalAccess, Registered, Target,
@@ -153,7 +153,7 @@ impl Analysis {
             .map(|access| &*access.result.caller.principal.principal_arn)
             .collect();
         let mut account = account.clone();
-        account.members.retain(|m| m.arn.ends_with(":root") || detailed.contains(&*m.arn));
+        account.members.retain(|m| iam_arn::is_root(&m.arn) || detailed.contains(&*m.arn));
         set_guardrails(&mut account, None);
         let rows = self.who_can(&account, check, should_continue);
         let unguarded: BTreeMap<_, _> = rows.iter().map(|row| (&*row.caller.name, row)).collect();
@@ -279,7 +279,7 @@ fn has_hidden_test(formula: &Formula) -> bool {
 fn applies_to(action: &str, arn: &str) -> bool {
     let service = action.split(':').next().unwrap_or_default();
     is_pattern(service)
-        || arn.split(':').nth(2).is_some_and(|own| own.eq_ignore_ascii_case(service))
+        || ArnRef::parse(arn).is_some_and(|arn| arn.service.eq_ignore_ascii_case(service))
 }
 
 /// Returns `false` if such a caller cannot make the request, whatever the policies allow.

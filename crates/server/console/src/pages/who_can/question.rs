@@ -1,6 +1,6 @@
 //! Turns the form's fields into the pairs of action and resource to analyze.
 
-use tidegate_base::{AccountId, Arn};
+use tidegate_base::{AccountId, Arn, ArnRef};
 use tidegate_model::{AccountState, EntityKind, registered_resource::ResourceArn};
 use tidegate_policy::catalog::{self, AccessLevel, Catalog};
 use tidegate_policy_analysis::checks::validate_action;
@@ -131,8 +131,8 @@ pub(super) fn is_pattern(text: &str) -> bool {
 
 /// Returns the name in the ARN of one role. Its path can contain `*` and `?`, but its name cannot.
 fn role_name(arn: &str) -> Option<&str> {
-    let fields: Vec<&str> = arn.splitn(6, ':').collect();
-    let is_role = matches!(fields[..], ["arn", _, "iam", _, _, name] if name.starts_with("role/"));
+    let ArnRef { service, resource, .. } = ArnRef::parse(arn)?;
+    let is_role = service == "iam" && resource.starts_with("role/");
     Some(short_name(arn)).filter(|name| is_role && !is_pattern(name) && owner_in(arn).is_some())
 }
 
@@ -160,7 +160,8 @@ impl Question {
             let action = known.or(of_service).unwrap_or_else(|| input.action.to_owned());
             (format!("perform {action} on"), vec![action])
         };
-        let name = role_name(&resource).or_else(|| resource.splitn(6, ':').nth(5));
+        let name =
+            role_name(&resource).or_else(|| ArnRef::parse(&resource).map(|arn| arn.resource));
         let phrase = format!("{verb} {}", name.unwrap_or("any resource"));
         let is_preset = input.action.is_empty();
         let mut checks = Vec::new();
@@ -200,16 +201,16 @@ fn expand_resource(input: Input<'_>, account: &AccountState) -> Result<String, C
     } else {
         return Err(ConsoleError::invalid(format!("Enter the ARN of {text}.")));
     };
-    if Arn::parse(&arn).is_err() {
+    let Ok(parsed) = Arn::parse(&arn) else {
         return Err(ConsoleError::invalid(format!(
             "{text} is not a valid ARN. The format is arn:partition:service:region:account:name."
         )));
-    }
+    };
     let partition = account.partition();
-    if arn.split(':').nth(1) != Some(partition) {
+    if parsed.partition() != partition {
         return Err(ConsoleError::invalid(format!("The ARN must start with arn:{partition}:.")));
     }
-    if arn.split(':').nth(2) == Some("iam") && arn.split(':').nth(3) != Some("") {
+    if parsed.service() == "iam" && !parsed.region().is_empty() {
         return Err(ConsoleError::invalid("The ARN of an IAM resource has no region."));
     }
     match ResourceArn::containing(&arn).filter(ResourceArn::is_bucket).map(|found| found.as_str()) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_base::ArnRef;
 use tidegate_model::AccountState;
 use tidegate_policy::{PolicySource, StatementRef};
 use tidegate_policy_analysis::reachability::{
@@ -98,7 +99,9 @@ impl RowBuilder<'_> {
             CallerKind::Role => (short, "Role"),
             CallerKind::RoleSession => (arn, "Role session"),
             CallerKind::FederatedUser => (short, "Federated user"),
-            CallerKind::Account => (arn.split(':').nth(4).unwrap_or(arn), "Any principal"),
+            CallerKind::Account => {
+                (ArnRef::parse(arn).map_or(arn, |arn| arn.account), "Any principal")
+            }
             CallerKind::Service => (arn, "Service"),
             CallerKind::Provider => (arn, "Users of an identity provider"),
         };
@@ -186,7 +189,8 @@ impl RowBuilder<'_> {
             statements.push(("The root user needs no policy".to_owned(), String::new()));
         }
         let action = if is_pattern(&check.action) {
-            format!("{} on {}", check.action, check.resource.splitn(6, ':').last().unwrap_or("*"))
+            let name = ArnRef::parse(&check.resource).map_or(&*check.resource, |arn| arn.resource);
+            format!("{} on {name}", check.action)
         } else {
             check.action.clone()
         };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tidegate_base::AccountId;
-use tidegate_policy::{Principal, PrincipalKind};
+use tidegate_policy::{Principal, PrincipalKind, iam_arn};
 
 use super::super::{AccessChange, CHANGES, Comparison, Difference, SearchLimit, extend_unique};
 use crate::reachability::{Member, Outcome, Witness};
@@ -88,7 +88,7 @@ fn made_by(witness: &Witness, member: Option<&Member>) -> Witness {
     else {
         return witness.clone();
     };
-    let own = member.with_session_name(found.arn.rsplit('/').next().unwrap_or_default()).principal;
+    let own = member.with_session_name(iam_arn::name(&found.arn)).principal;
     let mut principal = Principal { session: found.session.clone(), ..own };
     if found.kind == PrincipalKind::AssumedRole {
         // The example can depend on session tags.
@@ -187,7 +187,7 @@ impl Collector {
             self.report.groups.push(group);
         }
         self.report.groups.sort_by_cached_key(|group| {
-            let only_roots = group.difference.callers.iter().all(|arn| arn.ends_with(":root"));
+            let only_roots = group.difference.callers.iter().all(|arn| iam_arn::is_root(arn));
             (group.kind.clone(), group.difference.change, only_roots)
         });
         self.report

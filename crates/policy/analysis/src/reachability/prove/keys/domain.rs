@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     Context, PrincipalKind, Request, Value, catalog,
     internals::{Key, Values},
@@ -140,7 +140,7 @@ fn with_account(matcher: Matcher, class: &CallerClass, fixed: &Valuation) -> Mat
 /// Returns the shapes and the forbidden patterns of `aws:PrincipalArn`.
 fn principal_arn(class: &CallerClass, fixed: &Valuation) -> (Vec<Matcher>, Vec<Matcher>) {
     let principal = &class.caller.principal;
-    let partition = principal.arn.split(':').nth(1).unwrap_or_default();
+    let partition = ArnRef::parse(&principal.arn).map(|arn| arn.partition).unwrap_or_default();
     let service = if principal.kind == PrincipalKind::FederatedUser { "sts" } else { "iam" };
     let start = Matcher::literal(&format!("arn:{partition}:{service}::"));
     let account = with_account(start.clone(), class, fixed);
