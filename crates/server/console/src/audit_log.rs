@@ -7,7 +7,7 @@ use tidegate_policy::iam_arn;
 use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest, LookupEventsResponse};
 
 use crate::{
-    context::PageContext,
+    context::{PageContext, decode_error},
     html::Html,
     humanize::{self, short_name},
     kind::Kind,
@@ -252,7 +252,10 @@ pub(crate) async fn search(
     Ok(EventPage {
         events: events.collect(),
         next: response.next_page_token,
-        covered_since: humanize::from_proto_timestamp(response.covered_since.unwrap_or_default()).0,
+        covered_since: humanize::from_proto_timestamp(
+            response.covered_since.ok_or_else(decode_error)?,
+        )
+        .0,
         caveats: gaps.into_iter().chain(response.caveats.iter().map(|c| sentence(c))).collect(),
     })
 }

@@ -47,6 +47,11 @@ pub(crate) fn date(time: UnixMillis) -> String {
     format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date())
 }
 
+/// Formats a timestamp of a response like [`date`], or as `unknown` if it is missing.
+pub(crate) fn proto_date(time: Option<prost_types::Timestamp>) -> String {
+    time.map(from_proto_timestamp).map_or_else(|| "unknown".to_owned(), date)
+}
+
 pub(crate) fn from_proto_timestamp(time: prost_types::Timestamp) -> UnixMillis {
     let millis = u64::from(time.nanos.unsigned_abs()) / 1_000_000;
     UnixMillis(time.seconds.unsigned_abs().saturating_mul(1_000).saturating_add(millis))

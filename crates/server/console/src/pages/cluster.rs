@@ -214,19 +214,18 @@ fn nodes(ctx: &PageContext<'_>, samples: &[Sample]) -> Html {
     let mut section = Section::new("Nodes");
     for member in &ctx.replication.members {
         let name = format!("n{}", member.node);
-        let summary = match samples
-            .iter()
-            .find(|sample| sample.name == name)
-            .map(|sample| &sample.info.node)
-        {
-            Some(node) => format!(
-                "Version {}, up for {}",
-                node.version,
-                humanize::duration(humanize::from_proto_duration(node.uptime).unwrap_or_default())
-            ),
-            None if can_query(ctx, member) => "No response".to_owned(),
-            None => "Not queried (run tidegate doctor)".to_owned(),
-        };
+        let summary =
+            match samples.iter().find(|sample| sample.name == name).map(|sample| &sample.info.node)
+            {
+                Some(node) => format!(
+                    "Version {}, up for {}",
+                    node.version,
+                    humanize::from_proto_duration(node.uptime)
+                        .map_or_else(|| "an unknown time".to_owned(), humanize::duration)
+                ),
+                None if can_query(ctx, member) => "No response".to_owned(),
+                None => "Not queried (run tidegate doctor)".to_owned(),
+            };
         let row = Row::new(
             format!("{name} {}", member.region),
             format!("{summary}; {}.", ctx.replication.member_status(member)),

@@ -3,16 +3,16 @@
 use tidegate_compliance::render::control_values;
 use tidegate_proto::compliance::v1 as pb;
 
-use super::exceptions::{self, SERVICE, date};
+use super::exceptions::{self, SERVICE};
 use crate::{
     command::Command,
     context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
-    humanize::{count, short_name},
+    humanize::{count, proto_date, short_name},
     layout::{DetailPage, Page},
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::link,
     section::{Row, Section},
 };
@@ -68,7 +68,9 @@ fn settings(ctx: &PageContext<'_>, controls: &pb::GetControlsResponse) -> Html {
         control_values(controls.effective).into_iter().zip(control_values(controls.minimum));
     for ((name, label, control), (value, minimum)) in SETTINGS.into_iter().zip(values) {
         let state = controls.states.iter().find(|state| state.control == control);
-        let since = state.and_then(|state| state.since).map(|time| format!("since {}", date(time)));
+        let since = state
+            .and_then(|state| state.since)
+            .map(|time| format!("since {}", proto_date(Some(time))));
         let minimum = (minimum != "off").then(|| format!("(cluster-wide minimum: {minimum})"));
         let text = since.into_iter().chain(minimum).collect::<Vec<_>>().join(" ");
         let row = Row::new(label, text).success_if(true, &value);
@@ -103,7 +105,7 @@ fn history(history: &[pb::ControlChange]) -> Html {
         } else {
             short_name(&change.changed_by)
         };
-        let time = date(change.time.unwrap_or_default());
+        let time = proto_date(change.time);
         section.rows.push(Row::new(time, format!("{} Changed by {by}.", summary.join(" "))));
         before = change.effective;
     }
@@ -192,5 +194,5 @@ pub(crate) async fn set(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> 
         pb::SetControlsRequest { update: Some(posted_update(ctx)?), ..Default::default() };
     let response: pb::SetControlsResponse =
         ctx.grpc(&format!("{SERVICE}/SetControls"), &request).await?;
-    Ok(Outcome::Redirect(link(PATH, &[("saved", &response.metadata.unwrap_or_default().token)])))
+    Ok(Outcome::Redirect(link(PATH, &[("saved", &write_token(response.metadata))])))
 }

@@ -26,13 +26,13 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     let keys = listed.list("AccessKeyMetadata");
     let form =
         |operation, label| Form::iam(operation, label).resource(arn).hidden("UserName", user);
-    let mut creations = Vec::new();
+    let mut creations = Creations::default();
     if !keys.is_empty() {
         let search = audit_log::lookup_request(
             &[("EventName", "CreateAccessKey"), ("ResourceName", arn)],
             50,
         );
-        creations = audit_log::search(ctx, search).await.unwrap_or_default().events;
+        creations.search(ctx, search).await;
     }
     for key in keys {
         let id = key.get("AccessKeyId");
@@ -61,12 +61,13 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
                 && (is_import || e.get("/responseElements/accessKey/accessKeyId") == id)
         };
         for name in ["CreateAccessKey", "ImportAccessKey"] {
-            if !creations.iter().any(|event| is_creation(&event)) {
-                creations.extend(creation_events_near(ctx, key, name).await);
+            if !creations.events.iter().any(|event| is_creation(&event)) {
+                creations.search(ctx, lookup_by_time(key, name)).await;
             }
         }
-        let creation = creations.iter().find(is_creation);
-        section.rows.push(key_row(ctx, arn, key, creation).await.action(toggle).action(delete));
+        let creation = creations.events.iter().find(is_creation);
+        let row = key_row(ctx, arn, key, creation, creations.is_incomplete).await;
+        section.rows.push(row.action(toggle).action(delete));
     }
     let create = form("CreateAccessKey", "Create access key").dialog(
         "Create an access key?",
@@ -88,29 +89,50 @@ pub(crate) async fn keys(ctx: &PageContext<'_>, user: &str, arn: &str) -> Html {
     })
 }
 
-/// Searches for a key's creation event by time. A search by name misses it after a rename or many
-/// denied attempts.
-async fn creation_events_near(ctx: &PageContext<'_>, key: &Xml, name: &str) -> Vec<Event> {
+/// The audit events that may have created a user's access keys.
+#[derive(Default)]
+struct Creations {
+    events: Vec<Event>,
+    /// True if a search failed, so that a missing event may still be in the log.
+    is_incomplete: bool,
+}
+
+impl Creations {
+    async fn search(&mut self, ctx: &PageContext<'_>, request: LookupEventsRequest) {
+        match audit_log::search(ctx, request).await {
+            Ok(page) => self.events.extend(page.events),
+            Err(_) => self.is_incomplete = true,
+        }
+    }
+}
+
+/// Returns a search for a key's creation event by time. A search by name misses it after a rename
+/// or many denied attempts.
+fn lookup_by_time(key: &Xml, name: &str) -> LookupEventsRequest {
     let created = key.time("CreateDate").map_or(0, |time| (time.0 / 1_000).cast_signed());
     let timestamp = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
-    let search = LookupEventsRequest {
+    LookupEventsRequest {
         start_time: timestamp(created - 60),
         end_time: timestamp(created + 2),
         ..audit_log::lookup_request(&[("EventName", name)], 50)
-    };
-    audit_log::search(ctx, search).await.unwrap_or_default().events
+    }
 }
 
-async fn key_row(ctx: &PageContext<'_>, arn: &str, key: &Xml, creation: Option<&Event>) -> Row {
+async fn key_row(
+    ctx: &PageContext<'_>,
+    arn: &str,
+    key: &Xml,
+    creation: Option<&Event>,
+    has_search_failed: bool,
+) -> Row {
     let (id, created) = (key.get("AccessKeyId"), key.time("CreateDate"));
     let mut details = Vec::new();
     if created.is_some() {
         let creator = match creation {
             Some(event) => format!(" by {}", event.caller_name()),
-            None if ctx.is_allowed("cloudtrail:LookupEvents", "*") => {
-                " (creator not found in the audit log)".to_owned()
-            }
-            None => String::new(),
+            None if !ctx.is_allowed("cloudtrail:LookupEvents", "*") => String::new(),
+            None if has_search_failed => " (creator unknown: the audit search failed)".to_owned(),
+            None => " (creator not found in the audit log)".to_owned(),
         };
         details.push(format!("Created {}{creator}.", ctx.ago(created)));
     }

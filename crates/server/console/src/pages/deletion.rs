@@ -24,7 +24,7 @@ use crate::{
     kind::Kind,
     layout::Page,
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::link,
     section::{Row, Section},
 };
@@ -191,7 +191,7 @@ async fn run(
         };
         let path = "/tidegate.compliance.v1.UserStatusService/DisableUser";
         let response: pb::DisableUserResponse = ctx.grpc(path, &request).await?;
-        return Ok(response.metadata.unwrap_or_default().token);
+        return Ok(write_token(response.metadata));
     }
     let input: Vec<_> = step.input.iter().map(|(name, value)| (*name, value.as_str())).collect();
     Ok(ctx.iam_write(&step.operation, &input).await?.1)

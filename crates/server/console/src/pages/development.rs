@@ -205,7 +205,7 @@ pub(crate) async fn handle_form(
             thaw: action == "StartClock",
         };
         let response: pb::SetClockResponse = ctx.grpc(&method("SetClock"), &request).await?;
-        return Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token));
+        return Ok(Outcome::saved(ctx, response.metadata));
     }
     let links = links(ctx).await?;
     let region = ctx.replication.regions().find(|region| region_of(region) == ctx.posted("region"));

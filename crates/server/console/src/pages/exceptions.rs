@@ -21,10 +21,6 @@ const CONTROLS: [&str; 5] = ["inactivity", "key-age", "mfa", "root-reason", "ser
 const DURATIONS: [(&str, u64); 6] =
     [("1day", 1), ("7days", 7), ("30days", 30), ("90days", 90), ("180days", 180), ("365days", 365)];
 
-pub(super) fn date(time: prost_types::Timestamp) -> String {
-    humanize::date(humanize::from_proto_timestamp(time))
-}
-
 async fn list(ctx: &PageContext<'_>) -> Result<Vec<pb::ControlException>, ConsoleError> {
     ctx.require("tidegate:ListControlExceptions", "*")?;
     let request = pb::ListControlExceptionsRequest::default();
@@ -36,7 +32,7 @@ async fn list(ctx: &PageContext<'_>) -> Result<Vec<pb::ControlException>, Consol
 fn row(ctx: &PageContext<'_>, exception: &pb::ControlException) -> Row {
     let (id, subject) = (&exception.exception_id, short_name(&exception.subject));
     let approver = humanize::resource_part(&exception.approver).unwrap_or("the cluster");
-    let end = date(exception.revoke_date.or(exception.expire_date).unwrap_or_default());
+    let end = humanize::proto_date(exception.revoke_date.or(exception.expire_date));
     let text = format!("{end}. “{}” Approved by {approver}.", exception.reason);
     let row = Row::new(format!("{subject}: {}", exception.control), text);
     match exception.state.as_str() {
@@ -96,7 +92,7 @@ pub(crate) async fn create(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     };
     let response: pb::CreateControlExceptionResponse =
         ctx.grpc(&format!("{SERVICE}/CreateControlException"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }
 
 pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
@@ -104,5 +100,5 @@ pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let request = pb::DeleteControlExceptionRequest { exception_id, ..Default::default() };
     let response: pb::DeleteControlExceptionResponse =
         ctx.grpc(&format!("{SERVICE}/DeleteControlException"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }

@@ -149,5 +149,5 @@ pub(crate) async fn set_rules(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleE
         pb::SetSignInRulesRequest { rules: ctx.posted("rules").to_owned(), ..Default::default() };
     let response: pb::SetSignInRulesResponse =
         ctx.grpc(&format!("{SERVICE}/SetSignInRules"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }

@@ -53,8 +53,7 @@ impl ActiveQuarantine {
 }
 
 fn describe(quarantine: &pb::Quarantine) -> String {
-    let until =
-        humanize::date(humanize::from_proto_timestamp(quarantine.expire_date.unwrap_or_default()));
+    let until = humanize::proto_date(quarantine.expire_date);
     format!(
         "“{}” Issued by {}, expires {until}.",
         quarantine.reason,
@@ -233,7 +232,7 @@ pub(crate) async fn lift(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError>
     };
     let response: pb::LiftQuarantineResponse =
         ctx.grpc(&format!("{SERVICE}/LiftQuarantine"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }
 
 pub(crate) fn revoke_sessions_form(role: &Entity<'_>) -> Html {
@@ -256,15 +255,12 @@ pub(crate) async fn revoke_sessions(ctx: &PageContext<'_>) -> Result<Outcome, Co
     };
     let response: pb::RevokeSessionsBeforeResponse =
         ctx.grpc(&format!("{SERVICE}/RevokeSessionsBefore"), &request).await?;
-    let (name, before) = (
-        short_name(&request.role_arn),
-        humanize::from_proto_timestamp(response.issued_before.unwrap_or_default()),
-    );
+    let name = short_name(&request.role_arn);
     let page = DetailPage {
         heading: format!("Sessions for {name} were revoked"),
         lead: format!(
             "Each node rejects sessions issued before {} as soon as the revocation reaches it.",
-            humanize::date(before)
+            humanize::proto_date(response.issued_before)
         ),
         links: vec![(ctx.request.url_with("saved", ""), format!("Back to {name}"))],
         ..DetailPage::default()

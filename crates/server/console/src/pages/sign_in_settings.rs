@@ -109,7 +109,7 @@ pub(crate) async fn put_provider(ctx: &PageContext<'_>) -> Result<Outcome, Conso
     };
     let response: pb::PutSignInProviderResponse =
         ctx.grpc(&format!("{SERVICE}/PutSignInProvider"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }
 
 pub(crate) async fn delete_provider(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
@@ -117,5 +117,5 @@ pub(crate) async fn delete_provider(ctx: &PageContext<'_>) -> Result<Outcome, Co
     let request = pb::DeleteSignInProviderRequest { name, ..Default::default() };
     let response: pb::DeleteSignInProviderResponse =
         ctx.grpc(&format!("{SERVICE}/DeleteSignInProvider"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }

@@ -273,5 +273,5 @@ pub(crate) async fn handle_form(
             ctx.grpc::<pb::CancelRootRecoveryResponse>(&path, &request).await?.metadata
         }
     };
-    Ok(Outcome::back(ctx, &metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, metadata))
 }

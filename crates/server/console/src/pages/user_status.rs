@@ -10,7 +10,7 @@ use crate::{
     html::Html,
     humanize::{self, from_proto_timestamp, short_name},
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     section::{Row, Section},
 };
 
@@ -184,7 +184,7 @@ pub(crate) async fn set_mfa_requirement(
     };
     let response: pb::SetUserMfaRequirementResponse =
         ctx.grpc(&format!("{SERVICE}/SetUserMfaRequirement"), &request).await?;
-    Ok(response.metadata.unwrap_or_default().token)
+    Ok(write_token(response.metadata))
 }
 
 fn update_request(ctx: &PageContext<'_>) -> Result<pb::UpdateUserStatusRequest, ConsoleError> {
@@ -226,5 +226,5 @@ pub(crate) async fn handle_form(
         }
         _ => ctx.grpc::<pb::UpdateUserStatusResponse>(&path, &update_request(ctx)?).await?.metadata,
     };
-    Ok(Outcome::back(ctx, &metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, metadata))
 }

@@ -14,7 +14,7 @@ use crate::{
     html::Html,
     layout::{DetailPage, Page},
     node::{AccessKey, ConsoleError},
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::{encode_fields, link},
     section::{Row, Section},
     xml::Xml,
@@ -91,7 +91,7 @@ pub(crate) async fn submit(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
         (response.account.unwrap_or_default(), response.root_access_key.unwrap_or_default());
     let id = created.access_key.unwrap_or_default().access_key_id;
     let key = AccessKey { id: &id, secret: &created.secret_access_key };
-    let mut token = response.metadata.unwrap_or_default().token;
+    let mut token = write_token(response.metadata);
     let mut sections = vec![root_key(key)];
     if !role.is_empty() {
         let mut section = Section::new("Access");

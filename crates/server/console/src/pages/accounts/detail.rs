@@ -12,7 +12,7 @@ use crate::{
     humanize::with_separators,
     layout::{DetailPage, Page},
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::link,
     section::{Row, Section},
 };
@@ -124,7 +124,7 @@ pub(crate) async fn set_quota(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleE
         ..Default::default()
     };
     let response: pb::SetQuotaResponse = ctx.grpc(&format!("{SERVICE}/SetQuota"), &request).await?;
-    Ok(Outcome::back(ctx, &response.metadata.unwrap_or_default().token))
+    Ok(Outcome::saved(ctx, response.metadata))
 }
 
 pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError> {
@@ -135,6 +135,6 @@ pub(crate) async fn delete(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     let request = pb::DeleteAccountRequest { account_id: id.to_owned(), ..Default::default() };
     let response: pb::DeleteAccountResponse =
         ctx.grpc(&format!("{SERVICE}/DeleteAccount"), &request).await?;
-    let token = response.metadata.unwrap_or_default().token;
+    let token = write_token(response.metadata);
     Ok(Outcome::Redirect(link("/accounts", &[("saved", &token)])))
 }

@@ -2,7 +2,7 @@
 
 use prost::Message;
 use tidegate_base::UnixMillis;
-use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
+use tidegate_proto::compliance::v1 as pb;
 
 use crate::{context::PageContext, humanize, node::ConsoleError};
 
@@ -37,10 +37,6 @@ pub(super) async fn list_items(
         consistency: None,
     };
     call(ctx, "ListAccessReviewItems", &request).await
-}
-
-pub(super) fn token(metadata: Option<ResponseMetadata>) -> String {
-    metadata.unwrap_or_default().token
 }
 
 /// Converts `ada` to `user/ada`. The API also accepts `role/NAME`, `root` and ARNs.

@@ -16,7 +16,7 @@ use crate::{
     humanize::{count, short_name, with_separators},
     layout::Page,
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::link,
     section::Link,
 };
@@ -144,7 +144,7 @@ async fn results<'a>(
 ) -> Result<Results<'a>, ConsoleError> {
     let filter = filter::parse(ctx)?;
     let listed = api::list_items(ctx, &filter, ROWS_MAX, ctx.query("after")).await?;
-    let matching = listed.matching.unwrap_or_default();
+    let matching = listed.matching.ok_or_else(decode_error)?;
     let may = |action| review.state() == ReviewState::Open && ctx.is_offered(action);
     let actions = RowActions {
         can_decide: may("tidegate:DecideAccessReviewItems"),
@@ -157,7 +157,8 @@ async fn results<'a>(
     let mut decidable = if actions.can_decide { affected } else { 0 };
     if decidable > 0 && !filter.decidable {
         let mine = pb::ReviewFilter { decidable: true, ..filter::for_all_matching(filter) };
-        decidable = api::list_items(ctx, &mine, 1, "").await?.matching.unwrap_or_default().total;
+        decidable =
+            api::list_items(ctx, &mine, 1, "").await?.matching.ok_or_else(decode_error)?.total;
     }
     let bulk = [
         ("Keep", "keep", decidable),
@@ -230,7 +231,7 @@ pub(crate) async fn sign_off(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleEr
     };
     let response: pb::SignOffAccessReviewResponse =
         api::call(ctx, "SignOffAccessReview", &request).await?;
-    let token = api::token(response.metadata);
+    let token = write_token(response.metadata);
     let fields = [("id", request.review_id.as_str()), ("saved", token.as_str())];
     Ok(Outcome::Redirect(link(api::CAMPAIGN_PATH, &fields)))
 }
@@ -243,7 +244,7 @@ pub(crate) async fn cancel(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleErro
     };
     let response: pb::CancelAccessReviewResponse =
         api::call(ctx, "CancelAccessReview", &request).await?;
-    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &api::token(response.metadata))])))
+    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &write_token(response.metadata))])))
 }
 
 /// Returns the result of a signed-off review, in a file that is named after its digest.

@@ -15,13 +15,13 @@ use super::{
 };
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form, Input},
     html::Html,
     humanize::{self, count, short_name, with_separators},
     layout::Page,
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
 };
 
 /// The most items that one form changes.
@@ -97,7 +97,7 @@ impl Selection {
         let mut token = String::new();
         loop {
             let page = api::list_items(ctx, &filter, BATCH_ITEMS_MAX, &token).await?;
-            let total = page.matching.unwrap_or_default().total as usize;
+            let total = page.matching.ok_or_else(decode_error)?.total as usize;
             let omitted = selection.blocked + selection.unknown + selection.unknown_administrators;
             if total.max(selection.items.len() + omitted) > ITEMS_MAX {
                 let limit = count(ITEMS_MAX, "identity");
@@ -308,7 +308,7 @@ async fn send(
         };
         let response: pb::AssignAccessReviewItemsResponse =
             api::call(ctx, verb.operation(), &request).await?;
-        return Ok(api::token(response.metadata));
+        return Ok(write_token(response.metadata));
     }
     let decision = if verb == Verb::Keep { ReviewDecision::Keep } else { ReviewDecision::Revoke };
     let request = pb::DecideAccessReviewItemsRequest {
@@ -320,5 +320,5 @@ async fn send(
     };
     let response: pb::DecideAccessReviewItemsResponse =
         api::call(ctx, verb.operation(), &request).await?;
-    Ok(api::token(response.metadata))
+    Ok(write_token(response.metadata))
 }

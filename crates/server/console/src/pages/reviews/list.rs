@@ -5,13 +5,13 @@ use tidegate_proto::compliance::v1::{self as pb, ReviewScope, ReviewState};
 use super::api;
 use crate::{
     command::Command,
-    context::PageContext,
+    context::{PageContext, decode_error},
     form::{Field, Form},
     html::Html,
     humanize::{count, with_separators},
     layout::{DetailPage, Page},
     node::ConsoleError,
-    outcome::Outcome,
+    outcome::{Outcome, write_token},
     request::link,
     section::{Row, Section},
 };
@@ -167,8 +167,8 @@ pub(crate) async fn start(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleError
     };
     let response: pb::StartAccessReviewResponse =
         api::call(ctx, "StartAccessReview", &request).await?;
-    let (id, token) =
-        (response.review.unwrap_or_default().review_id, api::token(response.metadata));
+    let id = response.review.ok_or_else(decode_error)?.review_id;
+    let token = write_token(response.metadata);
     Ok(Outcome::Redirect(link(api::CAMPAIGN_PATH, &[("id", &id), ("saved", &token)])))
 }
 
@@ -181,5 +181,5 @@ pub(crate) async fn schedule(ctx: &PageContext<'_>) -> Result<Outcome, ConsoleEr
         ..Default::default()
     };
     let response: pb::PutAccessReviewScheduleResponse = api::call(ctx, SCHEDULE, &request).await?;
-    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &api::token(response.metadata))])))
+    Ok(Outcome::Redirect(link(api::LIST_PATH, &[("saved", &write_token(response.metadata))])))
 }
