@@ -13,26 +13,20 @@ use tidegate_policy::{Principal, iam_arn};
 pub struct PrincipalSpec {
     /// An ARN (`…:root`, `…:user/…`, `…:assumed-role/ROLE/SESSION`, `…:federated-user/NAME`), a
     /// service such as `ec2.amazonaws.com`, or `anonymous`.
-    #[serde(default)]
     pub(crate) arn: Option<String>,
     /// An identity provider, for a federated caller without an AWS identity. Mutually exclusive
     /// with `arn`.
-    #[serde(default)]
     provider: Option<String>,
     /// Unique ID of the user or role (`AIDA…` or `AROA…`).
-    #[serde(default)]
     id: Option<String>,
     /// ARN of the session's role. Needed only if the role has a path, which session ARNs omit.
-    #[serde(default)]
     role: Option<String>,
     /// ARN of the user that created a federated user session.
-    #[serde(default)]
     user: Option<String>,
     /// All names of a service principal, including regional ones.
     #[serde(default)]
     service_names: OneOrMany<String>,
     /// The account's canonical user ID, used by older bucket policies.
-    #[serde(default)]
     canonical_user: Option<String>,
     /// Principal and session tags.
     #[serde(default)]
@@ -42,7 +36,6 @@ pub struct PrincipalSpec {
     #[serde(default)]
     pub(crate) session: OrderedMap<Yaml>,
     /// The account's organization.
-    #[serde(default)]
     pub(crate) org: Option<OrgSpec>,
 }
 

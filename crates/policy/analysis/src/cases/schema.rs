@@ -17,7 +17,6 @@ use tidegate_policy::Organization;
 #[serde(deny_unknown_fields)]
 pub(crate) struct FileSpec {
     /// The default `source` for all cases.
-    #[serde(default)]
     pub(crate) source: Option<String>,
     /// Ignored. A location for YAML anchors (`&name`) that are used elsewhere (`*name`,
     /// `<<: *name`).
@@ -43,96 +42,67 @@ pub(crate) struct FileSpec {
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseSpec {
     /// Must be unique in the file.
-    #[serde(default)]
     pub(crate) name: Option<String>,
     /// The documentation page that the case is based on.
-    #[serde(default)]
     pub(crate) source: Option<String>,
     /// The checklist entries that the case covers.
-    #[serde(default)]
     pub(crate) covers: Option<OneOrMany<String>>,
     /// Marks a known failure and explains it. The case is reported separately, and fails if it
     /// starts to pass.
-    #[serde(default)]
     pub(crate) known: Option<String>,
 
-    #[serde(default)]
     pub(crate) principal: Option<PrincipalRef>,
     /// Policies of the user or role.
-    #[serde(default)]
     pub(crate) identity: Option<OneOrMany<Yaml>>,
     /// Policies of the user's groups, by group name.
-    #[serde(default)]
     pub(crate) groups: Option<OrderedMap<OneOrMany<Yaml>>>,
     /// The permissions boundary.
-    #[serde(default)]
     pub(crate) boundary: Option<Yaml>,
     /// Session policies. An empty list differs from omitting the field.
-    #[serde(default)]
     pub(crate) session_policies: Option<OneOrMany<Yaml>>,
     /// The resource-based policy.
-    #[serde(default)]
     pub(crate) resource_policy: Option<Yaml>,
     /// The trust policy of the role being assumed.
-    #[serde(default)]
     pub(crate) trust_policy: Option<Yaml>,
     /// Service control policies of the principal's account, one list per level from the root to the
     /// account.
-    #[serde(default)]
     pub(crate) scp: Option<Vec<OneOrMany<Yaml>>>,
     /// The policy of the VPC endpoint that the request goes through.
-    #[serde(default)]
     pub(crate) endpoint_policy: Option<Yaml>,
     /// Resource control policies of the resource's account, one list per level from the root to the
     /// account.
-    #[serde(default)]
     pub(crate) rcp: Option<Vec<OneOrMany<Yaml>>>,
 
     /// Each action is evaluated against each resource.
-    #[serde(default)]
     pub(crate) action: Option<OneOrMany<String>>,
     /// Defaults to `*`.
-    #[serde(default)]
     pub(crate) resource: Option<OneOrMany<String>>,
     /// The account that owns the resource. Defaults to the principal's.
-    #[serde(default)]
     pub(crate) resource_account: Option<String>,
-    #[serde(default)]
     pub(crate) resource_tags: Option<OrderedMap<String>>,
     /// The organization of the resource's account.
-    #[serde(default)]
     pub(crate) resource_org: Option<OrgSpec>,
     /// Requires an allow in the resource policy, as for a KMS key.
-    #[serde(default)]
     pub(crate) resource_policy_must_allow: Option<bool>,
     /// Request condition keys: a mapping, a context name or a list of either. Later entries take
     /// precedence.
-    #[serde(default)]
     pub(crate) context: Option<OneOrMany<Yaml>>,
 
-    #[serde(default)]
     pub(crate) expect: Option<Expected>,
     /// The policy type that denies the request or fails to allow it.
-    #[serde(default)]
     pub(crate) decided_by: Option<DecidedBy>,
     /// The `Sid`s of the deciding statements, in any order.
-    #[serde(default)]
     pub(crate) sids: Option<OneOrMany<String>>,
 
     /// A policy to parse and lint instead of evaluating a request.
-    #[serde(default)]
     pub(crate) document: Option<Yaml>,
     /// The policy type of `document`.
-    #[serde(default)]
     pub(crate) kind: Option<KindSpec>,
     /// The parse error that `document` must produce.
-    #[serde(default)]
     pub(crate) error: Option<ErrorSpec>,
     /// Lint codes that must be reported for `document`.
-    #[serde(default)]
     pub(crate) finds: Option<OneOrMany<String>>,
     /// Lint codes that must not be reported for `document`.
-    #[serde(default)]
     pub(crate) does_not_find: Option<OneOrMany<String>>,
 }
 
@@ -157,12 +127,9 @@ impl OrgSpec {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ErrorSpec {
-    #[serde(default)]
     pub(crate) line: Option<usize>,
-    #[serde(default)]
     pub(crate) column: Option<usize>,
     /// A substring of the message.
-    #[serde(default)]
     pub(crate) text: Option<String>,
 }
 

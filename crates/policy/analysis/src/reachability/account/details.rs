@@ -70,7 +70,6 @@ pub struct UserDetail {
     pub group_list: Vec<String>,
     #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
-    #[serde(default)]
     pub permissions_boundary: Option<BoundaryDetail>,
     #[serde(default)]
     pub tags: Vec<Tag>,
@@ -98,7 +97,6 @@ pub struct RoleDetail {
     #[serde(default)]
     pub role_id: String,
     /// The trust policy.
-    #[serde(default)]
     pub assume_role_policy_document: Option<Document>,
     #[serde(default)]
     pub role_policy_list: Vec<InlinePolicy>,
@@ -106,7 +104,6 @@ pub struct RoleDetail {
     pub instance_profile_list: Vec<InstanceProfileDetail>,
     #[serde(default)]
     pub attached_managed_policies: Vec<AttachedPolicy>,
-    #[serde(default)]
     pub permissions_boundary: Option<BoundaryDetail>,
     #[serde(default)]
     pub tags: Vec<Tag>,
