@@ -50,6 +50,23 @@ pub enum PolicySource {
 }
 
 impl PolicySource {
+    /// Returns `true` if both refer to one policy. IAM ignores the case of names, and a managed
+    /// policy is the same policy when it is used as a boundary.
+    pub fn is_same_policy(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Managed(a) | Self::Boundary(a), Self::Managed(b) | Self::Boundary(b)) => {
+                a.as_str().eq_ignore_ascii_case(b.as_str())
+            }
+            (Self::UserInline { user: a, .. }, Self::UserInline { user: b, .. })
+            | (Self::GroupInline { group: a, .. }, Self::GroupInline { group: b, .. })
+            | (Self::RoleInline { role: a, .. }, Self::RoleInline { role: b, .. })
+            | (Self::Trust(a), Self::Trust(b)) => {
+                a.eq_ignore_ascii_case(b) && self.name().eq_ignore_ascii_case(&other.name())
+            }
+            _ => self == other,
+        }
+    }
+
     /// Returns the policy's name, ID or ARN, without the kind and the owner that it displays with.
     pub fn name(&self) -> String {
         match self {

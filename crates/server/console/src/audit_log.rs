@@ -249,13 +249,11 @@ pub(crate) async fn search(
         response.gaps.iter().map(|gap| format!("{} in {}", gap.node, gap.region)).collect();
     let gaps = (!gaps.is_empty())
         .then(|| format!("The latest events of {} may be missing.", humanize::join_names(&gaps)));
+    let covered_since = response.covered_since.ok_or_else(decode_error)?;
     Ok(EventPage {
         events: events.collect(),
         next: response.next_page_token,
-        covered_since: humanize::from_proto_timestamp(
-            response.covered_since.ok_or_else(decode_error)?,
-        )
-        .0,
+        covered_since: humanize::from_proto_timestamp(covered_since).0,
         caveats: gaps.into_iter().chain(response.caveats.iter().map(|c| sentence(c))).collect(),
     })
 }

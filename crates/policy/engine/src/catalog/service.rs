@@ -2,6 +2,8 @@
 
 use core::fmt;
 
+use tidegate_base::ArnRef;
+
 use super::{arn_pattern::ArnPattern, condition_key::ConditionKey, service};
 
 /// AWS's access level classification of an action.
@@ -119,7 +121,7 @@ impl<'a> ResourceType<'a> {
     /// Returns the service field of this type's ARNs, which for a few services differs from their
     /// prefix.
     pub fn arn_service(&self) -> &'a str {
-        self.arn.split(':').nth(2).unwrap_or_default()
+        ArnRef::parse(self.arn).map_or(self.service, |arn| arn.service)
     }
 }
 

@@ -325,9 +325,9 @@ fn classes(account: &AccountState, draft: &Arc<CompiledPolicy>) -> Vec<Principal
 
 /// Replaces every occurrence of the edited policy with the draft, or adds the draft if it is new.
 fn with_draft(policies: &PolicySet, draft: &Arc<CompiledPolicy>) -> PolicySet {
-    let (mut after, name, mut is_new) = (policies.clone(), draft.source().to_string(), true);
+    let (mut after, mut is_new) = (policies.clone(), true);
     for policy in after.identity.iter_mut().chain(&mut after.boundary) {
-        if policy.source().to_string().eq_ignore_ascii_case(&name) {
+        if policy.source().is_same_policy(draft.source()) {
             (*policy, is_new) = (Arc::clone(draft), false);
         }
     }
