@@ -32,7 +32,10 @@ pub fn write(path: &Path, contents: &[u8], access: Access) -> io::Result<()> {
     let Ok(found) = path.symlink_metadata() else {
         return create(path, access)?.write_all(contents);
     };
+    // Anyone can open `/dev/null`, but nobody can read what was written to it.
+    let is_null = path == Path::new("/dev/null") && found.file_type().is_char_device();
     let is_exposed = access == Access::Private
+        && !is_null
         && (found.mode() & 0o077 != 0 || found.uid() != rustix::process::geteuid().as_raw());
     let mut file = if found.is_symlink() || found.is_file() && (found.nlink() > 1 || is_exposed) {
         fs::remove_file(path)?;

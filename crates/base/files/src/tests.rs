@@ -101,3 +101,9 @@ fn a_named_output_replaces_the_link() {
         assert_unchanged(&outer);
     }
 }
+
+#[test]
+fn a_private_output_can_be_discarded() {
+    write(Path::new("/dev/null"), b"secret", Access::Private).unwrap();
+    write(Path::new("/dev/zero"), b"secret", Access::Private).unwrap_err();
+}
