@@ -235,7 +235,12 @@ fn describe_with(
         }
         return (text, exit_code::ERROR);
     };
-    text += &call_details(call, write.map(|c| c.request_id.as_str()), hint(call.kind()));
+    let hint = match call.kind() {
+        // This hint suggests `--consistency`, which only reads accept.
+        ErrorReason::NoSuchEntity if write.is_some() => None,
+        reason => hint(reason),
+    };
+    text += &call_details(call, write.map(|c| c.request_id.as_str()), hint);
     let exit_code = match call.kind() {
         ErrorReason::NotYetPropagated => exit_code::NOT_PROPAGATED,
         ErrorReason::TooStale => exit_code::TOO_STALE,
@@ -281,6 +286,14 @@ mod tests {
              the resource again and use its new etag\n  request id: r1\n"
         );
         assert_eq!(exit_code, exit_code::ERROR);
+    }
+
+    #[test]
+    fn suggests_a_consistency_mode_only_for_reads() {
+        let source = call_error(tonic::Code::NotFound, "NO_SUCH_ENTITY", "false");
+        assert!(describe(&source).0.contains("--consistency strong"));
+        let (text, _) = describe(&WriteError { source, request_id: "r1".to_owned() });
+        assert!(!text.contains("--consistency"), "{text}");
     }
 
     #[test]
