@@ -23,6 +23,7 @@ mod promotion;
 mod quarantine;
 mod recover;
 pub mod report;
+mod rpc;
 mod service;
 pub mod settings;
 mod stream;
@@ -118,6 +119,11 @@ impl GlobalOptions {
     /// Returns the retry policy that `--timeout` selects.
     fn retries(&self) -> tidegate_client::Retries {
         tidegate_client::Retries { total_timeout: *self.timeout, ..Default::default() }
+    }
+
+    /// Returns the idempotency key for a write: the value of `--request-id`, or a new random one.
+    fn request_id_or_random(&self) -> String {
+        self.request_id.clone().unwrap_or_else(tidegate_client::request_id)
     }
 
     /// Fails if `--dry-run` is set.

@@ -77,14 +77,16 @@ impl ConsoleClient {
         if status.is_success() {
             Ok(response)
         } else {
-            Err(string_at(&response, "/message").into())
+            let message = string_at(&response, "/message");
+            Err(message.unwrap_or_else(|_| format!("{status} response from {}", self.url)).into())
         }
     }
 }
 
-/// Returns the string at a JSON pointer, or an empty string.
-pub(crate) fn string_at(value: &Value, pointer: &str) -> String {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
+/// Returns the string at a JSON pointer in a response from the console. Fails if there is none.
+pub(crate) fn string_at(value: &Value, pointer: &str) -> Result<String, String> {
+    let text = value.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
+    text.ok_or_else(|| format!("the console's response has no `{pointer}`"))
 }
 
 /// The contents of the token cache file.
@@ -171,8 +173,8 @@ pub(crate) async fn credentials(path: &Path) -> Result<Credentials, BoxError> {
         }
     }
     Ok(Credentials {
-        access_key_id: string_at(&login.tokens, "/accessToken/accessKeyId"),
-        secret_access_key: string_at(&login.tokens, "/accessToken/secretAccessKey"),
-        session_token: Some(string_at(&login.tokens, "/accessToken/sessionToken")),
+        access_key_id: string_at(&login.tokens, "/accessToken/accessKeyId")?,
+        secret_access_key: string_at(&login.tokens, "/accessToken/secretAccessKey")?,
+        session_token: Some(string_at(&login.tokens, "/accessToken/sessionToken")?),
     })
 }

@@ -148,6 +148,11 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, String> {
     Ok(UNIX_EPOCH + Duration::from_millis(time.0))
 }
 
+/// Returns the unescaped string at `pointer`. Records omit empty fields, so a missing one is empty.
+pub(super) fn str_at<'r>(record: &'r Value, pointer: &str) -> &'r str {
+    record.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
 /// Returns the field at `pointer`, escaped for a single terminal line.
 fn text_at(record: &Value, pointer: &str) -> String {
     match record.pointer(pointer) {

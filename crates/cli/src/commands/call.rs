@@ -7,7 +7,7 @@ use prost::Message;
 use prost_reflect::{
     DynamicMessage, Kind as FieldKind, MessageDescriptor, MethodDescriptor, ReflectMessage, Value,
 };
-use tidegate_client::{Client, request_id};
+use tidegate_client::Client;
 use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     propagation::v1::{Followers, Nodes, Scope, scope::Scope as ScopeKind},
@@ -19,7 +19,8 @@ use super::{
     connect, credentials, human,
     output::{self, message_to_json, notice, print_structured},
     promotion,
-    report::{UsageError, WriteError, exit_code},
+    report::{UsageError, exit_code},
+    rpc,
     verbs::{ArgKind, Verb},
     voter_change::VoterChange,
 };
@@ -95,17 +96,6 @@ fn check_secret_file(field: &str, path: &str) -> Result<(), BoxError> {
         return Err(format!("no such file: pass the {field} in a file, or - for stdin").into());
     }
     Ok(())
-}
-
-fn method(verb: &Verb) -> Result<MethodDescriptor, BoxError> {
-    let (service, name) = verb.method.split_once('/').ok_or("command has no RPC method")?;
-    let service = output::descriptor_pool()?
-        .get_service_by_name(service)
-        .ok_or("service not found in the protobuf descriptors")?;
-    let found = service.methods().find(|m| m.name() == name);
-    found.ok_or_else(|| {
-        format!("method {} not found in the protobuf descriptors", verb.method).into()
-    })
 }
 
 /// Parses a command-line argument as a protobuf field value.
@@ -240,7 +230,7 @@ fn build_request(
         require_field("request_id", "--wait because it is read-only")?;
     }
     if descriptor.get_field_by_name("request_id").is_some() {
-        let name = globals.request_id.clone().unwrap_or_else(request_id);
+        let name = globals.request_id_or_random();
         message.set_field_by_name("request_id", Value::String(name));
     }
     if globals.dry_run {
@@ -253,27 +243,6 @@ fn build_request(
         message.set_field_by_name("consistency", Value::Message(consistency));
     }
     Ok(message)
-}
-
-/// Returns the request's idempotency key, if it is a write.
-fn request_id_of(request: &DynamicMessage) -> Option<String> {
-    Some(request.get_field_by_name("request_id")?.as_str()?.to_owned())
-}
-
-/// Sends one request and decodes the response.
-async fn send(
-    client: &Client,
-    method: &MethodDescriptor,
-    request: &DynamicMessage,
-) -> Result<DynamicMessage, BoxError> {
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    match client.call_bytes(&path, request.encode_to_vec().into()).await {
-        Ok(response) => Ok(DynamicMessage::decode(method.output(), response)?),
-        Err(source) => Err(match request_id_of(request) {
-            Some(request_id) => WriteError { source, request_id }.into(),
-            None => source.into(),
-        }),
-    }
 }
 
 /// Fetches pages until the list ends or the limit is reached. Returns the last page with all items
@@ -291,7 +260,7 @@ async fn fetch_pages(
         if request.descriptor().get_field_by_name("page_size").is_some() {
             request.set_field_by_name("page_size", Value::U32(PAGE_SIZE.min(remaining)));
         }
-        let mut response = send(client, method, &request).await?;
+        let mut response = rpc::send_dynamic(client, method, &request).await?;
         if let Some(Value::List(items)) = response.get_field_by_name(list).as_deref() {
             all.extend(items.iter().cloned());
         }
@@ -323,10 +292,10 @@ pub(crate) async fn execute(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<DynamicMessage, BoxError> {
-    let method = method(verb)?;
+    let method = rpc::method(verb.method)?;
     let request = build_request(verb, &method.input(), matches, globals)?;
     if verb.list.0.is_empty() {
-        send(client, &method, &request).await
+        rpc::send_dynamic(client, &method, &request).await
     } else {
         fetch_pages(client, &method, request, verb.list.0, globals.max_items).await
     }
@@ -338,7 +307,7 @@ pub(crate) fn request<M: Message + Default>(
     matches: &ArgMatches,
     globals: &GlobalOptions,
 ) -> Result<M, BoxError> {
-    Ok(build_request(verb, &method(verb)?.input(), matches, globals)?.transcode_to()?)
+    Ok(build_request(verb, &rpc::method(verb.method)?.input(), matches, globals)?.transcode_to()?)
 }
 
 /// Returns the consistency token of a write response.

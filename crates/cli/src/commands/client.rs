@@ -31,6 +31,7 @@ use super::{
     },
     plan, quarantine,
     report::{UsageError, at_agent, decision_exit_code, exit_code},
+    rpc,
 };
 
 /// Top-level client commands.
@@ -269,8 +270,7 @@ async fn whoami(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxEr
 }
 
 async fn status(client: &Client, format: OutputFormat) -> Result<ExitCode, BoxError> {
-    let response = client.send(&GetReplicationStatusRequest {}).await?;
-    let json = proto_to_json("tidegate.propagation.v1.GetReplicationStatusResponse", &response)?;
+    let (response, json) = rpc::send(client, GetReplicationStatusRequest {}).await?;
     if print_structured(format, &json)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -370,11 +370,10 @@ async fn authorize(
         request: Some(build_request(args)?),
         consistency: globals.consistency.0.clone(),
     };
-    let response = client.send(&message).await?;
+    let (response, json) = rpc::send(client, message).await?;
     let decision = response.decision.as_ref().ok_or("the response has no decision")?;
     let metadata = response.consistency_metadata.clone().unwrap_or_default();
     let allowed = decision.effect() == Effect::Allow;
-    let json = proto_to_json("tidegate.decision.v1.AuthorizeResponse", &response)?;
     if print_structured(globals.output, &json)? {
         return Ok(decision_exit_code(allowed));
     }
@@ -407,11 +406,8 @@ async fn explain(
         request: Some(build_request(args)?),
         consistency: globals.consistency.0.clone(),
     };
-    let response = client.send(&message).await?;
-    let json = proto_to_json("tidegate.decision.v1.ExplainResponse", &response)?;
-    if !print_structured(globals.output, &json)? {
-        print(&response.text)?;
-    }
+    let (response, json) = rpc::send(client, message).await?;
+    print_result(globals.output, &json, || response.text.clone())?;
     let decision = response.decision.ok_or("the response has no decision")?;
     if decision.error.is_some() {
         return Ok(ExitCode::FAILURE);

@@ -79,15 +79,13 @@ pub(crate) fn save(
 ) -> Result<(), BoxError> {
     let Some((_, id, secret, session)) = credential_fields(response) else { return Ok(()) };
     let mut profile = profile::read(template)?;
-    profile.access_key_id = get_field(response, id).unwrap_or_default();
-    profile.secret_access_key = get_field(response, secret).unwrap_or_default();
-    profile.session_token = get_field(response, session).filter(|t| !t.is_empty());
+    let field = |path: &str| get_field(response, path).filter(|text| !text.is_empty());
+    (profile.access_key_id, profile.secret_access_key) =
+        field(id).zip(field(secret)).ok_or("the response contains no secret to save")?;
+    profile.session_token = field(session);
     // The new profile must not inherit operator privileges.
     profile.recovery_key = None;
     profile.login = None;
-    if profile.secret_access_key.is_empty() {
-        return Err("the response contains no secret to save".into());
-    }
     profile::write_new(path, &profile)?;
     for secret in [secret, session] {
         redact(response, secret, &format!("saved to {}", path.display()));

@@ -69,10 +69,13 @@ fn format_map_key(key: &MapKey) -> String {
     }
 }
 
+fn format_field(message: &DynamicMessage, name: &str) -> String {
+    message.get_field_by_name(name).map_or_else(|| "unknown".to_owned(), |v| format_cell(&v))
+}
+
 /// Formats a message for a table cell.
 fn format_message(message: &DynamicMessage) -> String {
-    let text =
-        |name: &str| message.get_field_by_name(name).map(|v| format_cell(&v)).unwrap_or_default();
+    let text = |name: &str| format_field(message, name);
     let number = |name: &str| match message.get_field_by_name(name).as_deref() {
         Some(Value::I64(n)) => n.unsigned_abs(),
         Some(Value::I32(n)) => u64::from(n.unsigned_abs()),
@@ -178,9 +181,7 @@ fn flatten(message: &DynamicMessage, rows: &mut Rows, footer: &mut Rows) {
         let value = message.get_field(&field);
         match (field.name(), value.as_ref()) {
             ("consistency_metadata", Value::Message(consistency)) => {
-                let field_text = |name: &str| {
-                    consistency.get_field_by_name(name).map(|v| format_cell(&v)).unwrap_or_default()
-                };
+                let field_text = |name: &str| format_field(consistency, name);
                 let has_bound = consistency.has_field_by_name("staleness_bound");
                 let age =
                     if has_bound { field_text("staleness_bound") } else { "unknown".to_owned() };

@@ -242,7 +242,7 @@ pub(crate) async fn recover_root(
     let due = string_at(
         &console.post("/v1/root-recovery", ("origin", &console.url), form).await?,
         "/due",
-    );
+    )?;
     let page = format!("{}/signin/recover?account={}", console.url, args.account);
     if !output::print_structured(
         globals.output,

@@ -11,7 +11,8 @@ use tidegate_proto::decision::v1::{
 
 use super::{
     BoxError, GlobalOptions,
-    output::{print, print_structured, proto_to_json},
+    output::{print, print_structured},
+    rpc,
 };
 
 const UNKNOWN: &str = "the filter has an element that this version of tidegate does not know";
@@ -24,8 +25,7 @@ pub(super) async fn run(
 ) -> Result<ExitCode, BoxError> {
     let consistency = globals.consistency.0.clone();
     let request = PlanResourcesRequest { request: Some(request), consistency, absent_keys };
-    let response = client.send(&request).await?;
-    let json = proto_to_json("tidegate.decision.v1.PlanResourcesResponse", &response)?;
+    let (response, json) = rpc::send(client, request).await?;
     if !print_structured(globals.output, &json)? {
         print(&response.filter.and_then(|filter| render(&filter, 0, false)).ok_or(UNKNOWN)?)?;
     }

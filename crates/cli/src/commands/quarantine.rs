@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use tidegate_base::text::escape;
-use tidegate_client::{CallError, Client, followers_scope, request_id};
+use tidegate_client::{CallError, Client, followers_scope};
 use tidegate_proto::region::v1::{
     LiftQuarantineRequest, ListQuarantinesRequest, Quarantine, QuarantineRequest,
     QuarantineResponse, RevokeSessionsBeforeRequest, Target, quarantine_response::Event,
@@ -18,6 +18,7 @@ use super::{
     human::{new_table, render_table},
     output::{notice, print, print_structured, print_structured_item, proto_to_json},
     report::{UsageError, WriteError, exit_code},
+    rpc,
 };
 
 /// Subcommands of `tidegate quarantine`.
@@ -100,8 +101,7 @@ pub(crate) async fn run(
         QuarantineCommand::Lift { ids, account } => lift(client, ids, account, globals).await,
         QuarantineCommand::RevokeSessions { role_arn } => {
             let request = RevokeSessionsBeforeRequest { role_arn, issued_before: None };
-            let response = client.send(&request).await?;
-            let json = proto_to_json("tidegate.region.v1.RevokeSessionsBeforeResponse", &response)?;
+            let (response, json) = rpc::send(client, request).await?;
             if !print_structured(globals.output, &json)? {
                 let before = format_time(response.issued_before.as_ref());
                 print(&format!("revoked sessions issued before {before}\n"))?;
@@ -109,10 +109,6 @@ pub(crate) async fn run(
             Ok(ExitCode::SUCCESS)
         }
     }
-}
-
-fn request_id_or_random(globals: &GlobalOptions) -> String {
-    globals.request_id.clone().unwrap_or_else(request_id)
 }
 
 fn format_time(time: Option<&prost_types::Timestamp>) -> String {
@@ -136,7 +132,7 @@ async fn add(
         }
         target => target,
     };
-    let request_id = request_id_or_random(globals);
+    let request_id = globals.request_id_or_random();
     let request = QuarantineRequest {
         request_id: request_id.clone(),
         target: Some(Target { target: Some(target) }),
@@ -269,7 +265,7 @@ async fn lift(
     account_id: String,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let request_id = request_id_or_random(globals);
+    let request_id = globals.request_id_or_random();
     let request =
         LiftQuarantineRequest { request_id: request_id.clone(), account_id, quarantine_ids };
     let to_error = |source: CallError| WriteError { source, request_id: request_id.clone() };
@@ -279,12 +275,11 @@ async fn lift(
         }
     });
     let response = response.map_err(to_error)?;
-    let token = response.metadata.as_ref().map(|m| m.token.clone()).unwrap_or_default();
     let json = proto_to_json("tidegate.region.v1.LiftQuarantineResponse", &response)?;
     if !print_structured(globals.output, &json)? {
         print("lifted; takes effect on each node as it propagates\n")?;
     }
-    wait(client, Some(token), globals).await
+    wait(client, response.metadata.map(|metadata| metadata.token), globals).await
 }
 
 #[cfg(test)]

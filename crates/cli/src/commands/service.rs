@@ -15,7 +15,8 @@ use super::{
     BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, client, connect,
     document::pretty_print,
     human::{new_table, render_table},
-    output::{print, print_structured, proto_to_json},
+    output::{print, print_structured},
+    rpc,
 };
 
 /// Subcommands of `tidegate service`.
@@ -60,15 +61,14 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, BoxError> {
     let is_read = matches!(command, ServiceCommand::Get { .. } | ServiceCommand::List);
     globals.allow_only(if is_read { READ_OPTIONS } else { WRITE_OPTIONS })?;
-    let request_id = globals.request_id.clone().unwrap_or_default();
+    let request_id = globals.request_id_or_random();
     let (validate_only, consistency) = (globals.dry_run, globals.consistency.0.clone());
     match command {
         ServiceCommand::Put { file } => {
             let (_, document) = read(&file)?;
             let request = pb::PutServiceDefinitionRequest { document, request_id, validate_only };
             let client = connect(globals).await?;
-            let response = client.send(&request).await?;
-            let json = to_json("PutServiceDefinitionResponse", &response)?;
+            let (response, json) = rpc::send(&client, request).await?;
             let summary = format!("defined service {}", response.prefix);
             finish_write(&client, &json, &summary, response.metadata, globals).await
         }
@@ -76,14 +76,12 @@ pub(crate) async fn run(
             let summary = format!("deleted service {prefix}");
             let request = pb::DeleteServiceDefinitionRequest { prefix, request_id, validate_only };
             let client = connect(globals).await?;
-            let response = client.send(&request).await?;
-            let json = to_json("DeleteServiceDefinitionResponse", &response)?;
+            let (response, json) = rpc::send(&client, request).await?;
             finish_write(&client, &json, &summary, response.metadata, globals).await
         }
         ServiceCommand::Get { prefix } => {
             let request = pb::GetServiceDefinitionRequest { prefix, consistency };
-            let response = connect(globals).await?.send(&request).await?;
-            let json = to_json("GetServiceDefinitionResponse", &response)?;
+            let (response, json) = rpc::send(&connect(globals).await?, request).await?;
             if !print_structured(globals.output, &json)? {
                 let document =
                     response.definition.ok_or("the response has no definition")?.document;
@@ -93,18 +91,13 @@ pub(crate) async fn run(
         }
         ServiceCommand::List => {
             let request = pb::ListServiceDefinitionsRequest { consistency };
-            let response = connect(globals).await?.send(&request).await?;
-            let json = to_json("ListServiceDefinitionsResponse", &response)?;
+            let (response, json) = rpc::send(&connect(globals).await?, request).await?;
             if !print_structured(globals.output, &json)? {
                 print(&to_table(&response.definitions)?)?;
             }
             Ok(ExitCode::SUCCESS)
         }
     }
-}
-
-fn to_json(name: &str, response: &impl prost::Message) -> Result<Value, BoxError> {
-    proto_to_json(&format!("tidegate.definition.v1.{name}"), response)
 }
 
 /// Prints the result of a write, and waits for it to propagate if `--wait` is set.
@@ -115,12 +108,11 @@ pub(super) async fn finish_write(
     metadata: Option<ResponseMetadata>,
     globals: &GlobalOptions,
 ) -> Result<ExitCode, BoxError> {
-    let token = metadata.unwrap_or_default().token;
     if !print_structured(globals.output, json)? {
         let summary = if globals.dry_run { "dry run: the change is valid" } else { summary };
         print(&format!("{summary}\n"))?;
     }
-    client::wait(client, Some(token), globals).await
+    client::wait(client, metadata.map(|metadata| metadata.token), globals).await
 }
 
 fn to_table(definitions: &[pb::ServiceDefinition]) -> Result<String, BoxError> {

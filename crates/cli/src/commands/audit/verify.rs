@@ -259,7 +259,7 @@ pub(super) async fn run(
         .max_by_key(|d| end_time(d));
     let last =
         last.ok_or("no digests exist yet for this account and sink: see `tidegate sink list`")?;
-    let end = last.end_time.unwrap_or_default();
+    let end = last.end_time.ok_or("the last digest has no end time")?;
     let folder = last.key.split('/').take(2).collect::<Vec<_>>().join("/");
     let present = args.location.list_files(&folder).await?.into_iter().collect();
     let mut files = SinkFiles { location: &args.location, present, listed: unsigned };

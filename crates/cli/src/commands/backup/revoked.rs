@@ -17,7 +17,7 @@ use super::location::StorageLocation;
 use crate::{
     BoxError,
     commands::{
-        audit::minute_from_key,
+        audit::{minute_from_key, str_at},
         human::{new_table, render_table},
         output::notice,
     },
@@ -69,12 +69,8 @@ enum Change {
 #[derive(Default)]
 struct Changes(BTreeMap<(u64, String), BTreeMap<Change, u64>>);
 
-fn text_at<'r>(record: &'r Value, pointer: &str) -> &'r str {
-    record.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
 fn is_successful_change(record: &Value) -> bool {
-    text_at(record, "/errorCode").is_empty() && text_at(record, "/eventCategory") == "Management"
+    str_at(record, "/errorCode").is_empty() && str_at(record, "/eventCategory") == "Management"
 }
 
 /// The deletion of an account, or a change to an organization that raises an alarm.
@@ -89,7 +85,7 @@ struct AccountChange {
 impl AccountChange {
     /// Returns a record's change, unless it precedes the second of `since` (Unix milliseconds).
     fn from_record(record: &Value, since: u64) -> Option<Self> {
-        let text = |pointer| text_at(record, pointer);
+        let text = |pointer| str_at(record, pointer);
         let time = UnixMillis::parse(text("/eventTime"))?;
         if !is_successful_change(record) || time.0 / 1_000 < since / 1_000 {
             return None;
@@ -109,7 +105,7 @@ impl AccountChange {
 impl Changes {
     /// Notes the record if it is that of a successful change to an access key.
     fn observe(&mut self, record: &Value) -> Option<()> {
-        let text = |pointer| text_at(record, pointer);
+        let text = |pointer| str_at(record, pointer);
         if !is_successful_change(record) {
             return None;
         }
@@ -205,7 +201,7 @@ impl RevokedKeys {
                     Vec::new()
                 });
                 for record in records {
-                    newest = newest.max(UnixMillis::parse(text_at(&record, "/eventTime")));
+                    newest = newest.max(UnixMillis::parse(str_at(&record, "/eventTime")));
                     changes.observe(&record);
                     account_changes.extend(AccountChange::from_record(&record, since));
                 }

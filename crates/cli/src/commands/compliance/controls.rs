@@ -20,6 +20,7 @@ use crate::commands::{
     human::{new_table, render_table},
     output::{OutputFormat, eprint, notice, print, print_structured},
     report::UsageError,
+    rpc,
     service::finish_write,
 };
 
@@ -119,8 +120,8 @@ pub(crate) async fn run(
 async fn show(with_history: bool, globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     globals.allow_only(READ_OPTIONS)?;
     let request = pb::GetControlsRequest { consistency: globals.consistency.0.clone() };
-    let response = connect(globals).await?.send(&request).await?;
-    if print_structured(globals.output, &to_json("GetControlsResponse", &response)?)? {
+    let (response, json) = rpc::send(&connect(globals).await?, request).await?;
+    if print_structured(globals.output, &json)? {
         return Ok(ExitCode::SUCCESS);
     }
     let columns = [response.effective, response.account, response.minimum].map(control_values);
@@ -154,8 +155,8 @@ async fn show(with_history: bool, globals: &GlobalOptions) -> Result<ExitCode, B
 async fn show_minimum(globals: &GlobalOptions) -> Result<ExitCode, BoxError> {
     globals.allow_only(READ_OPTIONS)?;
     let request = pb::GetControlMinimumRequest { consistency: globals.consistency.0.clone() };
-    let response = connect(globals).await?.send(&request).await?;
-    if !print_structured(globals.output, &to_json("GetControlMinimumResponse", &response)?)? {
+    let (response, json) = rpc::send(&connect(globals).await?, request).await?;
+    if !print_structured(globals.output, &json)? {
         let mut table = new_table(&["setting", "minimum"]);
         for ((setting, _), value) in SETTINGS.into_iter().zip(control_values(response.minimum)) {
             table.add_row([setting.to_owned(), value]);
@@ -183,11 +184,11 @@ async fn set(args: &UpdateArgs, globals: &GlobalOptions) -> Result<ExitCode, Box
     confirm(args, globals)?;
     let request = pb::SetControlsRequest {
         update: args.update(),
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let response = client.send(&request).await?;
-    let json = with_preview(to_json("SetControlsResponse", &response)?, &preview)?;
+    let (response, json) = rpc::send(&client, request).await?;
+    let json = with_preview(json, &preview)?;
     finish_write(&client, &json, "updated the controls", response.metadata, globals).await
 }
 
@@ -213,11 +214,11 @@ async fn set_minimum(
     let request = pb::SetControlMinimumRequest {
         update: args.update(),
         force,
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let response = client.send(&request).await?;
-    let json = with_preview(to_json("SetControlMinimumResponse", &response)?, &preview)?;
+    let (response, json) = rpc::send(&client, request).await?;
+    let json = with_preview(json, &preview)?;
     finish_write(&client, &json, "updated the minimum of every account", response.metadata, globals)
         .await
 }

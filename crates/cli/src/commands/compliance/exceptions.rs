@@ -9,11 +9,12 @@ use clap::{ArgGroup, Subcommand};
 use tidegate_model::compliance::Control;
 use tidegate_proto::compliance::v1 as pb;
 
-use super::{controls::format_time, to_json};
+use super::controls::format_time;
 use crate::commands::{
     BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect,
     human::{new_table, render_table},
     output::print_result,
+    rpc,
     service::finish_write,
 };
 
@@ -75,7 +76,7 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, BoxError> {
     let is_read = matches!(command, ExceptionCommand::List);
     globals.allow_only(if is_read { READ_OPTIONS } else { WRITE_OPTIONS })?;
-    let request_id = globals.request_id.clone().unwrap_or_default();
+    let request_id = globals.request_id_or_random();
     let (client, validate_only) = (connect(globals).await?, globals.dry_run);
     match command {
         ExceptionCommand::Create(args) => {
@@ -89,9 +90,8 @@ pub(crate) async fn run(
                 request_id,
                 validate_only,
             };
-            let response = client.send(&request).await?;
-            let json = to_json("CreateControlExceptionResponse", &response)?;
-            let created = response.exception.unwrap_or_default();
+            let (response, json) = rpc::send(&client, request).await?;
+            let created = response.exception.ok_or("the response has no exception")?;
             let (id, expiry) = (created.exception_id, format_time(created.expire_date));
             let summary = format!("created exception {id}, which expires at {expiry}");
             finish_write(&client, &json, &summary, response.metadata, globals).await
@@ -100,14 +100,13 @@ pub(crate) async fn run(
             let summary = format!("revoked exception {exception_id}");
             let request =
                 pb::DeleteControlExceptionRequest { exception_id, request_id, validate_only };
-            let response = client.send(&request).await?;
-            let json = to_json("DeleteControlExceptionResponse", &response)?;
+            let (response, json) = rpc::send(&client, request).await?;
             finish_write(&client, &json, &summary, response.metadata, globals).await
         }
         ExceptionCommand::List => {
             let consistency = globals.consistency.0.clone();
-            let response = client.send(&pb::ListControlExceptionsRequest { consistency }).await?;
-            let json = to_json("ListControlExceptionsResponse", &response)?;
+            let (response, json) =
+                rpc::send(&client, pb::ListControlExceptionsRequest { consistency }).await?;
             print_result(globals.output, &json, || to_table(&response.exceptions))?;
             Ok(ExitCode::SUCCESS)
         }

@@ -15,8 +15,8 @@ use self::{
     render::{emit, finish_write},
 };
 use crate::commands::{
-    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, compliance::to_json, connect,
-    output::print, report::UsageError,
+    BoxError, GlobalOptions, READ_OPTIONS, WRITE_OPTIONS, connect, output::print,
+    report::UsageError, rpc,
 };
 
 /// Subcommands of `tidegate compliance review`.
@@ -217,13 +217,13 @@ async fn start(
         scope: settings.scope.number(),
         reviewer_arns: settings.reviewers,
         due_days: settings.due_days,
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
     let client = connect(globals).await?;
-    let response = client.send(&request).await?;
-    let json = to_json("StartAccessReviewResponse", &response)?;
-    let summary = format!("started review {}", response.review.unwrap_or_default().review_id);
+    let (response, json) = rpc::send(&client, request).await?;
+    let review = response.review.ok_or("the response has no review")?;
+    let summary = format!("started review {}", review.review_id);
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
 
@@ -237,12 +237,11 @@ async fn schedule(
         interval_days,
         reviewer_arns: settings.reviewers,
         due_days: settings.due_days,
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
     let client = connect(globals).await?;
-    let response = client.send(&request).await?;
-    let json = to_json("PutAccessReviewScheduleResponse", &response)?;
+    let (response, json) = rpc::send(&client, request).await?;
     let summary = match interval_days {
         0 => "removed the schedule".to_owned(),
         days => format!("a review starts every {days} days"),
@@ -265,12 +264,11 @@ async fn sign_off(
         review_id,
         result_digest,
         comment,
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
-    let response = client.send(&request).await?;
-    let json = to_json("SignOffAccessReviewResponse", &response)?;
-    let review = response.review.unwrap_or_default();
+    let (response, json) = rpc::send(&client, request).await?;
+    let review = response.review.ok_or("the response has no review")?;
     let counts = review.counts.unwrap_or_default();
     let summary = format!(
         "signed off review {}: {} kept, {} revoked\nresult digest {}",
@@ -288,12 +286,11 @@ async fn cancel(
     let request = pb::CancelAccessReviewRequest {
         review_id,
         comment,
-        request_id: globals.request_id.clone().unwrap_or_default(),
+        request_id: globals.request_id_or_random(),
         validate_only: globals.dry_run,
     };
     let client = connect(globals).await?;
-    let response = client.send(&request).await?;
-    let json = to_json("CancelAccessReviewResponse", &response)?;
+    let (response, json) = rpc::send(&client, request).await?;
     finish_write(&client, &json, &summary, response.metadata, globals).await
 }
 

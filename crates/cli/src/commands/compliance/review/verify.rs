@@ -17,7 +17,7 @@ use tidegate_proto::audit::v1::{LookupAttribute, LookupEventsRequest};
 
 use crate::commands::{
     BoxError, GlobalOptions,
-    audit::find_signed_record,
+    audit::{find_signed_record, str_at},
     backup::location::StorageLocation,
     connect,
     output::{print, print_result, print_structured},
@@ -61,20 +61,16 @@ impl Header {
     }
 }
 
-fn text<'a>(record: &'a Value, pointer: &str) -> &'a str {
-    record.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
 /// Returns `true` for a successful sign-off. Anyone can get a digest into the record of a failed
 /// request or a dry run, and both have an error code.
 fn is_sign_off(record: &Value, header: &Header, digest: &str) -> bool {
-    text(record, "/eventSource") == "tidegate.dev"
-        && text(record, "/eventName") == EVENT_NAME
-        && text(record, "/errorCode").is_empty()
+    str_at(record, "/eventSource") == "tidegate.dev"
+        && str_at(record, "/eventName") == EVENT_NAME
+        && str_at(record, "/errorCode").is_empty()
         && record.pointer("/requestParameters/validateOnly").is_none()
-        && text(record, "/userIdentity/accountId") == header.account
-        && text(record, "/requestParameters/reviewId") == header.review
-        && text(record, "/requestParameters/resultDigest") == digest
+        && str_at(record, "/userIdentity/accountId") == header.account
+        && str_at(record, "/requestParameters/reviewId") == header.review
+        && str_at(record, "/requestParameters/resultDigest") == digest
 }
 
 async fn find_in_cluster(
@@ -124,7 +120,7 @@ pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<Exi
                        log does not cover the sign-off";
         return reject(problem, &digest, globals);
     };
-    let (signer, time) = (text(&record, "/userIdentity/arn"), text(&record, "/eventTime"));
+    let (signer, time) = (str_at(&record, "/userIdentity/arn"), str_at(&record, "/eventTime"));
     let Header { account, review, keep, revoke, .. } = &header;
     let report = json!({
         "valid": true,
@@ -133,14 +129,14 @@ pub(super) async fn run(args: VerifyArgs, globals: &GlobalOptions) -> Result<Exi
         "review": review,
         "signed_off_by": signer,
         "signed_off": time,
-        "comment": text(&record, "/requestParameters/comment"),
-        "event_id": text(&record, "/eventID"),
+        "comment": str_at(&record, "/requestParameters/comment"),
+        "event_id": str_at(&record, "/eventID"),
     });
     if !print_structured(globals.output, &report)? {
         print(&format!(
             "valid: review {review} of account {account}, {keep} kept and {revoke} revoked\n\
              signed off by {signer} at {time}\naudit event {}\n",
-            text(&record, "/eventID")
+            str_at(&record, "/eventID")
         ))?;
     }
     Ok(ExitCode::SUCCESS)
