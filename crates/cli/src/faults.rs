@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::ArnRef;
 use tidegate_client::{CallError, Client};
 use tidegate_proto::cluster::v1::{
     Clock, DescribeClusterRequest, DescribeNodeRequest, DescribeNodeResponse,
@@ -64,10 +65,8 @@ fn fill_in_callers(held: &mut [NodeHeldChange], noted: &[RecentChange]) {
 /// Describes a held change in one line, such as `role/job created, by user/deployer`.
 pub fn describe_change(change: &HeldChange) -> String {
     let summary = change.summaries.join("; ");
-    match change.principal.splitn(6, ':').last().filter(|by| !by.is_empty()) {
-        Some(by) => format!("{summary}, by {by}"),
-        None => summary,
-    }
+    let by = ArnRef::parse(&change.principal).map_or(change.principal.as_str(), |arn| arn.resource);
+    if by.is_empty() { summary } else { format!("{summary}, by {by}") }
 }
 
 /// Returns the updated links that partition or heal `region`, or all regions if it is `None`. Other

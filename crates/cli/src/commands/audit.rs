@@ -19,7 +19,7 @@ use tidegate_proto::audit::v1::{
 
 use super::{
     BoxError, GlobalOptions, connect,
-    human::{new_table, render_table},
+    human::{new_table, render_table, short_arn},
     output::{notice, print, print_structured, print_structured_item},
 };
 
@@ -187,12 +187,7 @@ fn caller(record: &Value) -> String {
 }
 
 fn row(record: &Value) -> [String; 7] {
-    let short = |arn: String| {
-        arn.strip_prefix("arn:")
-            .and_then(|rest| rest.splitn(5, ':').last())
-            .unwrap_or(&arn)
-            .to_owned()
-    };
+    let short = |arn: String| short_arn(&arn).to_owned();
     let resources: Vec<String> = items_at(record, "/resources")
         .iter()
         .map(|resource| short(text_at(resource, "/ARN")))

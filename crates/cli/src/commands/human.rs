@@ -4,9 +4,14 @@ use std::{fmt::Write as _, io::IsTerminal, time::Duration};
 
 use comfy_table::{ContentArrangement, presets};
 use prost_reflect::{DynamicMessage, MapKey, ReflectMessage, Value};
-use tidegate_base::{text::escape, units};
+use tidegate_base::{ArnRef, text::escape, units};
 
 use super::{BoxError, document::pretty_print, output};
+
+/// Shortens an ARN to its resource, such as `user/ada`. Returns other names unchanged.
+pub(crate) fn short_arn(name: &str) -> &str {
+    ArnRef::parse(name).map_or(name, |arn| arn.resource)
+}
 
 /// Formats a duration in a unit that suits its size.
 pub(crate) fn format_duration(d: Duration) -> String {

@@ -1,5 +1,6 @@
 //! Translates a path's IAM calls into the commands that their handlers would commit.
 
+use tidegate_base::ArnRef;
 use tidegate_model::{
     AccountState, Command, EntityKind, ObjectKind, ResourceKind,
     command::{
@@ -30,9 +31,10 @@ pub(crate) struct Target<'a> {
 
 impl<'a> Target<'a> {
     pub(crate) fn new(arn: &'a str) -> Self {
-        let (prefix, path_and_name) = arn.split_once('/').unwrap_or_default();
-        let last = |text: &'a str, separator| text.rsplit(separator).next().unwrap_or_default();
-        Self { arn, kind: last(prefix, ':'), path_and_name, name: last(path_and_name, '/') }
+        let typed = ArnRef::parse(arn).and_then(|arn| arn.resource.split_once('/'));
+        let (kind, path_and_name) = typed.unwrap_or_default();
+        let name = path_and_name.rsplit_once('/').map_or(path_and_name, |(_, name)| name);
+        Self { arn, kind, path_and_name, name }
     }
 
     fn entity_kind(&self) -> Option<EntityKind> {

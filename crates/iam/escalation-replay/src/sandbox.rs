@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use tidegate_authn::{ClusterKey, NodeKey};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{
     ACCESS_KEYS_MAX, AccountState, CallerRef, Command, EntityKind, Envelope, Membership, Rejection,
     command::{CreateAccessKey, SignIn, SignInAttempt, SignInStep, UpdateAccessKey, caller_kind},
@@ -63,7 +63,8 @@ impl Sandbox {
         account: &Account,
         now: UnixMillis,
     ) -> Result<Self, ImportError> {
-        let partition = account.members.first().and_then(|root| root.arn.split(':').nth(1));
+        let partition =
+            account.members.first().and_then(|root| Some(ArnRef::parse(&root.arn)?.partition));
         let model = Model::of_account(text, account.id, partition.unwrap_or("aws"))?;
         let mut sandbox = Self::from_model(model, now);
         let has_guardrails =

@@ -16,7 +16,7 @@ mod web_identity;
 
 use std::sync::{Arc, LazyLock};
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState, CallerRef, RequiredPermission, ResolvedCaller, TargetResource,
     node_local::{Quarantine, QuarantineSubject},
@@ -195,8 +195,7 @@ pub struct AuthorizationResponse {
 /// Rejects a resource that no policy can match. Otherwise it would always be denied, for no obvious
 /// reason.
 fn check_resource(action: &Action, resource: &str, caller: &Caller) -> Result<(), ServiceError> {
-    let is_arn = || resource.bytes().filter(|byte| *byte == b':').nth(4).is_some();
-    if resource == "*" || (resource.starts_with("arn:") && is_arn()) {
+    if resource == "*" || ArnRef::parse(resource).is_some() {
         return Ok(());
     }
     let (service, account) = (action.service(), caller.account);

@@ -1,7 +1,7 @@
 //! Access that a trust or resource policy grants outside its account. Alarms and quarantines use
 //! the same rule.
 
-use tidegate_base::{AccountId, shell};
+use tidegate_base::{AccountId, ArnRef, shell};
 use tidegate_model::{
     Command, EntityKind,
     command::Effect,
@@ -67,7 +67,7 @@ pub(crate) fn external_grantees(
 }
 
 fn is_provider(arn: &str) -> bool {
-    let resource = arn.splitn(6, ':').last().unwrap_or_default();
+    let Some(ArnRef { resource, .. }) = ArnRef::parse(arn) else { return false };
     resource.starts_with("oidc-provider/") || resource.starts_with("saml-provider/")
 }
 

@@ -12,7 +12,7 @@ mod workload;
 use std::{sync::Arc, time::Duration};
 
 use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind};
-use tidegate_base::{AccountId, Arn, UnixMillis};
+use tidegate_base::{AccountId, Arn, ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState,
     command::caller_kind,
@@ -190,8 +190,8 @@ fn opaque_denial(
 /// an account ID of the wrong length is treated like an account that does not exist.
 fn unparsable_role(caller: &Caller, request: &AssumeRole) -> ServiceError {
     let arn = &request.role_arn;
-    match arn.splitn(6, ':').collect::<Vec<_>>().as_slice() {
-        ["arn", partition, "iam", _, account, resource]
+    match ArnRef::parse(arn) {
+        Some(ArnRef { partition, service: "iam", account, resource, .. })
             if !partition.is_empty()
                 && account.bytes().all(|b| b.is_ascii_digit())
                 && resource.starts_with("role/") =>

@@ -5,7 +5,7 @@ mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::{
     AccountState, Command, GroupState, Rejection,
     command::Effect,
@@ -201,5 +201,6 @@ pub fn display_role(view: &View, role: &Role) -> Role {
 pub fn display_resource_policy(view: &View, resource: &Registration) -> String {
     let Some(policy) = &resource.policy else { return String::new() };
     let text = display_policy(&policy.document, &policy.principals, |p| current_name(view, p));
-    expand_account_principals(&text, resource.arn.split(':').nth(1).unwrap_or_default())
+    let Some(arn) = ArnRef::parse(&resource.arn) else { return text };
+    expand_account_principals(&text, arn.partition)
 }

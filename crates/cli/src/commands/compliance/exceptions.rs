@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{ArgGroup, Subcommand};
+use tidegate_base::ArnRef;
 use tidegate_model::compliance::Control;
 use tidegate_proto::compliance::v1 as pb;
 
@@ -117,7 +118,8 @@ fn to_table(exceptions: &[pb::ControlException]) -> String {
     if exceptions.is_empty() {
         return "no exceptions\n".to_owned();
     }
-    let resource = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or("the cluster").to_owned();
+    let resource =
+        |arn: &str| ArnRef::parse(arn).map_or("the cluster", |arn| arn.resource).to_owned();
     let mut table = new_table(&["id", "control", "subject", "state", "ends", "approver", "reason"]);
     for exception in exceptions {
         table.add_row([

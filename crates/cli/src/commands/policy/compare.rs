@@ -10,8 +10,8 @@ use std::{
 };
 
 use serde_json::{Value as Json, json};
-use tidegate_base::AccountId;
 use tidegate_base::text::escape;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value, catalog::ServiceDefinitions,
 };
@@ -143,7 +143,8 @@ fn compare_files(
         Some(arn) => {
             let principal =
                 PrincipalSpec::new(arn).principal().map_err(|e| UsageError(e.to_string()))?;
-            let principal = principal.in_partition(arn.split(':').nth(1).unwrap_or("aws"));
+            let principal =
+                principal.in_partition(ArnRef::parse(arn).map_or("aws", |arn| arn.partition));
             let policy_must_allow = new.resource.is_some();
             CompareScope { owner, policy_must_allow, ..CompareScope::for_arn(principal) }
         }

@@ -25,7 +25,7 @@ use super::{
     compare::{truncated_list, witness_json},
     decision::statement_json,
     files::pluralize,
-    organization::{Gaps, account_in},
+    organization::Gaps,
     registry::{Registry, note_restriction},
     scenario::parse_pair,
     who_can::{policy_must_allow, verdict_json},
@@ -136,7 +136,7 @@ fn analyze(
     };
     let mut result = ExternalAccessReport::default();
     let mut add = |resource: &str, policy: &_| {
-        let id = account_in(resource).or(args.resource_account);
+        let id = AccountId::in_arn(resource).or(args.resource_account);
         let owner = accounts.iter().find(|account| accounts.len() == 1 || Some(account.id) == id);
         let owner = owner.ok_or_else(|| {
             UsageError(format!("no exported account owns `{resource}`; see --resource-account"))

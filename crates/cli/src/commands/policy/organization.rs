@@ -31,7 +31,7 @@ impl LoadedExport {
 
     /// Finds a root user, user, role or role session.
     pub(super) fn member(&self, arn: &str) -> Result<(&Account, Member), BoxError> {
-        let account = account_in(arn).and_then(|id| self.compiled.accounts.get(&id));
+        let account = AccountId::in_arn(arn).and_then(|id| self.compiled.accounts.get(&id));
         let account = account.ok_or_else(|| {
             UsageError(format!("`{arn}` is not in an active account of the organization"))
         })?;
@@ -51,11 +51,6 @@ impl LoadedExport {
     }
 }
 
-/// Returns the account in an ARN.
-pub(super) fn account_in(arn: &str) -> Option<AccountId> {
-    arn.split(':').nth(4)?.parse().ok()
-}
-
 /// The gaps in a result. They include the unread accounts if the input is an export.
 #[derive(Default)]
 pub(super) struct Gaps(pub(super) Option<BTreeMap<AccountId, String>>);
@@ -67,7 +62,7 @@ impl Gaps {
 
     /// Returns why the account in `arn` was not read, if it is an unread one.
     pub(super) fn unread_reason(&self, arn: &str) -> Option<&String> {
-        self.0.as_ref()?.get(&account_in(arn)?)
+        self.0.as_ref()?.get(&AccountId::in_arn(arn)?)
     }
 
     /// Returns the lines that end a text result.

@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde_json::{Map, Value, json};
+use tidegate_base::AccountId;
 use tidegate_policy::{
     StatementEffect,
     catalog::{Catalog, ServiceDefinitions},
@@ -20,7 +21,7 @@ use super::{
     },
     account::AccountArgs,
     decision::statement_json,
-    organization::{Gaps, account_in},
+    organization::Gaps,
     registry::Registry,
     who_can::{describe_access, verdict_json},
 };
@@ -47,7 +48,7 @@ pub(super) async fn run(
     registry: Option<&Registry>,
     format: OutputFormat,
 ) -> Result<ExitCode, BoxError> {
-    let is_own = |id| Some(id) == account_in(&args.principal);
+    let is_own = |id| Some(id) == AccountId::in_arn(&args.principal);
     let (account, gaps) = match args.account.read_organization(is_own)? {
         Some(export) => (export.member(&args.principal)?.0.clone(), export.gaps()),
         None => (args.account.read()?, Gaps::default()),

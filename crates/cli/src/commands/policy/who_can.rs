@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{
     PolicyKind, PolicySource,
     catalog::{Catalog, ServiceDefinitions},
@@ -60,7 +60,8 @@ pub(crate) struct WhoCanArgs {
 /// Returns `true` for a KMS key, whose resource policy must allow a request regardless of identity
 /// policies.
 pub(crate) fn policy_must_allow(resource: &str) -> bool {
-    resource.starts_with("arn:") && resource.contains(":kms:") && resource.contains(":key/")
+    ArnRef::parse(resource)
+        .is_some_and(|arn| arn.service == "kms" && arn.resource.starts_with("key/"))
 }
 
 /// Returns `true` if `action` applies only to KMS keys, so that even `*` names nothing else.

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use tidegate_base::{AccountId, Arn};
+use tidegate_base::{AccountId, Arn, ArnRef};
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySource};
 
 use super::policy_cache::CacheKey;
@@ -232,11 +232,12 @@ impl AccountState {
     /// If `arn` names an AWS managed policy in this account's partition, returns its ARN in the
     /// `aws` partition.
     pub fn aws_managed<'a>(&self, arn: &'a str) -> Option<Cow<'a, str>> {
-        let rest = arn.strip_prefix("arn:")?.strip_prefix(self.partition())?;
-        let name = rest.strip_prefix(":iam::aws:")?;
-        Some(match self.partition() {
+        let parsed = ArnRef::parse(arn).filter(|arn| arn.partition == self.partition())?;
+        let is_managed =
+            matches!(parsed, ArnRef { service: "iam", region: "", account: "aws", .. });
+        is_managed.then(|| match parsed.partition {
             "aws" => Cow::Borrowed(arn),
-            _ => Cow::Owned(format!("arn:aws:iam::aws:{name}")),
+            _ => Cow::Owned(ArnRef { partition: "aws", ..parsed }.to_string()),
         })
     }
 

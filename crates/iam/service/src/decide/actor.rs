@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{AccountState, CallerRef, EntityKind, ResolvedCaller};
 use tidegate_policy::{Budget, Context, Decision, Effect, PolicySet, Principal, UnknownKeys};
 
@@ -70,7 +70,9 @@ impl Actor {
         };
         resolved.charge_compilation(budget);
         request.context.insert("aws:SecureTransport", true);
-        if let Some(region) = request.resource.split(':').nth(3).filter(|name| !name.is_empty()) {
+        if let Some(ArnRef { region, .. }) = ArnRef::parse(request.resource)
+            && !region.is_empty()
+        {
             request.context.insert("aws:RequestedRegion", region);
         }
         let caller = Caller {

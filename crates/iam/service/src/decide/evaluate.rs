@@ -8,7 +8,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{
     CallerRef, RegisteredResource, RequiredPermission, ResolvedCaller, TargetResource,
 };
@@ -121,9 +121,8 @@ fn trust_action(action: &str, resource: &str) -> Option<&'static str> {
 }
 
 fn is_role_arn(resource: &str) -> bool {
-    let mut fields = resource.splitn(6, ':');
-    let (service, name) = (fields.nth(2), fields.nth(2));
-    service == Some("iam") && name.is_some_and(|name| name.starts_with("role/"))
+    ArnRef::parse(resource)
+        .is_some_and(|arn| arn.service == "iam" && arn.resource.starts_with("role/"))
 }
 
 /// Returns the account, other than the caller's, whose state a decision about `action` on
@@ -168,8 +167,7 @@ impl Evaluation<'_> {
     }
 
     fn is_own_iam_resource(&self) -> bool {
-        let after_partition = self.resource.get(4..).and_then(|rest| rest.split_once(':'));
-        after_partition.is_some_and(|(_, rest)| rest.starts_with("iam:"))
+        ArnRef::parse(self.resource).is_some_and(|arn| arn.service == "iam")
             && AccountId::in_arn(self.resource) == Some(self.caller.account)
             && self.action.lower() != "sts:assumeroot"
     }

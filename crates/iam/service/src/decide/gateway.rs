@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use tidegate_authn::is_own_service;
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, ArnRef, UnixMillis};
 use tidegate_model::{RegisteredResource, registered_resource::ResourceArn};
 use tidegate_policy::{
     Action, Assumption, Budget, CompiledPolicy, Context, Decision, Guardrails, PolicySet,
@@ -217,8 +217,7 @@ pub(super) fn applicable_policy<'r>(
         let has_foreign_id = |account| is_foreign_id(view, bound, account, &principal.entity_id);
         resource.restricts_public_access() || principal.account.is_some_and(has_foreign_id)
     };
-    let is_of_service = resource.record().arn.split(':').nth(2) == Some(action.service());
-    resource.policy().filter(|_| is_of_service && !is_ignored)
+    resource.policy().filter(|_| resource.is_of_service(action.service()) && !is_ignored)
 }
 
 /// Decides `iam:PassRole`. As in AWS, a role cannot be passed from another account.
@@ -304,8 +303,8 @@ impl<'v> Target<'v> {
             return Ok(Self::default());
         }
         let not_an_arn = || invalid(format!("`{resource:.200}` is not a valid ARN"));
-        let fields: Vec<&str> = resource.splitn(6, ':').collect();
-        let ["arn", _, service, _, account, name] = *fields else { return Err(not_an_arn()) };
+        let ArnRef { service, account, resource: name, .. } =
+            ArnRef::parse(resource).ok_or_else(not_an_arn)?;
         if is_s3_action && service != "s3" {
             return Err(invalid(format!("{action} requires the ARN of a bucket or an object")));
         }

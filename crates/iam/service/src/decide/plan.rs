@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use tidegate_base::UnixMillis;
+use tidegate_base::{ArnRef, UnixMillis};
 use tidegate_model::registered_resource::ResourceArn;
 use tidegate_policy::{
     Action, Budget, Request,
@@ -110,14 +110,14 @@ fn check_request(
     if prefix.len() > PREFIX_BYTES_MAX {
         return reject(&format!("exceeds the limit of {PREFIX_BYTES_MAX} bytes"));
     }
-    let fields: Vec<&str> = prefix.splitn(6, ':').collect();
-    if !matches!(fields.as_slice(), ["arn", _, _, _, _, _]) {
+    let Some(arn) = ArnRef::parse(prefix) else {
         return reject(
             "must be the start of an ARN, at least up to the colon after the account, such as \
              `arn:aws:docs::123456789012:document/`",
         );
-    }
-    if prefix.ends_with('*') || fields.iter().take(5).any(|field| field.contains(['*', '?'])) {
+    };
+    let fields = [arn.partition, arn.service, arn.region, arn.account];
+    if prefix.ends_with('*') || fields.iter().any(|field| field.contains(['*', '?'])) {
         return reject("is literal: remove the wildcard");
     }
     if supplied::is_iam_request(&action, prefix) {
@@ -127,7 +127,7 @@ fn check_request(
         )));
     }
     // The registry is not searched by prefix, which would reveal other accounts' resource names.
-    if ResourceArn::can_differ_after(prefix) || registered::find(view, caller, request)?.is_some() {
+    if ResourceArn::can_differ_after(arn) || registered::find(view, caller, request)?.is_some() {
         return reject(
             "can cover resources that are registered with their own owner and policy: use \
              BatchAuthorize",

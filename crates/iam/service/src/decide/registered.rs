@@ -40,9 +40,8 @@ pub(super) fn find<'v>(
 
 /// Returns true if the resource's owner and policy affect `action`.
 pub(super) fn affects(resource: &RegisteredResource, action: &Action) -> bool {
-    let is_of_service = resource.record().arn.split(':').nth(2) == Some(action.service());
     // Anyone may try to create a bucket whose name is taken.
-    is_of_service && action.lower() != "s3:createbucket"
+    resource.is_of_service(action.service()) && action.lower() != "s3:createbucket"
 }
 
 /// Returns the subject of an explanation about an anonymous request.

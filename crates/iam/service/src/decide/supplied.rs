@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::{RegisteredResource, Rejection};
 use tidegate_policy::{
     Action, Budget, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, aws,
@@ -23,7 +23,7 @@ pub(super) fn is_iam_request(action: &Action, resource: &str) -> bool {
     let is_own = |service: &str| {
         ["iam", "sts", "tidegate"].iter().any(|own| own.eq_ignore_ascii_case(service))
     };
-    is_own(action.service()) || resource.split(':').nth(2).is_some_and(is_own)
+    is_own(action.service()) || ArnRef::parse(resource).is_some_and(|arn| is_own(arn.service))
 }
 
 fn has_records(field: &str, request: &AuthorizationRequest<'_>) -> ServiceError {

@@ -3,7 +3,7 @@
 //! The suggested command only displays a policy, because deleting the policy would also remove its
 //! legitimate grants and denies. A public bucket can be closed without changing its policy.
 
-use tidegate_base::shell::Command;
+use tidegate_base::{ArnRef, shell::Command};
 use tidegate_model::{AccountState, RequiredPermission, TargetResource, node_local::Quarantine};
 use tidegate_policy::PolicyKind;
 
@@ -43,7 +43,7 @@ pub(super) fn public_buckets<'a>(
 ) -> impl Iterator<Item = Option<ResidualAccess>> + 'a {
     view.directory.registered_resources(Some(state.id())).filter_map(move |(_, resource)| {
         let record = resource.record();
-        let (_, bucket) = record.arn.split_once(":s3:::")?;
+        let bucket = ArnRef::parse(&record.arn).filter(|arn| arn.service == "s3")?.resource;
         if !record.is_public() || resource.restricts_public_access() {
             return None;
         }

@@ -10,7 +10,7 @@ use tidegate_proto::{common::v1::ResponseMetadata, compliance::v1 as pb};
 use crate::commands::{
     BoxError, GlobalOptions, client,
     compliance::to_json,
-    human::{new_table, render_table},
+    human::{new_table, render_table, short_arn},
     output::{print, print_result, print_structured},
 };
 
@@ -42,7 +42,7 @@ pub(super) async fn finish_write(
 
 /// Shortens the ARN of a user or role to its type and name, such as `user/ada`.
 pub(super) fn short_name(arn: &str) -> String {
-    let resource = arn.splitn(6, ':').last().unwrap_or_default();
+    let resource = short_arn(arn);
     match resource.split_once('/').zip(resource.rsplit_once('/')) {
         Some(((kind @ ("user" | "role"), _), (_, name))) => format!("{kind}/{name}"),
         _ => resource.to_owned(),

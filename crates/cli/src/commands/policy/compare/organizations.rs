@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_base::{AccountId, text::escape};
+use tidegate_base::{AccountId, ArnRef, text::escape};
 use tidegate_policy::{
     LintCode, LintLevel,
     catalog::{Catalog, ServiceDefinitions},
@@ -27,10 +27,7 @@ use crate::{
     BoxError,
     commands::{
         output::{OutputFormat, print, print_structured},
-        policy::{
-            files::pluralize,
-            organization::{Gaps, account_in},
-        },
+        policy::{files::pluralize, organization::Gaps},
         report::UsageError,
     },
 };
@@ -225,8 +222,8 @@ fn summary(result: &OrganizationComparison, change: AccessChange) -> String {
 fn principal_lines(principals: &[Arc<str>], export: &OrganizationExport) -> Vec<String> {
     let (mut by_name, mut outside) = (BTreeMap::<&str, BTreeSet<AccountId>>::new(), Vec::new());
     for arn in principals {
-        let account = account_in(arn).filter(|id| export.accounts.contains_key(id));
-        match account.zip(arn.splitn(6, ':').last()) {
+        let account = AccountId::in_arn(arn).filter(|id| export.accounts.contains_key(id));
+        match account.zip(ArnRef::parse(arn).map(|arn| arn.resource)) {
             Some((account, name)) => by_name.entry(name).or_default().extend([account]),
             None => outside.push(arn.to_string()),
         }

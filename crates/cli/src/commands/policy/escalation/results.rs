@@ -5,16 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_base::AccountId;
 use tidegate_escalation_replay::Replay;
 use tidegate_policy_analysis::escalation::{
     Finding, Limit, NotExamined, Outcome, Path, Report, StartKind, StatementId,
 };
 
 use super::{
-    super::{
-        files::pluralize,
-        organization::{Gaps, account_in},
-    },
+    super::{files::pluralize, organization::Gaps},
     EscalationArgs,
     baseline::Comparison,
 };
@@ -131,7 +129,7 @@ impl Results {
     /// Replaces the unexamined steps into any account with one note. In an organization, a wildcard
     /// for the account usually stands for its members, which were examined.
     pub(super) fn summarize_wildcard_accounts(&mut self) {
-        let is_wildcard = |crossing: &mut Crossing| account_in(&crossing.step.to).is_none();
+        let is_wildcard = |crossing: &mut Crossing| AccountId::in_arn(&crossing.step.to).is_none();
         let removed = self.not_examined.extract_if(.., is_wildcard);
         let callers: BTreeSet<_> = removed.map(|crossing| crossing.step.from).collect();
         if !callers.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_base::text::escape;
+use tidegate_base::{ArnRef, text::escape};
 use tidegate_policy_analysis::escalation::{Outcome, Path, Step};
 
 use super::{
@@ -77,7 +77,7 @@ fn shorten(mut lines: Vec<String>, limit: usize) -> Vec<String> {
 
 /// Splits an ARN into its account and its resource. Other names have no account.
 pub(super) fn split_arn(name: &str) -> Option<(&str, &str)> {
-    name.strip_prefix("arn:")?.splitn(4, ':').nth(3)?.split_once(':')
+    ArnRef::parse(name).map(|arn| (arn.account, arn.resource))
 }
 
 fn caller(principal: &str) -> &str {

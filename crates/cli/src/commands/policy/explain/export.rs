@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{Principal, PrincipalKind, ResourceFacts};
 use tidegate_policy_analysis::{
     cases::ResolvedCase,
@@ -13,7 +14,7 @@ use crate::{
     BoxError,
     commands::policy::{
         files,
-        organization::{Gaps, LoadedExport, account_in},
+        organization::{Gaps, LoadedExport},
         who_can::policy_must_allow,
     },
 };
@@ -27,8 +28,8 @@ const SESSION_NAME: &str = "any-session";
 pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, Gaps), BoxError> {
     let mut scenario = args.scenario.clone();
     let name = scenario.principal.clone().unwrap_or_default();
-    let partition = name.split(':').nth(1).unwrap_or("aws");
-    let home = account_in(&name);
+    let partition = ArnRef::parse(&name).map_or("aws", |arn| arn.partition);
+    let home = AccountId::in_arn(&name);
     if let (Some(id), Some((_, role))) = (home, name.rsplit_once('/'))
         && name.contains(&format!(":{id}:role/"))
     {
@@ -39,7 +40,7 @@ pub(super) fn resolve(args: &ExplainArgs, path: &Path) -> Result<(ResolvedCase, 
     let query = scenario.to_scenario(&actions, &resources)?;
     let mut case = query.resolve(&files::load_named)?;
     case.principal = case.principal.in_partition(partition);
-    let owner = case.resource_account.or_else(|| account_in(&args.resource)).or(home);
+    let owner = case.resource_account.or_else(|| AccountId::in_arn(&args.resource)).or(home);
     let owner = owner.ok_or("the resource's owner is unknown; pass --resource-account")?;
     case.resource_account = Some(owner);
     let organization = LoadedExport::read(path, |id| id == owner || Some(id) == home)?;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use tidegate_authn::is_own_service;
+use tidegate_base::ArnRef;
 use tidegate_gateway_protocol::{
     Permission,
     access_log::{Effect, Outcome, Record},
@@ -32,9 +33,11 @@ struct Identity {
 
 impl Identity {
     fn parse(text: &str) -> Option<Self> {
-        let (account, resource) = match *text.splitn(6, ':').collect::<Vec<_>>() {
-            ["arn", _, "iam" | "sts", "", account, resource] => (Some(account), resource),
-            [resource] => (None, resource),
+        let (account, resource) = match ArnRef::parse(text) {
+            Some(ArnRef { service: "iam" | "sts", region: "", account, resource, .. }) => {
+                (Some(account), resource)
+            }
+            None if !text.contains(':') => (None, text),
             _ => return None,
         };
         let (name, session) = match *resource.split('/').collect::<Vec<_>>() {
@@ -340,16 +343,17 @@ fn replacement_notes(replacements: &Replacements) -> impl Iterator<Item = String
 
 /// Returns the risk of a pattern that replaces a generated name, if it is more than the usual one.
 fn warning(pattern: &str) -> Option<String> {
-    let risk = match *pattern.splitn(6, ':').collect::<Vec<_>>() {
-        [_, _, "iam" | "sts", ..] => {
+    let ArnRef { service, resource, .. } = ArnRef::parse(pattern)?;
+    let risk = match service {
+        "iam" | "sts" => {
             "is a wildcard in an IAM resource: a principal that can change, pass or assume any \
              matching entity can gain its permissions"
         }
-        [_, _, "kms", _, _, resource] if resource.starts_with("key/") => {
+        "kms" if resource.starts_with("key/") => {
             "matches other keys of the account too: add a condition on aws:ResourceTag or \
              kms:ResourceAliases"
         }
-        [_, _, service, _, _, resource] if service != "s3" && resource.contains("??") => {
+        _ if service != "s3" && resource.contains("??") => {
             "also matches resources with any other ID, because an ID has no prefix"
         }
         _ => return None,

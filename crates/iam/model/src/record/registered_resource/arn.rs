@@ -1,5 +1,7 @@
 //! The ARNs that can be registered.
 
+use tidegate_base::ArnRef;
+
 use crate::Rejection;
 
 /// Maximum length of a registered ARN, in bytes.
@@ -39,23 +41,19 @@ impl<'a> ResourceArn<'a> {
     /// Returns the resource that `arn` is or is part of: the bucket of an object, the table of an
     /// index, the function of a version, or the topic of a subscription.
     pub fn containing(arn: &'a str) -> Option<Self> {
-        let (partition, key) = arn.strip_prefix("arn:")?.split_once(':')?;
-        let (service, rest) = key.split_once(':')?;
-        let (region, rest) = rest.split_once(':')?;
-        let (account, resource) = rest.split_once(':')?;
+        let ArnRef { partition, service, region, account, resource } = ArnRef::parse(arn)?;
         let (prefix, separator) = layout(service, region, account)?;
         let path = resource.strip_prefix(prefix)?;
         let name = separator.and_then(|c| path.split_once(c)).map_or(path, |(name, _)| name);
-        let suffix = path.len() - name.len();
-        let (text, key) = (arn.get(..arn.len() - suffix)?, key.get(..key.len() - suffix)?);
+        let text = arn.get(..arn.len() - path.len() + name.len())?;
+        let key = text.get("arn:".len() + partition.len() + 1..)?;
         Some(Self { text, partition, service, account, key, name })
     }
 
     /// Returns `true` if ARNs that start with `prefix` can belong to several resources of a type
-    /// that can be registered. `prefix` must include the colon after the account field.
-    pub fn can_differ_after(prefix: &str) -> bool {
-        let fields: Vec<&str> = prefix.splitn(6, ':').collect();
-        let [_, _, service, region, account, resource] = fields.as_slice() else { return true };
+    /// that can be registered.
+    pub fn can_differ_after(prefix: ArnRef<'_>) -> bool {
+        let ArnRef { service, region, account, resource, .. } = prefix;
         layout(service, region, account).is_some_and(|(start, separator)| {
             match resource.strip_prefix(start) {
                 Some(path) => !separator.is_some_and(|separator| path.contains(separator)),

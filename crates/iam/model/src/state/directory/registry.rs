@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, ArnRef};
 use tidegate_policy::{CompiledPolicy, PolicySource};
 
 use crate::{
@@ -38,6 +38,11 @@ impl RegisteredResource {
     /// Returns the stored record.
     pub fn record(&self) -> &Registration {
         &self.record
+    }
+
+    /// Returns `true` if the resource belongs to the service with this prefix.
+    pub fn is_of_service(&self, service: &str) -> bool {
+        ArnRef::parse(&self.record.arn).is_some_and(|arn| arn.service == service)
     }
 
     /// Returns the account that owns the resource.
