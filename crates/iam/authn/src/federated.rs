@@ -114,7 +114,7 @@ fn is_tag_char(c: char) -> bool {
 }
 
 /// Returns true if `name` is a valid session name or source identity.
-pub(crate) fn is_session_name(name: &str) -> bool {
+pub fn is_session_name(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
     (2..=64).contains(&name.len()) && name.chars().all(allowed)
 }

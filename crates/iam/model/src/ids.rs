@@ -65,6 +65,11 @@ pub fn unique_id(kind: IdKind, entropy: &[u8; 16]) -> String {
     format!("{}{}", kind.prefix(), base32(entropy, 17))
 }
 
+/// Returns the unique ID of the user or role in a principal ID. A session's ID is `ROLE_ID:NAME`.
+pub fn entity_of(principal_id: &str) -> &str {
+    principal_id.split_once(':').map_or(principal_id, |(entity, _)| entity)
+}
+
 fn key_id(prefix: &str, account: u64, entropy: &[u8; 16]) -> String {
     // 40 bits of account ID and 40 random bits make 16 base32 characters.
     let (account_bytes, random) = (account.to_be_bytes(), entropy);

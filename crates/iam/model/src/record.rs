@@ -16,6 +16,8 @@ pub(crate) mod resource;
 pub(crate) mod sign_in;
 pub(crate) mod version;
 
+use std::sync::Arc;
+
 pub use self::compliance::{
     ControlMinimum, Controls, DisableCause, Disabled, InactivityWarning, UserStatus,
 };
@@ -395,6 +397,13 @@ pub struct Cluster {
     /// Time of the restore, in milliseconds since the Unix epoch, or 0 if there was none.
     #[prost(uint64, tag = "214")]
     pub restored_at: u64,
+}
+
+impl Tag {
+    /// Returns the key and the value in the form that the policy engine uses.
+    pub fn to_pair(&self) -> (Arc<str>, Arc<str>) {
+        (self.key.as_str().into(), self.value.as_str().into())
+    }
 }
 
 impl VirtualClock {

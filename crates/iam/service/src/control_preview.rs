@@ -71,8 +71,8 @@ pub fn impacts(view: &View, account: &AccountState, after: Controls, now: u64) -
                 for key in account.expired_keys(after, now + KEY_NOTICE_MILLIS) {
                     let effect = if account.is_key_expired(key, after, now) {
                         "stops working immediately".to_owned()
-                    } else if after.key_expiration(key).is_some_and(|time| time > now) {
-                        let expiration = after.key_expiration(key).unwrap_or_default();
+                    } else if let Some(expiration) = after.key_expiration(key).filter(|t| *t > now)
+                    {
                         format!("stops working on {}", date(expiration))
                     } else {
                         "stops working when its exception expires".to_owned()

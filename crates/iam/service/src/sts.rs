@@ -11,7 +11,7 @@ mod workload;
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind};
+use tidegate_authn::{ClusterKey, Session, SessionAttributes, SessionKind, is_session_name};
 use tidegate_base::{AccountId, Arn, ArnRef, UnixMillis};
 use tidegate_model::{
     AccountState,
@@ -86,14 +86,8 @@ pub(crate) const SESSION_SECONDS_MIN: u32 = 900;
 /// entries are stored in the token.
 const LINEAGE_MAX: usize = 32;
 
-/// Returns true if `name` is a valid session name or source identity.
-fn is_valid_name(name: &str) -> bool {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
-    (2..=64).contains(&name.len()) && name.chars().all(allowed)
-}
-
 pub(crate) fn check_session_name(name: &str) -> Result<(), ServiceError> {
-    if is_valid_name(name) {
+    if is_session_name(name) {
         return Ok(());
     }
     Err(invalid(format!(
@@ -324,7 +318,7 @@ pub(crate) fn role_facts(role: &Role, context: &mut Context) -> ResourceFacts {
     for tag in &role.tags {
         context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
     }
-    let tags = role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into()));
+    let tags = role.tags.iter().map(Tag::to_pair);
     ResourceFacts { tags: tags.collect(), ..ResourceFacts::default() }
 }
 

@@ -9,6 +9,7 @@ use tidegate_base::{AccountId, ArnRef};
 use tidegate_model::{
     AccountState, Command, GroupState, Rejection,
     command::Effect,
+    ids::entity_of,
     record::{Role, TrustedPrincipal},
     registered_resource::{Registration, ResourcePolicy},
     trusted::{account_of, is_entity},
@@ -135,15 +136,12 @@ pub(crate) fn is_foreign_id(
     caller: AccountId,
     id: &str,
 ) -> bool {
-    fn entity(id: &str) -> &str {
-        id.split(':').next().unwrap_or_default()
-    }
-    let id = entity(id);
+    let id = entity_of(id);
     let is_in_other_account = || {
         let mut accounts = view.groups.values().flat_map(GroupState::accounts);
         accounts.any(|account| account.id() != caller && account.name_of_principal(id).is_some())
     };
-    let mut named = bound.iter().filter(|trusted| entity(&trusted.id) == id);
+    let mut named = bound.iter().filter(|trusted| entity_of(&trusted.id) == id);
     named.any(|trusted| {
         account_of(&trusted.name).map_or_else(is_in_other_account, |owner| owner != caller)
     })

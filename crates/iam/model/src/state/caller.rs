@@ -58,9 +58,7 @@ fn merge_tags(own: &Tags, session: &[Tag]) -> Tags {
     }
     let replaced = |key: &str| session.iter().any(|t| t.key.eq_ignore_ascii_case(key));
     let retained = own.iter().filter(|(key, _)| !replaced(key)).cloned();
-    retained
-        .chain(session.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())))
-        .collect()
+    retained.chain(session.iter().map(Tag::to_pair)).collect()
 }
 
 /// Returns the session's condition keys at `now`, in milliseconds since the Unix epoch.
@@ -215,8 +213,7 @@ impl AccountState {
         identity.extend(self.own_password_policy());
         let mut principal = Principal::user(self.id(), &user.path, &user.name, &user.id)
             .in_partition(self.partition());
-        principal.tags =
-            user.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
+        principal.tags = user.tags.iter().map(Tag::to_pair).collect();
         let boundary = self.boundary(&user.boundary, read);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
         let mut resolved = ResolvedCaller::new(principal, policies);
@@ -235,8 +232,7 @@ impl AccountState {
         let mut principal =
             Principal::role_session(self.id(), &role.path, &role.name, &role.id, session)
                 .in_partition(self.partition());
-        principal.tags =
-            role.tags.iter().map(|t| (t.key.as_str().into(), t.value.as_str().into())).collect();
+        principal.tags = role.tags.iter().map(Tag::to_pair).collect();
         let boundary = self.boundary(&role.boundary, read);
         let policies = PolicySet { identity, boundary, ..PolicySet::default() };
         Some(ResolvedCaller::new(principal, policies))

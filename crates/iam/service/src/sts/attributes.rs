@@ -93,7 +93,7 @@ fn source_identity(caller: &CallerRef, requested: &str) -> Result<String, Servic
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let chosen = if current.is_empty() { requested } else { current };
-    if !(chosen.is_empty() || super::is_valid_name(chosen)) {
+    if !(chosen.is_empty() || tidegate_authn::is_session_name(chosen)) {
         return Err(invalid(format!(
             "the source identity `{chosen}` must be 2 to 64 letters, digits or +=,.@_-"
         )));

@@ -127,13 +127,19 @@ impl Apply for Membership {
 impl ApplyContext<'_> {
     /// Re-keys the group's memberships and policies, which are stored under the group name.
     fn move_group(&mut self, from: &str, to: &str) {
-        let (n, account, kind) = (self.account_id, self.account, EntityKind::Group);
+        let (n, account) = (self.account_id, self.account);
         let edge = Edge { created: self.time };
         self.changes.delete(Key::Group(n, from.to_owned()));
         for user in account.members_of(from) {
             self.changes.delete(Key::Member(n, from.to_owned(), user.to_string()));
             self.changes.put(Key::Member(n, to.to_owned(), user.to_string()), &edge);
         }
+        self.move_policies(EntityKind::Group, from, to);
+    }
+
+    /// Re-keys the attached and inline policies of a renamed user or group.
+    pub(super) fn move_policies(&mut self, kind: EntityKind, from: &str, to: &str) {
+        let (n, account, edge) = (self.account_id, self.account, Edge { created: self.time });
         for arn in account.attached(kind, from) {
             self.changes.delete(Key::Attachment(n, kind, from.to_owned(), arn.to_string()));
             self.changes.put(Key::Attachment(n, kind, to.to_owned(), arn.to_string()), &edge);

@@ -127,7 +127,6 @@ impl ApplyContext<'_> {
     /// name.
     fn move_user(&mut self, from: &str, to: &str) {
         let (n, account) = (self.account_id, self.account);
-        let kind = EntityKind::User;
         self.changes.delete(Key::User(n, from.to_owned()));
         for group in account.groups_of(from) {
             self.changes.delete(Key::Member(n, group.to_string(), from.to_owned()));
@@ -136,18 +135,7 @@ impl ApplyContext<'_> {
                 &Edge { created: self.time },
             );
         }
-        for arn in account.attached(kind, from) {
-            self.changes.delete(Key::Attachment(n, kind, from.to_owned(), arn.to_string()));
-            self.changes.put(
-                Key::Attachment(n, kind, to.to_owned(), arn.to_string()),
-                &Edge { created: self.time },
-            );
-        }
-        for inline in account.inline(kind, from) {
-            let name = inline.name.to_ascii_lowercase();
-            self.changes.delete(Key::Inline(n, kind, from.to_owned(), name.clone()));
-            self.changes.put(Key::Inline(n, kind, to.to_owned(), name), inline);
-        }
+        self.move_policies(EntityKind::User, from, to);
         for key in account.access_keys(from) {
             let moved = AccessKey { user: to.to_owned(), ..(**key).clone() };
             self.changes.put(Key::AccessKey(n, key.id.clone()), &moved);

@@ -16,6 +16,7 @@ use tidegate_policy::{
 use super::escalation::allows_step;
 use crate::{
     AccountState, EntityKind,
+    ids::entity_of,
     record::{Role, User, node_local::ROOT_ENTITY},
     state::compliance::reviews::access::CUT_OFF_TRUST_POLICY,
 };
@@ -107,8 +108,7 @@ fn may_assume(
 
 /// Returns `true` if the role's trust policy names the user or role with this ID.
 fn trusts_entity(role: &Role, id: &str) -> bool {
-    // The ID of a session starts with that of its role.
-    !id.is_empty() && role.trusted.iter().any(|t| t.id.split(':').next() == Some(id))
+    !id.is_empty() && role.trusted.iter().any(|t| entity_of(&t.id) == id)
 }
 
 /// A search for an administrator role that a principal may reach by assuming roles.
@@ -271,7 +271,7 @@ impl AccountState {
         }
         names.extend(groups.into_iter().flat_map(|group| self.members_of(group)));
         let trusted = self.roles().flat_map(|role| &role.value.trusted);
-        names.extend(trusted.filter_map(|t| self.user_ids.get(t.id.split(':').next()?)));
+        names.extend(trusted.filter_map(|t| self.user_ids.get(entity_of(&t.id))));
         names.into_iter().filter_map(|name| Some(&self.users.get(name)?.value))
     }
 

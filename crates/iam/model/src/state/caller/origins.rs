@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     AccountState, CallerRef, Rejection, RejectionKind, ResourceKind,
-    ids::{UNKNOWN, is_long_term_key_id},
+    ids::{UNKNOWN, entity_of, is_long_term_key_id},
     record::{caller::caller_kind, node_local::ROOT_ENTITY, sign_in::sign_in_session_name},
 };
 
@@ -181,7 +181,7 @@ impl AccountState {
             if let Some(key) = self.access_key(entry) {
                 pending.extend(key.creators.iter().map(String::as_str));
             } else if let Some(user) = self.user_by_id(entry) {
-                let creator = user.created_by.split(':').next().unwrap_or_default();
+                let creator = entity_of(&user.created_by);
                 pending.push(if creator == self.id().as_str() { ROOT_ENTITY } else { creator });
                 pending.extend(user.origins.iter().map(String::as_str));
             }

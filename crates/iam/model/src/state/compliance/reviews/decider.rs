@@ -3,6 +3,7 @@
 use super::Entry;
 use crate::{
     AccountState, CallerRef, ResolvedCaller,
+    ids::entity_of,
     record::{compliance::reviews::Review, node_local::ROOT_ENTITY},
     state::{caller::origins::Origins, node_local::status::QuarantineSubject},
 };
@@ -40,10 +41,8 @@ impl<'a> Decider<'a> {
 
     fn is_trusted_by(&self, role_id: &str) -> bool {
         let role = self.account.reviewed_role(role_id);
-        role.iter().flat_map(|role| &role.trusted).any(|trusted| {
-            // A session is named as `ROLE_ID:NAME`.
-            let id = trusted.id.split(':').next().unwrap_or_default();
-            self.origins.contains(id)
-        })
+        role.iter()
+            .flat_map(|role| &role.trusted)
+            .any(|trusted| self.origins.contains(entity_of(&trusted.id)))
     }
 }
