@@ -277,8 +277,7 @@ pub fn assume_federated(
         federation: Some(SessionFederation::new(assertion.provider, assertion.identity)),
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
-    let partition = state.partition();
-    let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.value.name);
+    let arn = state.session_arn(&role.value.name, name);
     Ok(AssumedRole { session, arn, token })
 }
 

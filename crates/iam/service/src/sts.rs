@@ -308,8 +308,7 @@ pub fn assume_role(
         federation: None,
     };
     let IssuedSession { session, token } = issue(view, spec, entropy, key)?;
-    let partition = state.partition();
-    let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.name);
+    let arn = state.session_arn(&role.name, name);
     Ok(AssumedRole { session, arn, token })
 }
 

@@ -10,8 +10,7 @@ use std::{
 };
 
 use serde_json::{Value as Json, json};
-use tidegate_base::text::escape;
-use tidegate_base::{AccountId, ArnRef};
+use tidegate_base::{AccountId, ArnRef, text::escape};
 use tidegate_policy::{
     CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, Value, catalog::ServiceDefinitions,
 };

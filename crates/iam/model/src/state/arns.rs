@@ -199,10 +199,7 @@ impl AccountState {
         let role = &self.roles.get(self.role_ids.get(id)?)?.value;
         Some(match session {
             None => self.arn(EntityKind::Role, &role.path, &role.name),
-            Some(session) => {
-                let (partition, account) = (self.partition(), self.id());
-                format!("arn:{partition}:sts::{account}:assumed-role/{}/{session}", role.name)
-            }
+            Some(session) => self.session_arn(&role.name, session),
         })
     }
 
@@ -222,6 +219,11 @@ impl AccountState {
             // An arbitrary string could be crafted to look like the start of another account's ARN.
             _ => "aws",
         }
+    }
+
+    /// Returns the ARN of a session of the role with this name.
+    pub fn session_arn(&self, role: &str, session: &str) -> String {
+        format!("arn:{}:sts::{}:assumed-role/{role}/{session}", self.partition(), self.id)
     }
 
     /// Returns the ARN of the root user.

@@ -126,8 +126,8 @@ fn issue_for_role(
     key: &ClusterKey,
 ) -> Result<AssumedRole, ServiceError> {
     check_not_quarantined(view, state, &role.id, now)?;
-    let (partition, account) = (state.partition(), state.id());
-    let arn = format!("arn:{partition}:sts::{account}:assumed-role/{}/{name}", role.name);
+    let account = state.id();
+    let arn = state.session_arn(&role.name, &name);
     let spec = SessionSpec {
         kind: SessionKind::Role,
         account: account.as_u64(),
