@@ -40,8 +40,12 @@ pub(crate) fn metadata_block(
 fn flag_new_network(archive: &Archive, event: &mut Event) {
     let attributes = vec![(Attribute::AccessKeyId, event.identity.access_key.clone())];
     let filter = Filter { account: event.account, times: 0..=event.time, attributes };
-    let recent =
-        archive.search(&filter, None, RECENT_REQUESTS, |_| true).unwrap_or_default().events;
+    // Without the key's history, every network counts as new.
+    let recent = archive
+        .search(&filter, None, RECENT_REQUESTS, |_| true)
+        .inspect_err(|error| tracing::warn!(%error, "failed to read an access key's history"))
+        .unwrap_or_default()
+        .events;
     let current_network = network(&event.address);
     if recent
         .iter()

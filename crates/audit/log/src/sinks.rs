@@ -97,7 +97,11 @@ fn unreachable(log: &AuditLog) -> Vec<u64> {
 
 /// Returns the operator's sinks whose node is unreachable or not a member, each with that node.
 async fn orphaned(log: &AuditLog) -> BTreeSet<(String, u64)> {
-    let reported = log.with_archive(|archive| archive.statuses(0)).await.unwrap_or_default();
+    let reported = log
+        .with_archive(|archive| archive.statuses(0))
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "failed to read the status of audit sinks"))
+        .unwrap_or_default();
     let (view, unreachable) = (log.cluster.views.load(), unreachable(log));
     let configured = log
         .cluster

@@ -67,8 +67,9 @@ pub(super) async fn put(
         .await;
     }
     let (url, hash, date) = (target.url(), payload_hash(&body), amz_date(now));
-    let host = url.authority().map(ToString::to_string).unwrap_or_default();
-    let path = format!("/{}/{key}", target.bucket().unwrap_or_default().0);
+    let host = url.authority().ok_or("the sink's address has no host")?.to_string();
+    let (bucket, _) = target.bucket().ok_or("the sink has no bucket")?;
+    let path = format!("/{bucket}/{key}");
     // Buckets with Object Lock require the checksum.
     let checksum = base64::Engine::encode(
         &base64::prelude::BASE64_STANDARD,
