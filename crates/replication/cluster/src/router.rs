@@ -118,8 +118,10 @@ impl Cluster {
         let mut leaderless_since = None;
         let mut next_timeout = ATTEMPT_TIMEOUT;
         loop {
-            let attempt_timeout = next_timeout;
-            for node in self.in_turn(self.candidates(group)) {
+            let candidates = self.candidates(group);
+            // A sole voter has no other node to try, so a stall must not end its attempt early.
+            let attempt_timeout = if candidates == [self.me] { timeout } else { next_timeout };
+            for node in self.in_turn(candidates) {
                 let remaining = deadline.saturating_sub(self.platform.monotonic());
                 if remaining.is_zero() {
                     return Err(timed_out(in_doubt));
