@@ -11,6 +11,7 @@ use std::{
 
 use http::Request;
 use prometheus_client::metrics::counter::Counter;
+use tidegate_base::Timeout;
 use tidegate_replica::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsAcceptor;
@@ -28,7 +29,7 @@ use crate::{
 /// Capacity of the queue of connections that have completed their handshake.
 const ACCEPT_QUEUE_MAX: usize = 256;
 /// Time for the PROXY protocol header and the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// The pause after a failure to accept, which usually means that no file descriptor is free.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -275,7 +276,7 @@ impl Admission {
             biased;
             () = self.slot.evicted() => Err(io::ErrorKind::ConnectionAborted.into()),
             result = self.handshake(io) => result,
-            () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => Err(io::ErrorKind::TimedOut.into()),
+            () = tokio::time::sleep(HANDSHAKE_TIMEOUT.get()) => Err(io::ErrorKind::TimedOut.into()),
         };
         result.inspect_err(|error| self.shared.rejections.handshake_failed(self.source, error)).ok()
     }

@@ -13,6 +13,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Block, BlockContents, BlockKind, DecodedBlock, Pool};
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     config::audit::Keep,
     peer_authz::{self, PULL_BLOCKS_MAX},
@@ -38,9 +39,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval used while this node is behind the peer.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for listing block ids.
-const LIST_TIMEOUT: Duration = Duration::from_secs(4);
+const LIST_TIMEOUT: Timeout = Timeout::from_secs(4);
 /// Timeout for fetching blocks.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+const FETCH_TIMEOUT: Timeout = Timeout::from_secs(15);
 /// A peer's events may be missing if this node has not caught up with it for this long.
 const GAP_MILLIS: u64 = 5_000;
 /// A response stops growing once it reaches this size.
@@ -219,7 +220,7 @@ async fn send(
     peer: NodeId,
     request: PullAuditLogRequest,
 ) -> Result<PullAuditLogResponse, ServiceError> {
-    let timeout = if request.wanted.is_empty() { LIST_TIMEOUT } else { FETCH_TIMEOUT };
+    let timeout = if request.wanted.is_empty() { LIST_TIMEOUT.get() } else { FETCH_TIMEOUT.get() };
     let response = log
         .cluster
         .peers()

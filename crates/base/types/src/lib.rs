@@ -1,5 +1,5 @@
 //! The value types and encodings that all of Tidegate shares: account IDs, ARNs, timestamps,
-//! readable units, percent-encoding, and escaping for XML, terminals and shells.
+//! timeouts, readable units, percent-encoding, and escaping for XML, terminals and shells.
 //!
 //! They have their own crate so that their users do not have to wait for the policy engine to
 //! compile, and are not rebuilt when it changes.
@@ -11,6 +11,7 @@ pub mod shell;
 mod tenancy;
 pub mod text;
 mod time;
+mod timeout;
 pub mod units;
 pub mod xml;
 
@@ -19,3 +20,4 @@ pub use arn::{Arn, ArnError, ArnRef, PARTITIONS, path_and_name};
 pub use percent::{URI_RESERVED, has_valid_escapes, percent_decode};
 pub use tenancy::{Tenancy, TenantPart};
 pub use time::{UnixMillis, parse_date};
+pub use timeout::{Timeout, TimeoutFactor, TimeoutFactorError};

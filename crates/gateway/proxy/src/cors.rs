@@ -1,8 +1,7 @@
 //! Applies a bucket's CORS rules to preflight requests and to other responses.
 
-use std::time::Duration;
-
 use http::{HeaderMap, Method, request::Parts};
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{
     Error,
     access_log::Outcome,
@@ -19,7 +18,7 @@ use crate::{
 };
 
 /// Maximum time for a look-up, including the wait for earlier ones.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
+const LOOKUP_TIMEOUT: Timeout = Timeout::from_secs(8);
 
 async fn fetch(gateway: &Gateway, bucket: &str) -> Result<Rules, Error> {
     let resource = gateway.nodes.resource(&s3_arn(bucket), false).await?;
@@ -31,7 +30,7 @@ async fn fetch(gateway: &Gateway, bucket: &str) -> Result<Rules, Error> {
 
 async fn look_up(gateway: &Gateway, request: &CrossOrigin) -> Result<Option<HeaderMap>, Error> {
     let headers = gateway.cors.headers(request, fetch(gateway, request.bucket()));
-    timeout(LOOKUP_TIMEOUT, Box::pin(headers)).await.map_err(|_| overloaded())?
+    timeout(LOOKUP_TIMEOUT.get(), Box::pin(headers)).await.map_err(|_| overloaded())?
 }
 
 /// Returns the CORS headers for whatever response an S3 request gets.

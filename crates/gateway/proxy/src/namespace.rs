@@ -1,9 +1,8 @@
 //! The accounts and regions that an upstream keeps apart.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{HeaderValue, Request};
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, ErrorKind, s3::Profile, signature::Destination};
 
 use crate::{UpstreamConfig, body::Response, upstream::Upstream};
@@ -12,7 +11,7 @@ use crate::{UpstreamConfig, body::Response, upstream::Upstream};
 pub(crate) const ACCOUNT_HEADER: &str = "x-moto-account-id";
 /// Two accounts, because `MOTO_ACCOUNT_ID` could be one of them.
 const TEST_ACCOUNTS: [&str; 2] = ["000000000001", "000000000002"];
-const DETECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const DETECTION_TIMEOUT: Timeout = Timeout::from_secs(30);
 
 /// The accounts and regions in which services other than S3 are available.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +33,8 @@ impl Namespace {
             return shared(config.account.clone(), Some(upstream.region.clone()));
         }
         for requested in TEST_ACCOUNTS {
-            let actual = tokio::time::timeout(DETECTION_TIMEOUT, moto_account(upstream, requested));
+            let actual =
+                tokio::time::timeout(DETECTION_TIMEOUT.get(), moto_account(upstream, requested));
             match actual.await.ok().flatten() {
                 Some(actual) if actual == requested => {}
                 Some(actual) => return shared(config.account.clone().or(Some(actual)), None),

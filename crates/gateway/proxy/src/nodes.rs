@@ -12,6 +12,7 @@ use http::{
     uri::{Authority, Scheme},
 };
 use parking_lot::RwLock;
+use tidegate_base::Timeout;
 use tidegate_client::{
     CallError, Client, ClientError, Member, Members, Multiplexer, Operation, Retries,
 };
@@ -30,11 +31,11 @@ use tokio::time::Instant;
 use crate::{ClusterConfig, Config, StartError, config::split_url, telemetry::Metrics};
 
 /// Time for a decision or a read, which is divided among the nodes.
-const READ_TIMEOUT: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Timeout = Timeout::from_secs(4);
 /// Time for a registry write, which may have to wait for an election.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// Minimum time that a node gets, however many there are.
-const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT_MIN: Timeout = Timeout::from_secs(1);
 
 /// The way that a call reaches a node.
 #[derive(Clone, Copy)]
@@ -222,7 +223,7 @@ impl Nodes {
 
     /// Sends a request that changes nothing. It observes this gateway's earlier writes.
     pub(crate) async fn read<O: Operation>(&self, request: &O) -> Result<O::Response, CallError> {
-        self.call(request, Transport::Unary, READ_TIMEOUT, 1).await
+        self.call(request, Transport::Unary, READ_TIMEOUT.get(), 1).await
     }
 
     /// Like [`Self::read`], for a method of `GatewayService`. `credential` is the one in `request`.
@@ -231,7 +232,7 @@ impl Nodes {
         request: &O,
         credential: Option<&Credential>,
     ) -> Result<O::Response, CallError> {
-        self.call(request, Transport::Stream(credential), READ_TIMEOUT, 1).await
+        self.call(request, Transport::Stream(credential), READ_TIMEOUT.get(), 1).await
     }
 
     /// Sends a registry write, which takes effect at most once.
@@ -242,11 +243,12 @@ impl Nodes {
         if let Some(id) = request.request_id() {
             *id = tidegate_client::request_id();
         }
-        let retries = Retries { total_timeout: WRITE_TIMEOUT, ..Retries::default() };
+        let retries = Retries { total_timeout: WRITE_TIMEOUT.get(), ..Retries::default() };
         let response = match &self.writer {
             Some(writer) => writer.call(&request, Transport::Unary, retries).await?,
             None => {
-                self.call(&request, Transport::Unary, WRITE_TIMEOUT, retries.max_attempts).await?
+                self.call(&request, Transport::Unary, WRITE_TIMEOUT.get(), retries.max_attempts)
+                    .await?
             }
         };
         for node in &self.selection.read().all {
@@ -275,7 +277,7 @@ impl Nodes {
         let node =
             self.writer.clone().unwrap_or_else(|| Arc::clone(&self.selection.read().current));
         let wait = node.blank.wait_for_propagation(token, None, timeout, drop);
-        match tokio::time::timeout(timeout + READ_TIMEOUT, wait).await {
+        match tokio::time::timeout(timeout + READ_TIMEOUT.get(), wait).await {
             Ok(Ok(result)) => result.covered,
             Ok(Err(error)) => {
                 self.log_failure(&error);
@@ -318,7 +320,7 @@ impl Nodes {
                 break;
             }
             let share = remaining / u32::try_from(count - tried).unwrap_or(u32::MAX);
-            let share = share.max(ATTEMPT_TIMEOUT_MIN);
+            let share = share.max(ATTEMPT_TIMEOUT_MIN.get());
             let retries = Retries {
                 max_attempts,
                 attempt_timeout: share,

@@ -4,7 +4,7 @@
 //! unchanged. It adds only a [`RelayHeader`] with the client's address and transport. A relayed
 //! request never reaches the upstream.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
@@ -13,6 +13,7 @@ use http::{
     request::Parts,
 };
 use tidegate_authn::{HttpRequest, RELAY_HEADER, RelayHeader, Secret, is_own_service};
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, ErrorKind, access_log::Outcome, own_services};
 
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
 /// Maximum size of a relayed request's body: a node's default `limits.message_bytes_max`.
 const RELAYED_BODY_BYTES_MAX: usize = 1 << 20;
 /// Time until a node's response starts. It exceeds the node's own deadline.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(60);
 /// The headers that describe one connection.
 const HOP_BY_HOP: [HeaderName; 8] = [
     header::CONNECTION,
@@ -71,7 +72,7 @@ pub(crate) async fn handle(
     let response = tokio::select! {
         response = relay.send(&gateway.nodes, &request) => response?,
         () = slot.evicted() => return Err(unknown_outcome()),
-        () = tokio::time::sleep(RESPONSE_TIMEOUT) => return Err(unknown_outcome()),
+        () = tokio::time::sleep(RESPONSE_TIMEOUT.get()) => return Err(unknown_outcome()),
     };
     cx.record.outcome = Outcome::Forwarded;
     let mut response = response.map(body::streamed);

@@ -1,6 +1,6 @@
 //! Sends relayed requests to the nodes' AWS endpoints, with failover.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
@@ -10,6 +10,7 @@ use http::{
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use tidegate_authn::RELAY_HEADER;
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{Error, ErrorKind};
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
@@ -28,10 +29,10 @@ const RELAYED_REQUESTS_MAX: usize = 256;
 /// The part of a node's rejection that is logged.
 const REJECTION_BYTES: usize = 4 << 10;
 /// Time to connect to a node, including the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// How often a waiting request checks whether the gateway has left its node. It exceeds
 /// [`CONNECT_TIMEOUT`], so that a request that was never sent goes to the next node instead.
-const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const FAILOVER_CHECK_INTERVAL: Timeout = Timeout::from_secs(5);
 
 /// The connections to the nodes' AWS endpoints.
 pub(crate) struct RelayClient {
@@ -45,7 +46,7 @@ impl RelayClient {
     /// Creates the client without connecting.
     pub(crate) fn new(config: &ClusterConfig, reloader: &Reloader) -> Result<Self, StartError> {
         Ok(Self {
-            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
+            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT.get(), reloader)?,
             requests: ConnectionLimiter::new(RELAYED_REQUESTS_MAX),
             failure_log: LogThrottle::default(),
         })
@@ -108,7 +109,7 @@ impl RelayClient {
 async fn failed_over(nodes: &Nodes) {
     let first = nodes.current();
     loop {
-        tokio::time::sleep(FAILOVER_CHECK_INTERVAL).await;
+        tokio::time::sleep(FAILOVER_CHECK_INTERVAL.get()).await;
         if nodes.current() != first {
             return;
         }

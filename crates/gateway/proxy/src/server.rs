@@ -6,6 +6,7 @@ mod statement;
 use std::{collections::BTreeSet, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{condition_keys::ConditionKeys, s3::Profile};
 use tidegate_mock_protocol::services::inventory::Finding;
 use tidegate_net::{
@@ -35,7 +36,7 @@ use crate::{
 use health::Startup;
 
 /// Time that the access log gets to write its last records.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// A running gateway. Dropping it closes all connections at once.
 pub struct Server {
@@ -224,7 +225,8 @@ impl Server {
             tracing::warn!("requests were still in progress at the shutdown deadline");
         }
         self.listeners.shutdown().await;
-        if tokio::time::timeout(FLUSH_TIMEOUT, self.gateway.access_log.flush()).await.is_err() {
+        if tokio::time::timeout(FLUSH_TIMEOUT.get(), self.gateway.access_log.flush()).await.is_err()
+        {
             tracing::error!("failed to write the last records of the access log");
         }
         self.admin.shutdown().await;

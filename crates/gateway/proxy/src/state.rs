@@ -1,12 +1,12 @@
 //! The state that all requests share, and the state of one request.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Uri, request::Parts, uri::Authority};
 use parking_lot::Mutex;
-use tidegate_base::Tenancy;
+use tidegate_base::{Tenancy, Timeout};
 use tidegate_gateway_protocol::{
     Error,
     access_log::Record,
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Time that a request for an unknown bucket waits for those of its tenant that came before it.
-const UNKNOWN_BUCKET_WAIT: Duration = Duration::from_secs(2);
+const UNKNOWN_BUCKET_WAIT: Timeout = Timeout::from_secs(2);
 
 /// A step of a request that is in progress.
 pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Error>>;
@@ -121,7 +121,7 @@ impl Gateway {
     ) -> Result<Option<Resource>, Error> {
         let (lock, read) =
             (tenant_lock("unknown bucket", tenancy_of(signer)), self.nodes.resource(arn, true));
-        self.locks.run(&lock, UNKNOWN_BUCKET_WAIT, read).await.ok_or_else(overloaded)?
+        self.locks.run(&lock, UNKNOWN_BUCKET_WAIT.get(), read).await.ok_or_else(overloaded)?
     }
 
     /// Fails unless a registered bucket may be used through this gateway's upstream. A decision

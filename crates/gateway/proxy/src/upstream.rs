@@ -24,6 +24,7 @@ use hyper_util::{
 };
 use rustls::{ClientConfig, RootCertStore};
 use tidegate_authn::{Secret, sigv4::LastSigningKey};
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::{
     Error, ErrorKind, UpstreamBody,
     s3::Profile,
@@ -45,7 +46,7 @@ use connection::{Connector, TimedConnector};
 /// Maximum size of a response that is buffered.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// Time to connect, including name resolution and the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// Shorter than the keep-alive timeout of common servers, so that the gateway closes first.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time until the response to `GET` or `HEAD` starts.
@@ -131,7 +132,7 @@ impl Upstream {
             authority,
             key: config.key.clone().unwrap_or_else(placeholder),
             signing_key: LastSigningKey::default(),
-            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT, reloader)?,
+            client: http_client(config.ca.as_deref(), CONNECT_TIMEOUT.get(), reloader)?,
             metrics,
             failure_log: LogThrottle::default(),
         };

@@ -1,6 +1,6 @@
 //! The outbound HTTP client: permitted addresses only, no redirects, bounded time and size.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use http::{Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -12,6 +12,7 @@ use rustls::{
     crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName},
 };
+use tidegate_base::Timeout;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_rustls::TlsConnector;
 
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Time limit for a fetch, from name resolution to the last byte.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum document size. The key sets of large providers are about 10 KB.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// Maximum concurrent fetches per node.
@@ -213,7 +214,9 @@ impl Fetcher {
         let destination = parse_destination(url, development)?;
         let Ok(_permit) = self.permits.try_acquire() else { return Err(FetchError::Throttled) };
         let fetch = self.get_from(&destination, post, thumbprints, development);
-        tokio::time::timeout(FETCH_TIMEOUT, fetch).await.unwrap_or(Err(FetchError::Unreachable))
+        tokio::time::timeout(FETCH_TIMEOUT.get(), fetch)
+            .await
+            .unwrap_or(Err(FetchError::Unreachable))
     }
 
     /// Resolves the host to its permitted addresses. Callers connect to these rather than to the

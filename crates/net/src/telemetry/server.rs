@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{HeaderValue, Response, StatusCode, Uri, header::CONTENT_TYPE};
+use tidegate_base::Timeout;
 use tonic::body::Body;
 
 use crate::{
@@ -17,7 +18,7 @@ pub const CONNECTIONS_MAX: usize = 256;
 /// Bytes of a request line and its headers. hyper does not accept a smaller limit.
 const HEAD_MAX: usize = 8 << 10;
 /// Lifetime of a connection, which serves a single request.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Timeout = Timeout::from_secs(10);
 
 /// A health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl Endpoints {
         });
         // Probes such as `nc` close their sending side right after the request.
         server.protocols.http1().keep_alive(false).half_close(true).max_buf_size(HEAD_MAX);
-        server.unauthenticated_timeout = Some(CONNECTION_TIMEOUT);
+        server.unauthenticated_timeout = Some(CONNECTION_TIMEOUT.get());
         server.drain_timeout = Duration::ZERO;
         server.serve(acceptor)
     }
@@ -214,6 +215,6 @@ mod tests {
         assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0);
         assert_eq!(started.elapsed(), Duration::ZERO);
         assert_eq!(exchange(idle.remove(1), "GET /livez").await, "");
-        assert_eq!(started.elapsed(), CONNECTION_TIMEOUT);
+        assert_eq!(started.elapsed(), CONNECTION_TIMEOUT.get());
     }
 }

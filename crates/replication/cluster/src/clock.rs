@@ -15,7 +15,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use parking_lot::RwLock;
-use tidegate_base::UnixMillis;
+use tidegate_base::{Timeout, UnixMillis};
 use tidegate_model::record::{Cluster, VirtualClock};
 use tidegate_replica::NodeId;
 
@@ -25,7 +25,7 @@ pub use self::offsets::{Agreement, OFFSET_MAX, ROUND_TRIP_MAX, Reading};
 use self::offsets::{LocalTime, Offsets};
 
 /// How long a starting node waits for its first readings before it assumes that it is partitioned.
-const WARM_UP: Duration = Duration::from_secs(1);
+const WARM_UP: Timeout = Timeout::from_secs(1);
 
 /// A platform whose wall clock can be set.
 #[derive(Debug)]
@@ -66,7 +66,9 @@ impl ClusterClock {
 
     /// Returns `true` until reachable peers have had time to respond to the first requests.
     pub(crate) fn is_warming_up(&self) -> bool {
-        self.measuring_since.get().is_none_or(|since| self.inner.monotonic() < *since + WARM_UP)
+        self.measuring_since
+            .get()
+            .is_none_or(|since| self.inner.monotonic() < *since + WARM_UP.get())
     }
 
     /// Stores a reading of a peer's clock.

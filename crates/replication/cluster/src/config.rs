@@ -8,7 +8,7 @@ mod telemetry;
 use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_model::ids::{access_key_id, account_of_key};
 use tidegate_model::version::{APPLY_VERSION, TEST_VERSION};
 use tidegate_replica::RegionName;
@@ -572,7 +572,7 @@ impl NodeConfig {
 
     /// Returns the maximum time that a request may wait.
     pub fn wait_max(&self) -> Duration {
-        Duration::from_millis(self.limits.wait_ms_max)
+        Timeout::from_millis(self.limits.wait_ms_max).get()
     }
 }
 

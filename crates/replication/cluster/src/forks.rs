@@ -5,10 +5,11 @@
 //! node that sees the pair persists it, relays it, and stops changing that generation of the group
 //! until a recovery. See `docs/adr/0016-halt-a-raft-group-on-a-fork.md`.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
+use tidegate_base::Timeout;
 use tidegate_consensus::{Group, History, LogIdentity};
 use tidegate_proto::{
     cluster::v1::{Branch, Fork},
@@ -23,7 +24,7 @@ use crate::{cluster::Cluster, histories::decode_history};
 /// The maximum size of a valid encoded history.
 const HISTORY_BYTES_MAX: usize = 4_096;
 /// The timeout of the empty entry that probes a leader's log.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Timeout = Timeout::from_secs(1);
 
 /// Returns the rows of each Raft group's current generation.
 fn current_rows(cluster: &Cluster) -> Vec<(GroupId, GroupHistories)> {
@@ -127,7 +128,7 @@ pub async fn probe_leaders(cluster: &Cluster) {
         if let Some(group) =
             leading.filter(|group| group.last_position().is_some_and(|at| at < signed))
         {
-            let _result_shows_in_history = group.propose(Bytes::new(), PROBE_TIMEOUT).await;
+            let _result_shows_in_history = group.propose(Bytes::new(), PROBE_TIMEOUT.get()).await;
         }
     }
 }

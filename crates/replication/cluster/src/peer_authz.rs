@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_audit::{Block, BlockKind};
+use tidegate_base::Timeout;
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::membership::v1::RecoveryPlan;
 use tidegate_proto::peer::v1::{
@@ -37,7 +38,7 @@ pub const REJOIN_FRAMES_MAX: usize = 8;
 /// Maximum number of audit block names in one list or request.
 pub const PULL_BLOCKS_MAX: usize = 256;
 /// A peer that has sent nothing for this long is considered unreachable.
-const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
+const LIVENESS_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// The average interval allowed between a peer's expensive requests.
 const RATE_LIMIT_INTERVAL: Duration = Duration::from_millis(250);
 /// How far a peer may run ahead of that rate.
@@ -45,7 +46,7 @@ const RATE_LIMIT_BURST: Duration = Duration::from_secs(5);
 
 /// Returns true if a peer has gossiped recently, or if this node has only just started.
 pub fn is_reachable(cluster: &Cluster, peer: NodeId) -> bool {
-    time_since_last_gossip(cluster, peer) < LIVENESS_TIMEOUT
+    time_since_last_gossip(cluster, peer) < LIVENESS_TIMEOUT.get()
 }
 
 /// Returns the time since a peer's last gossip message, or since this node started.

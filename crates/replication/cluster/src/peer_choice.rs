@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_proto::peer::v1::peer_service_client::PeerServiceClient;
 use tidegate_replica::NodeId;
 use tonic::transport::Channel;
@@ -12,7 +13,7 @@ use tonic::transport::Channel;
 use crate::{cluster::Cluster, peer_authz::time_since_last_gossip, peers::PeerCallError};
 
 /// A node that has sent nothing for this long has missed two pings.
-const SILENCE: Duration = Duration::from_secs(1);
+const SILENCE: Timeout = Timeout::from_secs(1);
 /// The number of peers that a node pings at a time. In a larger cluster, pings are less frequent.
 const PINGED_PEERS: usize = 64;
 /// How often a waiting request checks whether its node is still responsive.
@@ -46,7 +47,8 @@ impl Turns<'_> {
     fn is_responsive(&self, node: NodeId) -> bool {
         let peers = self.cluster.peer_authz.last_seen.lock().len();
         let rounds = u32::try_from(peers.div_ceil(PINGED_PEERS).max(1)).unwrap_or(u32::MAX);
-        node == self.cluster.me || time_since_last_gossip(self.cluster, node) < SILENCE * rounds
+        node == self.cluster.me
+            || time_since_last_gossip(self.cluster, node) < SILENCE.get() * rounds
     }
 
     /// Runs an RPC that is safe to repeat at another node. If `node` is silent while another one is
@@ -62,7 +64,7 @@ impl Turns<'_> {
         R: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let fell_silent = async {
-            tokio::time::sleep(SILENCE.max(timeout / 3)).await;
+            tokio::time::sleep(SILENCE.get().max(timeout / 3)).await;
             while self.is_responsive(node) || !self.all.iter().any(|n| self.is_responsive(*n)) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

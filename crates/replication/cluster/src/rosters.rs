@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::{PUBLIC_KEY_BYTES, RECOVERY_PURPOSE, verify_signature};
+use tidegate_base::Timeout;
 use tidegate_model::record::{Node, Placement, Roster, SignedRoster};
 use tidegate_proto::{
     membership::v1::RecoveryPlan,
@@ -21,7 +22,7 @@ use crate::{cluster::Cluster, peers::PeerAddress, views::DirectoryVersion};
 /// The most rosters in one message.
 pub(crate) const ROSTERS_MAX: usize = 32;
 /// The timeout of a peer request.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// A voter reports only the groups that had a leader this recently. In the others, even a healthy
 /// voter cannot catch up.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -232,9 +233,9 @@ pub fn handle(
 pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedProgress>) {
     let send = |rosters, progress| {
         let request = ExchangeRostersRequest { known: known(cluster), rosters, progress };
-        cluster
-            .peers
-            .call(peer, RESPONSE_TIMEOUT, |mut c| async move { c.exchange_rosters(request).await })
+        cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), |mut c| async move {
+            c.exchange_rosters(request).await
+        })
     };
     let Ok(response) = send(Vec::new(), progress).await else { return };
     accept(cluster, peer, &response.rosters);
@@ -249,9 +250,9 @@ pub async fn exchange(cluster: &Cluster, peer: NodeId, progress: Option<SignedPr
 pub async fn is_peer_ahead(cluster: &Cluster, peer: NodeId) -> bool {
     let version = |known: Option<GroupPosition>| known.map(|at| (at.generation, at.index));
     let request = ExchangeRostersRequest { known: known(cluster), ..Default::default() };
-    let call = cluster
-        .peers
-        .call(peer, RESPONSE_TIMEOUT, |mut c| async move { c.exchange_rosters(request).await });
+    let call = cluster.peers.call(peer, RESPONSE_TIMEOUT.get(), |mut c| async move {
+        c.exchange_rosters(request).await
+    });
     call.await.is_ok_and(|response| version(response.known) > version(known(cluster)))
 }
 
@@ -269,7 +270,7 @@ pub async fn notify_evicted(cluster: &Cluster, node: &Node) {
         request.rosters = rosters_after(cluster, response.into_inner().known);
         client.exchange_rosters(request).await.ok()
     };
-    let _retried_later = tokio::time::timeout(RESPONSE_TIMEOUT, notify).await;
+    let _retried_later = tokio::time::timeout(RESPONSE_TIMEOUT.get(), notify).await;
 }
 
 #[cfg(test)]

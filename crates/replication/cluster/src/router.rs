@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_consensus::{Group, ProposeError, ReadError};
 use tidegate_model::{
     Command, Envelope, Outcome,
@@ -33,9 +33,9 @@ pub const LEADER_RETRY: Duration = Duration::from_millis(40);
 const MIGRATION_RETRY: Duration = Duration::from_millis(250);
 /// Timeout of one attempt at one voter. A proposal's doubles after each round with an unanswered
 /// attempt: a retry is committed too, so with a slow disk no attempt would ever be answered.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// How long a client's proposal waits for a group that reports no leader. Elections take far less.
-const LEADERLESS_MAX: Duration = Duration::from_secs(5);
+const LEADERLESS_MAX: Timeout = Timeout::from_secs(5);
 
 /// An encoded log entry, and the properties that determine how it is retried.
 #[derive(Clone, Debug)]
@@ -116,7 +116,7 @@ impl Cluster {
         let mut in_doubt = false;
         let timed_out = |in_doubt| if in_doubt { unknown_outcome(group) } else { no_quorum(group) };
         let mut leaderless_since = None;
-        let mut next_timeout = ATTEMPT_TIMEOUT;
+        let mut next_timeout = ATTEMPT_TIMEOUT.get();
         loop {
             let candidates = self.candidates(group);
             // A sole voter has no other node to try, so a stall must not end its attempt early.
@@ -145,7 +145,7 @@ impl Cluster {
                     Err(ProposeFailure::Leaderless) => {
                         let now = self.platform.monotonic();
                         let since = *leaderless_since.get_or_insert(now);
-                        if now.saturating_sub(since) >= LEADERLESS_MAX {
+                        if now.saturating_sub(since) >= LEADERLESS_MAX.get() {
                             return Err(timed_out(in_doubt));
                         }
                     }
@@ -351,7 +351,7 @@ impl Cluster {
                 if remaining.is_zero() {
                     return Err(no_quorum(group));
                 }
-                let wait = remaining.min(ATTEMPT_TIMEOUT);
+                let wait = remaining.min(ATTEMPT_TIMEOUT.get());
                 let mut positions = if node == self.me {
                     // A leader without a quorum would block.
                     let local = self.local_read_index(vec![group]);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tokio::{task::JoinSet, time::Instant};
 use tonic::transport::Endpoint;
 
@@ -9,7 +10,7 @@ use crate::{CONNECT_TIMEOUT, Client, ClientError, Credentials, Retries, node, si
 
 /// The silence after which a connection with calls in flight is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-const PING_TIMEOUT: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// How long the first node has before the second is tried too. Each further node has half as long
 /// as the one before, so all are tried within twice this time.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -22,9 +23,9 @@ const TOTAL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// [`tls_config`](crate::tls_config).
 pub fn with_deadlines(endpoint: Endpoint) -> Endpoint {
     endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(CONNECT_TIMEOUT.get())
         .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_timeout(PING_TIMEOUT.get())
 }
 
 impl Client {

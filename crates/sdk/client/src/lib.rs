@@ -69,6 +69,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
 use prost::Message;
 use rand::Rng;
+use tidegate_base::Timeout;
 use tidegate_proto::common::v1::{AtLeastAsFresh, Consistency, consistency::Mode};
 use tokio::{sync::Notify, time::Instant};
 use tonic::{
@@ -84,7 +85,7 @@ use crate::{
 };
 
 /// Timeout of a TCP connection attempt, and of a TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// A connection attempt that fails after this long has timed out, rather than being refused.
 const SLOW_CONNECT: Duration = Duration::from_secs(2);
 /// Request metadata: the consistency tokens that the response must cover.
@@ -185,7 +186,7 @@ pub fn tls_config(endpoint: &Endpoint, ca_pem: &str) -> ClientTlsConfig {
     ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(ca_pem))
         .domain_name(host)
-        .timeout(CONNECT_TIMEOUT)
+        .timeout(CONNECT_TIMEOUT.get())
 }
 
 /// Returns the operating system's CAs as PEM, to pass as `ca_pem` if the nodes have a publicly

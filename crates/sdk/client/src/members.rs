@@ -9,6 +9,7 @@ use std::{
 };
 
 use http::uri::Authority;
+use tidegate_base::Timeout;
 use tidegate_proto::membership::v1::{Endpoint, ListEndpointsRequest, ListEndpointsResponse};
 use tonic::transport::Channel;
 
@@ -17,7 +18,7 @@ use crate::{Client, Node, Retries};
 /// The staleness beyond which a node's response is ignored.
 const STALENESS_MAX: Duration = Duration::from_secs(10);
 /// Time for one node to respond.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Timeout = Timeout::from_secs(2);
 /// Maximum number of nodes that are added to the configured ones.
 const LEARNED_MAX: usize = 32;
 
@@ -152,7 +153,7 @@ impl Members {
 
 /// Returns the response of a node, unless it fails or is stale.
 async fn ask(client: Client) -> Option<ListEndpointsResponse> {
-    let retries = Retries { max_attempts: 1, total_timeout: TIMEOUT, ..Retries::default() };
+    let retries = Retries { max_attempts: 1, total_timeout: TIMEOUT.get(), ..Retries::default() };
     let client = client.empty_session().with_retries(retries);
     let response = client.send(&ListEndpointsRequest {}).await.ok()?;
     let staleness = Duration::try_from(response.staleness_bound?).ok()?;

@@ -184,7 +184,8 @@ impl Calls {
 /// Opens a stream and delivers its responses. Its errors need no report, because the unary calls
 /// that replace it fail for the same reason.
 async fn run(client: Client, calls: Arc<Mutex<Option<Calls>>>) {
-    let Ok((opened, mut responses)) = client.node(0).wait(CONNECT_TIMEOUT, open(&client)).await
+    let Ok((opened, mut responses)) =
+        client.node(0).wait(CONNECT_TIMEOUT.get(), open(&client)).await
     else {
         return;
     };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prost::Message;
+use tidegate_base::Timeout;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
@@ -10,13 +11,13 @@ use crate::{CallError, Client, call::is_worth_retrying};
 
 /// How long a node has to open a stream while others have not been tried. Opening gets at least
 /// this long in total, because a short timeout is usually meant for the wait that follows.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// How long after the end of a wait its result may arrive.
-const RESULT_TIMEOUT: Duration = Duration::from_secs(10);
+const RESULT_TIMEOUT: Timeout = Timeout::from_secs(10);
 
 /// Returns how long a node may be silent during a wait that ends at `deadline`.
 pub(crate) fn silence_limit(deadline: Instant) -> Duration {
-    deadline.saturating_duration_since(Instant::now()) + RESULT_TIMEOUT
+    deadline.saturating_duration_since(Instant::now()) + RESULT_TIMEOUT.get()
 }
 
 /// Reads the next message of a wait that ends at `deadline`.
@@ -41,7 +42,7 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (started, total) = (Instant::now(), self.retries.total_timeout.max(OPEN_TIMEOUT));
+        let (started, total) = (Instant::now(), self.retries.total_timeout.max(OPEN_TIMEOUT.get()));
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -50,7 +51,7 @@ impl Client {
             let mut timeout = total.saturating_sub(started.elapsed());
             let tries = usize::try_from(self.retries.max_attempts).unwrap_or(usize::MAX);
             if usize::try_from(attempts).is_ok_and(|n| n < self.node_count().min(tries)) {
-                timeout = OPEN_TIMEOUT.min(timeout / 2);
+                timeout = OPEN_TIMEOUT.get().min(timeout / 2);
             }
             let call = open(node.channel.clone(), self.sign_for(node, path, message.clone())?);
             let error = match node.wait(timeout.min(self.retries.attempt_timeout), call).await {

@@ -233,7 +233,8 @@ pub(crate) async fn read_grpc_body(
         Payload::Buffered(body) => body,
         Payload::Streaming(body) => {
             let bytes_max = api.cluster.config.limits.message_bytes_max + GRPC_PREFIX_BYTES;
-            let timeout = if signature.is_some() { BODY_TIMEOUT } else { UNSIGNED_BODY_TIMEOUT };
+            let timeout =
+                if signature.is_some() { BODY_TIMEOUT.get() } else { UNSIGNED_BODY_TIMEOUT.get() };
             api.limits.read_body(body, head.source.address, bytes_max, timeout).await?
         }
     };

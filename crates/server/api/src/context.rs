@@ -22,7 +22,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use tidegate_audit_log::AuditLog;
 use tidegate_authn::{ClusterKey, Session};
-use tidegate_base::{AccountId, Tenancy, UnixMillis};
+use tidegate_base::{AccountId, Tenancy, Timeout, UnixMillis};
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_net::{blocking, fair_limiter::Permit, platform::random_id};
 use tidegate_replica::{Clock, GroupId, NodeId};
@@ -47,7 +47,7 @@ use crate::{
 /// The length of a secret access key.
 const SECRET_LENGTH: usize = 40;
 /// The timeout of an expensive operation whose client has specified none.
-const DEFAULT_WORK_TIMEOUT: Duration = Duration::from_mins(2);
+const DEFAULT_WORK_TIMEOUT: Timeout = Timeout::from_secs(120);
 
 /// The options that a client can set on any request.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +151,7 @@ impl Context {
     /// [`Self::remaining`], it can exceed the node's limit on waiting.
     pub(crate) fn remaining_for_work(&self) -> Duration {
         let wait_max = self.api.cluster.wait_max();
-        let timeout = self.head.timeout.unwrap_or(DEFAULT_WORK_TIMEOUT);
+        let timeout = self.head.timeout.unwrap_or(DEFAULT_WORK_TIMEOUT.get());
         let deadline = self.deadline.saturating_add(timeout.saturating_sub(wait_max));
         deadline.saturating_sub(self.monotonic())
     }

@@ -14,6 +14,7 @@ mod tests;
 use core::time::Duration;
 
 use tidegate_authn::merkle;
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster,
     peer_authz::{is_gateway_call, is_reachable},
@@ -31,10 +32,10 @@ pub use self::encoding::{
 };
 
 /// How long one voter gets before the next is tried. Doubled after each round, for slow links.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// A sign-in or a gateway's call fails immediately if the node has had no contact with the nodes
 /// that could serve it for this long.
-const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
+const PARTITIONED_AFTER: Timeout = Timeout::from_secs(3);
 
 /// Where a request is forwarded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +83,8 @@ pub(crate) async fn send(
     if (is_sign_in || is_for_gateway) && is_partitioned(cluster, group, &nodes(group)) {
         return Err(no_quorum(group));
     }
-    let mut attempt_timeout = if is_sign_in { 3 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
+    let mut attempt_timeout =
+        if is_sign_in { 3 * ATTEMPT_TIMEOUT.get() } else { ATTEMPT_TIMEOUT.get() };
     let deadline = cluster.platform.monotonic() + timeout;
     let mut last_error = must_forward();
     loop {
@@ -166,7 +168,7 @@ fn with_standbys(cluster: &Cluster, mut voters: Vec<NodeId>) -> Vec<NodeId> {
 fn is_partitioned(cluster: &Cluster, group: GroupId, nodes: &[NodeId]) -> bool {
     // In a large cluster, a group's updates may arrive only through relays.
     let age = cluster.gossip().staleness(cluster.platform.monotonic(), &[group]);
-    age.is_none_or(|age| age > PARTITIONED_AFTER)
+    age.is_none_or(|age| age > PARTITIONED_AFTER.get())
         && !nodes.iter().any(|node| is_reachable(cluster, *node))
 }
 

@@ -14,6 +14,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tidegate_aws_protocol::Code;
+use tidegate_base::Timeout;
 use tidegate_cluster::ClusterHandle;
 use tidegate_net::{
     connection_limiter::ConnectionLimiter,
@@ -39,9 +40,9 @@ const TENANT_RESULTS_MAX: usize = 2;
 /// Large results that are waiting to be read by all tenants.
 const RESULTS_MAX: usize = 16;
 /// How long the body of a signed request may take to arrive.
-pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+pub const BODY_TIMEOUT: Timeout = Timeout::from_secs(30);
 /// How long the body of an unsigned request may take to arrive.
-pub const UNSIGNED_BODY_TIMEOUT: Duration = Duration::from_secs(5);
+pub const UNSIGNED_BODY_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// The limits of one node.
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::Cluster;
 use tidegate_model::{
     Command, GroupState, Key, LocalPlacement,
@@ -32,7 +32,7 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 /// How often a recovered directory's leader compares all placements with the Raft groups.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
 const PART_BYTES: usize = 40 << 10;
 /// Rows per store read.
@@ -262,12 +262,12 @@ impl Migrator<'_> {
         command: impl Into<Command>,
     ) -> Result<(), ServiceError> {
         let envelope = system_envelope(account.as_u64(), command);
-        let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT).await?;
+        let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await?;
         self.wait_for_view(&Clock::from_iter([(self.cluster.origin(group), index)])).await
     }
 
     async fn wait_for_view(&self, positions: &Clock) -> Result<(), ServiceError> {
-        let view = self.cluster.views.wait_for(positions, STEP_TIMEOUT).await;
+        let view = self.cluster.views.wait_for(positions, STEP_TIMEOUT.get()).await;
         view.map(drop).ok_or_else(|| {
             ServiceError::new(Reason::NotReady, "timed out waiting for the local view to catch up")
         })
@@ -278,7 +278,7 @@ impl Migrator<'_> {
         let Migration { account, old, new, placement } = migration;
         // A recovered source can lack the fence of chunks that the destination has.
         if self.cluster.generation(&self.cluster.views.load(), *old) > 0 {
-            self.wait_for_view(&self.cluster.read_index(*new, STEP_TIMEOUT).await?).await?;
+            self.wait_for_view(&self.cluster.read_index(*new, STEP_TIMEOUT.get()).await?).await?;
         }
         let mut arrived = migration.arrived(&self.cluster.views.load());
         // Catch up with the log first: gossip does not replicate idempotency records.

@@ -4,7 +4,7 @@ mod closing;
 
 use std::{fs, time::Duration};
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{
     Cluster,
     config::{BootstrapConfig, NodeConfig},
@@ -24,7 +24,7 @@ use crate::{
 /// The longest wait for a view change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Wraps a command that the cluster issues itself. `account` is 0 if it concerns no account.
 pub fn system_envelope(account: u64, command: impl Into<Command>) -> Envelope {
@@ -53,7 +53,7 @@ async fn step(cluster: &Cluster) {
             match create_cluster(cluster, bootstrap) {
                 Ok(envelope) => log_failure(
                     "failed to bootstrap the cluster",
-                    cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await,
+                    cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await,
                 ),
                 Err(reason) => tracing::error!(reason, "failed to bootstrap the cluster"),
             }
@@ -103,7 +103,8 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
         request_id: format!("init-{:012}-{}", account.account, account.created),
         ..system_envelope(account.account, Command::InitAccount(init))
     };
-    if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT).await {
+    if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT.get()).await
+    {
         tracing::debug!(
             %error,
             account = account.account,
@@ -118,7 +119,7 @@ async fn complete_account(cluster: &Cluster, account: &AccountPlacement) {
     };
     log_failure(
         "failed to activate account",
-        cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT).await,
+        cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT.get()).await,
     );
 }
 

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{
     Cluster, ClusterHandle, forks,
     gossip::{GossipInput, SelfCheck, SelfCheckVerdict},
@@ -39,7 +39,7 @@ use crate::{
 /// The suffix of the per-group key in the store.
 const KEY_SUFFIX: &[u8] = b"fenced";
 /// The timeout of a peer request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// The delay between passes while a group is under investigation.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Passes after which an investigation that fenced nothing ends: the mismatch was transient, or
@@ -186,7 +186,7 @@ async fn compare(
     let request = AccountDigestsRequest { group: group.0 };
     let theirs = cluster
         .peers()
-        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
+        .call(peer, REQUEST_TIMEOUT.get(), |mut c| async move { c.account_digests(request).await });
     let theirs = theirs.await?;
     let their_positions = decode_positions(&theirs.positions);
     let (our_positions, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
@@ -344,7 +344,7 @@ async fn check_group(
     }
     let is_voter = cluster.group(group).is_some();
     // Among voters the leader is the reference. The read finds out which node that is.
-    let _position = cluster.read_index(group, REQUEST_TIMEOUT).await.ok();
+    let _position = cluster.read_index(group, REQUEST_TIMEOUT.get()).await.ok();
     match cluster.last_leader(group) {
         Some(leader) if leader == cluster.me => return Ok(true),
         Some(leader) => investigation.peer = leader,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Envelope, compliance::ControlOperation};
 use tidegate_replica::GroupId;
@@ -20,7 +21,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// The minimum delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// The timeout of one copy.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum number of concurrent copies.
 const BATCH_SIZE: usize = 64;
 
@@ -64,7 +65,7 @@ fn copies(cluster: &Cluster) -> Vec<(GroupId, Envelope)> {
 }
 
 async fn propose(cluster: &Cluster, group: GroupId, copy: &Envelope) {
-    if cluster.propose_locally(group, copy.to_bytes(), STEP_TIMEOUT).await.is_err() {
+    if cluster.propose_locally(group, copy.to_bytes(), STEP_TIMEOUT.get()).await.is_err() {
         tracing::debug!(account = copy.account, "failed to copy the control minimum; will retry");
     }
 }

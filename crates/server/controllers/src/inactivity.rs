@@ -12,7 +12,7 @@ use std::{
 use prost::Message as _;
 use tidegate_audit::{Event, OutboxEvent, alarms::Rule};
 use tidegate_audit_log::AuditLog;
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, Timeout, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{
@@ -43,7 +43,7 @@ const PASS_COMMANDS_MAX: usize = 128;
 /// A pass proposes no further command after this time, because its view is getting old.
 const PASS_DURATION_MAX: Duration = Duration::from_secs(10);
 /// The timeout of one command.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Maximum number of names in an alarm.
 const ALARM_NAMES_MAX: usize = 5;
 
@@ -187,7 +187,8 @@ impl Inactivity {
             audit: OutboxEvent::to_entry(&event, cluster.me.0, ENTRY_MAX / 2)?,
             ..system_envelope(account.id().as_u64(), Command::ExpireIdentity(command.clone()))
         };
-        let proposed = cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await;
+        let proposed =
+            cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT.get()).await;
         let (index, response) = proposed.ok()?;
         if let Err(rejection) = Outcome::decode(response).ok()?.into_result() {
             tracing::info!(account = envelope.account, %rejection, "inactivity step was rejected");
@@ -195,7 +196,7 @@ impl Inactivity {
         }
         self.audit_log.append_service_event(&event);
         let positions = [(cluster.origin(group), index)].into_iter().collect();
-        let _published = cluster.views.wait_for(&positions, STEP_TIMEOUT).await;
+        let _published = cluster.views.wait_for(&positions, STEP_TIMEOUT.get()).await;
         Some(true)
     }
 

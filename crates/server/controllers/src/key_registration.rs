@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Command, membership::AddSigningKey};
 use tidegate_replica::GroupId;
@@ -16,7 +17,7 @@ use crate::{
 /// The delay between two proposals.
 const PROPOSE_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Proposes this node's key until the directory lists it.
 pub(crate) struct KeyRegistration;
@@ -49,7 +50,7 @@ async fn propose_and_wait(cluster: &Cluster) {
     let public = Bytes::copy_from_slice(&cluster.attestation().key().public());
     let envelope =
         system_envelope(0, Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public }));
-    if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
+    if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
         tracing::debug!(%error, "failed to register signing key; will retry");
     }
     tokio::time::sleep(PROPOSE_INTERVAL).await;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use tidegate_authn::{SEALING_KEYS_MAX, sealing_key_id};
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, sealing::voters};
 use tidegate_model::{
     AccountState, Command, GroupState,
@@ -31,9 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESCAN_DELAY: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
 /// How long scans stay frequent after the key changes. A secret that was sealed before the change
 /// may be committed only after a scan has found nothing.
-const SETTLING_PERIOD: Duration = Duration::from_secs(60);
+const SETTLING_PERIOD: Timeout = Timeout::from_secs(60);
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Accounts scanned per pass.
 const ACCOUNTS_PER_PASS: usize = 10_000;
 /// Secrets re-encrypted per proposal, and per pass.
@@ -166,7 +167,7 @@ async fn scan(
         );
     }
     let ScanProgress { key, key_since, .. } = *progress;
-    let is_settling = now < key_since + SETTLING_PERIOD;
+    let is_settling = now < key_since + SETTLING_PERIOD.get();
     let rest = if is_settling || progress.resealed + progress.deferred > 0 {
         RESCAN_DELAY.1
     } else {
@@ -209,7 +210,7 @@ async fn reseal(
         }
         let count = u64::try_from(secrets.len()).unwrap_or(u64::MAX);
         let envelope = system_envelope(account.id().as_u64(), Command::Reseal(Reseal { secrets }));
-        match cluster.propose(group, &envelope, STEP_TIMEOUT).await {
+        match cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await {
             Ok(_) => progress.resealed += count,
             // The whole group is unavailable.
             Err(e) if matches!(e.reason, Reason::NoQuorum | Reason::UnknownOutcome) => {

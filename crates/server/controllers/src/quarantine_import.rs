@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::Cluster;
 use tidegate_model::{Command, Envelope, command::ImportLocalRecords};
 use tidegate_service::claim_validator;
@@ -21,7 +21,7 @@ const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// The minimum delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of one import.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// Quarantines per import, far below the entry size limit.
 const BATCH_SIZE: usize = 50;
 
@@ -77,9 +77,9 @@ async fn propose(cluster: &Cluster, envelope: &Envelope) {
         let account = AccountId::from_u64(envelope.account).ok()?;
         let group = cluster.views.load().group_of(account).ok()?;
         let (index, _) =
-            cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await.ok()?;
+            cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT.get()).await.ok()?;
         let positions = [(cluster.origin(group), index)].into_iter().collect();
-        cluster.views.wait_for(&positions, STEP_TIMEOUT).await
+        cluster.views.wait_for(&positions, STEP_TIMEOUT.get()).await
     };
     if imported.await.is_none() {
         tracing::debug!(account = envelope.account, "quarantine import failed; will retry");

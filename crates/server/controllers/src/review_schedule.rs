@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_model::{Outcome, compliance::reviews::ReviewChange};
 use tidegate_replica::GroupId;
@@ -16,7 +17,7 @@ use crate::{
 /// The time between passes.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// Maximum number of reviews started per pass. Each one writes a record per identity.
 const STARTS_MAX: usize = 8;
 
@@ -37,7 +38,8 @@ impl Controller for ReviewSchedule {
         for (account, group) in due.into_iter().take(STARTS_MAX) {
             self.cursor = account;
             let envelope = system_envelope(account, ReviewChange::StartScheduled(true).command(""));
-            let proposed = cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT).await;
+            let proposed =
+                cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT.get()).await;
             let outcome = proposed.ok().and_then(|(_, response)| Outcome::decode(response).ok());
             match outcome.map(Outcome::into_result) {
                 Some(Ok(_)) => {}

@@ -42,7 +42,8 @@ const STORE_KEY: &str = "marks";
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a node checks whether its store has changed.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The timeout of a peer request.
+/// The timeout of a peer request. It is not scaled, because duplicate nodes are only detected if an
+/// exchange ends within [`LIVENESS_WINDOW`] and [`RECENT_MS`].
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of the second attempt to check the store, after no peer responded to the first.
 const SLOW_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);

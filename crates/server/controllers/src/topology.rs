@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster,
     forks::Forks,
@@ -345,9 +346,10 @@ impl TopologyController {
         let machine = GroupMachine::open(group, applied, context)?;
         let raft = &cluster.config.raft;
         let timings = Timings {
-            heartbeat: Duration::from_millis(raft.heartbeat_ms),
-            election_min: Duration::from_millis(raft.election_min_ms),
-            election_max: Duration::from_millis(raft.election_max_ms),
+            // openraft also uses this interval as the timeout of a replication request.
+            heartbeat: Timeout::from_millis(raft.heartbeat_ms).get(),
+            election_min: Timeout::from_millis(raft.election_min_ms).get(),
+            election_max: Timeout::from_millis(raft.election_max_ms).get(),
             snapshot_every: raft.snapshot_every,
         };
         let clock = Arc::clone(cluster.clock());

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, sealing};
 use tidegate_model::{
     CallerRef, Command, DirectoryState, Envelope,
@@ -23,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval until the directory lists this node, so that it announces itself promptly.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 /// Returns a group whose apply version is above `max`, if any.
 pub fn find_unsupported_group(view: &View, max: u32) -> Option<(GroupId, u32)> {
@@ -73,7 +74,7 @@ async fn propose(
         command: Some(command),
         ..Envelope::default()
     };
-    cluster.propose(group, &envelope, STEP_TIMEOUT).await.map(drop)
+    cluster.propose(group, &envelope, STEP_TIMEOUT.get()).await.map(drop)
 }
 
 async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {

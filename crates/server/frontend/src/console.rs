@@ -8,7 +8,7 @@ mod reads;
 mod replication;
 mod requests;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -21,6 +21,7 @@ use tidegate_api::{
 };
 use tidegate_audit::Attribute;
 use tidegate_aws_protocol::Code;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, ClusterHandle, config::console::ConsoleConfig};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_net::{
@@ -42,7 +43,7 @@ use crate::{
 /// Maximum form size. The largest policy fits even if fully percent-encoded.
 const FORM_BYTES_MAX: usize = 256 << 10;
 /// How long a form may take to arrive.
-const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+const FORM_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// Maximum concurrent page requests per tenant.
 const PAGES_PER_TENANT_MAX: usize = 64;
 /// Maximum concurrent page requests per user or role, so that one principal cannot prevent others
@@ -140,7 +141,7 @@ impl Server {
             response.headers_mut().insert(header::CACHE_CONTROL, lifetime);
             return response;
         }
-        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_TIMEOUT);
+        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_TIMEOUT.get());
         let browser_request = match body.await {
             Ok(body) => BrowserRequest { parts, body, peer: peer.clone() },
             Err(error) => {

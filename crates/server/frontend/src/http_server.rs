@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_net::{connection::Acceptor, http_server::Server, platform::BoxFuture};
 use tokio::sync::watch;
 
@@ -11,6 +12,8 @@ const HEADERS_BYTES_MAX: u32 = 64 << 10;
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// How long a request's headers may take to arrive, which also limits idle connections.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a client has to respond to a keep-alive ping.
+const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// Concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
 
@@ -31,7 +34,7 @@ pub(crate) fn serve(
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_concurrent_streams(STREAMS_MAX)
         .keep_alive_interval(Some(Duration::from_secs(30)))
-        .keep_alive_timeout(Duration::from_secs(20));
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT.get());
     server.stop = Some(stop);
     server.serve(acceptor)
 }

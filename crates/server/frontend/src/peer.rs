@@ -11,6 +11,7 @@ use futures::{
 };
 use tidegate_api::Api;
 use tidegate_audit_log::pull;
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster, health, peer_authz,
     peers::{
@@ -55,7 +56,9 @@ use tonic::{
 use self::forwarded::ForwardedRequests;
 
 /// How long a forwarded command may wait here.
-const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+const PROPOSAL_TIMEOUT_MAX: Timeout = Timeout::from_secs(30);
+/// How long a peer has to respond to a keep-alive ping.
+const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
 const RAFT_CONCURRENCY_MAX: usize = 1_024;
@@ -82,7 +85,7 @@ pub fn serve(
         let result = Server::builder()
             // These pings only free resources. The peer detects a broken connection with its own.
             .http2_keepalive_interval(Some(Duration::from_secs(10)))
-            .http2_keepalive_timeout(Some(Duration::from_secs(2)))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT.get()))
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20)
             .add_service(InterceptedService::new(service, same_cluster))
@@ -290,7 +293,7 @@ impl PeerHandler {
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
         let request = request.into_inner();
-        let timeout = Duration::from_millis(request.timeout_ms).min(PROPOSAL_TIMEOUT_MAX);
+        let timeout = Duration::from_millis(request.timeout_ms).min(PROPOSAL_TIMEOUT_MAX.get());
         let ForwardRequest { group, generation, envelope, .. } = request;
         let proposal =
             self.cluster.propose_in_generation(GroupId(group), generation, envelope, timeout);

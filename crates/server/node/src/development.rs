@@ -1,10 +1,8 @@
 //! Credentials for the services in the process of a development cluster, and for its tests.
 
-use std::time::Duration;
-
 use tidegate_api::consistency::{Consistency, ReadView};
 use tidegate_authn::{Secret, Session, SessionAttributes, SessionKind};
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_cluster::{Cluster, attestation::wait_until_registered};
 use tidegate_model::{ids, node_local::ROOT_ENTITY};
 use tidegate_net::platform::random_id;
@@ -18,7 +16,7 @@ use crate::seed::{self, SeedKey};
 const EXPIRES: u64 = 253_370_764_800_000;
 
 /// How long [`latest_view`] waits for the leaders, which a test may have partitioned.
-const STRONG_READ_TIMEOUT: Duration = Duration::from_secs(2);
+const STRONG_READ_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// The credentials of a service in the process of a development cluster.
 pub struct ServiceSession {
@@ -113,7 +111,8 @@ pub(crate) async fn service_session(
 pub(crate) async fn latest_view(cluster: &Cluster) -> ReadView {
     let current = cluster.views.load();
     let groups: Vec<_> = current.directory.placements().map(|found| GroupId(found.group)).collect();
-    let view = ReadView::for_groups(cluster, &Consistency::Strong, &groups, STRONG_READ_TIMEOUT);
+    let view =
+        ReadView::for_groups(cluster, &Consistency::Strong, &groups, STRONG_READ_TIMEOUT.get());
     view.await.unwrap_or_else(|_| ReadView::current(cluster))
 }
 

@@ -1,6 +1,6 @@
 //! Sends bytes to each kind of sink: a directory, S3, syslog or a webhook.
 
-use std::{io, path::Path, time::Duration};
+use std::{io, path::Path};
 
 use http::Request;
 use tidegate_audit::{
@@ -9,15 +9,15 @@ use tidegate_audit::{
 };
 use tidegate_authn::{RequestSigner, Secret, amz_date, payload_hash, sigv4::Query};
 use tidegate_aws_protocol::GLOBAL_REGION;
-use tidegate_base::UnixMillis;
 use tidegate_base::text::escape;
+use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cluster::config::audit::SinkTarget;
 use tidegate_files::{Access, OutputDir};
 use tidegate_net::egress::Fetcher;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Timeout for one file or batch.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Timeout = Timeout::from_secs(20);
 
 /// Writes a file atomically and durably.
 fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
@@ -38,8 +38,8 @@ fn syslog_frame(logged: &LoggedEvent) -> String {
 }
 
 async fn with_timeout(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    let timed_out = |_| format!("no response within {} s", TIMEOUT.as_secs());
-    tokio::time::timeout(TIMEOUT, work).await.map_err(timed_out)?
+    let timed_out = |_| format!("no response within {} s", TIMEOUT.get().as_secs());
+    tokio::time::timeout(TIMEOUT.get(), work).await.map_err(timed_out)?
 }
 
 /// Delivers a log file or a digest.

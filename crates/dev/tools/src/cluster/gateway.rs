@@ -12,6 +12,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tidegate_base::Timeout;
 use tidegate_cli::{
     BoxError,
     ports::free_ports,
@@ -41,7 +42,7 @@ const PORT_OFFSETS: [u16; 2] = [80, 90];
 /// The distance from a node's gRPC port to its AWS port, if the cluster has a base port.
 const AWS_PORT_OFFSET: u16 = 300;
 /// Time that moto gets to delete its data.
-const RESET_TIMEOUT: Duration = Duration::from_secs(30);
+const RESET_TIMEOUT: Timeout = Timeout::from_secs(30);
 
 /// The settings that `tidegate dev` passes to its gateways.
 #[derive(Debug)]
@@ -113,7 +114,7 @@ impl DevGateways {
             node.observe(Box::new(move |request| log.lock().write(own_requests::record(request))));
             // The directory has the resource registry. As on AWS, a new bucket is usable at once.
             node.exempt_directory_from_delay();
-            let covered = node.covers(&session.consistency_token, READY_TIMEOUT).await?;
+            let covered = node.covers(&session.consistency_token, READY_TIMEOUT.get()).await?;
             covered.ok_or("a node did not receive the directory in time")?;
         }
         let credentials = stacks::credentials(session);
@@ -129,7 +130,7 @@ impl DevGateways {
             self.servers.push(server);
         }
         for server in &self.servers {
-            tokio::time::timeout(READY_TIMEOUT, server.ready()).await??;
+            tokio::time::timeout(READY_TIMEOUT.get(), server.ready()).await??;
         }
         Ok(())
     }
@@ -182,7 +183,8 @@ impl DevGateways {
     pub(super) async fn reset_upstream(&self) -> Result<(), BoxError> {
         if self.resets_upstream() {
             let upstream = url::Url::parse(&self.options.upstream.url.to_string())?;
-            let client = reqwest::Client::builder().no_proxy().timeout(RESET_TIMEOUT).build()?;
+            let client =
+                reqwest::Client::builder().no_proxy().timeout(RESET_TIMEOUT.get()).build()?;
             client.post(upstream.join("/moto-api/reset")?).send().await?.error_for_status()?;
         }
         Ok(())

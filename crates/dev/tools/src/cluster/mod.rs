@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use tidegate_base::{Timeout, TimeoutFactor};
 use tidegate_cli::BoxError;
 use tidegate_cluster::propagation_delay::PropagationModel;
 use tidegate_net::platform::TokioPlatform;
@@ -23,7 +24,7 @@ use import::Imports;
 use layout::{DevLayout, LayoutError, NetworkOptions};
 
 /// How long the cluster may take to become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Timeout = Timeout::from_secs(60);
 /// How long gateway requests in progress may delay a shutdown.
 const GATEWAY_GRACE: Duration = Duration::from_secs(3);
 /// How long they may delay a reset, which discards their results anyway.
@@ -39,8 +40,10 @@ pub(crate) enum DevError {
     /// A running node failed.
     #[error("node {node} failed")]
     Failed { node: u64, source: NodeFailure },
-    #[error("the cluster was not ready within {READY_TIMEOUT:?}; see the log on stderr")]
+    #[error("the cluster was not ready within {:?}; see the log on stderr", READY_TIMEOUT.get())]
     NotReady,
+    #[error("--timeout-factor requires a cluster in development mode")]
+    TimeoutFactorUnsupported,
     #[error("failed to import {0}: {1}")]
     Import(String, String),
     #[error("{0}")]
@@ -109,6 +112,9 @@ impl DevCluster {
         for &number in &numbers {
             let mut config = self.layout.config(number)?;
             if let Some(bootstrap) = &mut config.bootstrap {
+                if !bootstrap.development && TimeoutFactor::current() != TimeoutFactor::ONE {
+                    return Err(DevError::TimeoutFactorUnsupported);
+                }
                 bootstrap.is_permitted = true;
             }
             let platform = Arc::new(TokioPlatform::new());
@@ -132,7 +138,7 @@ impl DevCluster {
                 node.bootstrapped(&numbers).await;
             }
         };
-        tokio::time::timeout(READY_TIMEOUT, ready).await.map_err(|_| DevError::NotReady)?;
+        tokio::time::timeout(READY_TIMEOUT.get(), ready).await.map_err(|_| DevError::NotReady)?;
         if let Some(first) = self.nodes.first()
             && let Err(error) = first.seed_root_password(&self.layout.root_password()?).await
         {
@@ -170,7 +176,7 @@ impl DevCluster {
             let token = first.seed(&accounts, &plan.directory).await;
             let token = token.map_err(|e| error(e.to_string()))?;
             for node in &self.nodes {
-                let covered = node.covers(&token, READY_TIMEOUT).await;
+                let covered = node.covers(&token, READY_TIMEOUT.get()).await;
                 covered.map_err(|e| error(e.to_string()))?.ok_or(DevError::NotReady)?;
             }
         }

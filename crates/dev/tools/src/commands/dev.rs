@@ -13,6 +13,7 @@ use std::{
 };
 
 use rustix::fs::Mode;
+use tidegate_base::TimeoutFactor;
 use tidegate_cli::{
     BoxError,
     commands::{CommandFuture, GlobalOptions, output, shutdown_signal},
@@ -73,6 +74,12 @@ pub struct DevArgs {
     /// Seed for the propagation model's random delays
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     propagation_seed: u64,
+    /// Wait this many times as long for work or a peer, from 1 to 20
+    ///
+    /// Use it on a busy machine. Expiry, staleness limits, clock tolerance and rate limits do not
+    /// change.
+    #[arg(long, default_value = "1", value_name = "NUMBER", env = "TIDEGATE_TIMEOUT_FACTOR")]
+    timeout_factor: TimeoutFactor,
     /// TOML file of initial accounts, users, keys, policies and roles
     ///
     /// Implies --in-memory. See docs/guides/testing.md.
@@ -142,6 +149,7 @@ pub fn run(args: DevArgs, globals: &GlobalOptions) -> CommandFuture<'_> {
             }
             return Ok(ExitCode::SUCCESS);
         }
+        args.timeout_factor.install();
         match &args.command {
             Some(DevCommand::Env(env_args)) => return control::env(env_args, globals).await,
             Some(DevCommand::Findings) => return control::findings(globals).await,

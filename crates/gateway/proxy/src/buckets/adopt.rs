@@ -1,7 +1,8 @@
 //! Registers buckets that were created in the upstream without a gateway.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
+use tidegate_base::Timeout;
 use tidegate_client::CallError;
 use tidegate_gateway_protocol::{
     Error,
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Time that counting the unregistered buckets may delay the startup.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+const COUNT_TIMEOUT: Timeout = Timeout::from_secs(5);
 pub(crate) const STRONG: Consistency = Consistency { mode: Some(Mode::Strong(true)) };
 
 /// The result of adopting one bucket.
@@ -211,7 +212,7 @@ pub(crate) async fn describe_unregistered(gateway: &Gateway) -> Option<String> {
             found().flatten().filter(is_rejected).count(),
         ))
     };
-    let counts = tokio::time::timeout(COUNT_TIMEOUT, counts).await.ok().flatten();
+    let counts = tokio::time::timeout(COUNT_TIMEOUT.get(), counts).await.ok().flatten();
     let subject = |count| match count {
         0 => None,
         1 => Some("1 bucket in the upstream is".to_owned()),

@@ -1,9 +1,8 @@
 //! Deletes the buckets of closed accounts. An interrupted deletion can be repeated (ADR 30).
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::Request;
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::s3::{Profile, bucket, purge, store::Status};
 use tidegate_proto::resource::v1::{ReleaseResourceRequest, Resource};
 
@@ -15,7 +14,7 @@ use crate::{moto, store::binding_of};
 
 /// Time to wait for a deletion to reach every node. After that, the name stays reserved until a
 /// `CreateBucket` request needs it.
-const PROPAGATION_WAIT: Duration = Duration::from_secs(5);
+const PROPAGATION_WAIT: Timeout = Timeout::from_secs(5);
 
 /// The result of deleting one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +124,7 @@ impl Adopter {
         };
         let (nodes, owner) = (&self.nodes, orphan.account_id.clone());
         if let Some(metadata) = nodes.write(request(orphan, true)).await?.metadata
-            && nodes.has_propagated(&metadata.token, PROPAGATION_WAIT).await
+            && nodes.has_propagated(&metadata.token, PROPAGATION_WAIT.get()).await
             && let Some(reserved) = self.registration(name).await?.filter(is_deleted)
             && reserved.account_id == owner
         {

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_base::Tenancy;
+use tidegate_base::{Tenancy, Timeout};
 use tidegate_gateway_protocol::{Error, s3::bucket};
 use tidegate_proto::{
     common::v1::{Consistency, ErrorReason, consistency::Mode},
@@ -20,9 +20,9 @@ use crate::{
 };
 
 /// Time that `CreateBucket` waits for a deletion to reach every node.
-const CREATE_WAIT: Duration = Duration::from_secs(2);
+const CREATE_WAIT: Timeout = Timeout::from_secs(2);
 /// Time that the task that follows `DeleteBucket` waits for its turn, and then for the nodes.
-const BACKGROUND_WAIT: Duration = Duration::from_secs(10);
+const BACKGROUND_WAIT: Timeout = Timeout::from_secs(10);
 
 /// The result of an attempt to free a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +41,8 @@ pub(super) fn release_later(gateway: &Arc<Gateway>, tenancy: Option<Tenancy>, ar
     let lock = tenant_lock("deleted bucket", tenancy);
     tokio::spawn(async move {
         // After a failure, the name stays reserved until a `CreateBucket` request needs it.
-        let attempt = release(&gateway, &arn, BACKGROUND_WAIT);
-        gateway.locks.run(&lock, BACKGROUND_WAIT, attempt).await;
+        let attempt = release(&gateway, &arn, BACKGROUND_WAIT.get());
+        gateway.locks.run(&lock, BACKGROUND_WAIT.get(), attempt).await;
     });
 }
 
@@ -53,8 +53,8 @@ pub(super) async fn release_now(
     signer: &Signer,
 ) -> Result<Name, Error> {
     let lock = tenant_lock("reserved name", tenancy_of(signer));
-    let attempt = release(gateway, arn, CREATE_WAIT);
-    gateway.locks.run(&lock, CREATE_WAIT, attempt).await.ok_or_else(bucket::conflict)?
+    let attempt = release(gateway, arn, CREATE_WAIT.get());
+    gateway.locks.run(&lock, CREATE_WAIT.get(), attempt).await.ok_or_else(bucket::conflict)?
 }
 
 /// Tries to free one of the account's reserved names, which count toward its quota.

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_base::Timeout;
 use tidegate_client::CallError;
 use tidegate_net::log_throttle::LogThrottle;
 use tidegate_proto::{
@@ -18,7 +19,7 @@ use crate::{authorize, config::required_permissions, state::Gateway};
 const STARTUP_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for a new key or policy to reach the node, before its absence is an error.
-const PROPAGATION_GRACE: Duration = Duration::from_secs(3);
+const PROPAGATION_GRACE: Timeout = Timeout::from_secs(3);
 
 /// The result of the startup check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +64,7 @@ async fn wait_for_cluster(gateway: &Gateway) -> Option<String> {
             }
         };
         if reason.is_some()
-            && first_rejection.get_or_insert_with(Instant::now).elapsed() >= PROPAGATION_GRACE
+            && first_rejection.get_or_insert_with(Instant::now).elapsed() >= PROPAGATION_GRACE.get()
         {
             return reason;
         }

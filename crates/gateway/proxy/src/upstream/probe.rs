@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, header::SERVER};
+use tidegate_base::Timeout;
 use tidegate_gateway_protocol::s3::Profile;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,12 +18,12 @@ use crate::{
 };
 
 /// Time that the upstream gets to come up, for when both are started together.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+const STARTUP_TIMEOUT: Timeout = Timeout::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Upstream {
     pub(super) async fn probe(&mut self, config: &UpstreamConfig) -> Result<(), StartError> {
-        let deadline = Instant::now() + STARTUP_TIMEOUT;
+        let deadline = Instant::now() + STARTUP_TIMEOUT.get();
         let root = loop {
             match self.get_unsigned("/").await {
                 Err(_) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
@@ -105,7 +106,7 @@ impl Upstream {
     }
 
     async fn read(&self, request: Request<Body>) -> Result<http::Response<String>, StartError> {
-        let response = timeout(STARTUP_TIMEOUT, self.client.get().request(request)).await;
+        let response = timeout(STARTUP_TIMEOUT.get(), self.client.get().request(request)).await;
         let response = response.map_err(|error| self.unreachable(&error))?;
         let response = response.map_err(|error| self.unreachable(&error))?;
         let response = self.collect(response.map(body::streamed)).await;

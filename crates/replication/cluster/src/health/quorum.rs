@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use tidegate_base::Timeout;
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::ReadVoterStatusRequest;
 use tidegate_replica::{GroupId, NodeId};
@@ -18,7 +19,7 @@ use crate::{clock_status, cluster::Cluster};
 /// A voter whose view is staler than this, plus one probe interval, is not counted.
 const STALENESS_MAX: Duration = Duration::from_secs(3);
 /// How long to wait for another voter's status.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// The minimum interval between queries of the other voters.
 const QUERY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -80,7 +81,7 @@ async fn query(cluster: &Cluster) -> Vec<String> {
     let others: BTreeSet<NodeId> =
         placements.iter().flat_map(|p| p.members()).map(NodeId).filter(|n| *n != me).collect();
     let requests = others.into_iter().map(|node| async move {
-        let request = cluster.peers.call(node, RESPONSE_TIMEOUT, |mut client| async move {
+        let request = cluster.peers.call(node, RESPONSE_TIMEOUT.get(), |mut client| async move {
             client.read_voter_status(ReadVoterStatusRequest {}).await
         });
         let groups = request.await.map(|response| response.available).unwrap_or_default();

@@ -9,6 +9,7 @@ use futures::{FutureExt as _, StreamExt as _, future::select_ok, stream::Futures
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tidegate_authn::CLUSTER_KEYS_MAX;
+use tidegate_base::Timeout;
 use tidegate_net::{
     platform::{BoxFuture, BoxedIo, Platform},
     tls::NodeTls,
@@ -25,16 +26,16 @@ use super::Peers;
 use crate::views::Views;
 
 /// Timeout of one connection attempt: more than three times the longest round trip on Earth.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// Delay before another attempt starts in parallel. The kernel retransmits a lost SYN only after 1,
 /// 2 and 4 s; fresh attempts detect a healed partition sooner.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 /// The head start of the address in the directory over a different one in the configuration.
 const FALLBACK_DELAY: Duration = Duration::from_millis(250);
 /// Timeout for establishing a connection, across all attempts.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(6);
+const CONNECT_TIMEOUT: Timeout = Timeout::from_secs(6);
 /// Timeout of a keep-alive ping.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_TIMEOUT: Timeout = Timeout::from_secs(1);
 /// The silence after which a connection is pinged. One that is used every second needs no pings.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1_100);
 
@@ -129,7 +130,7 @@ impl Dialer {
     async fn dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
         let mut attempts = FuturesUnordered::new();
         loop {
-            attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt(node, address)));
+            attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT.get(), self.attempt(node, address)));
             let next_attempt = tokio::time::sleep(ATTEMPT_INTERVAL);
             tokio::pin!(next_attempt);
             loop {
@@ -187,9 +188,9 @@ impl Dialer {
         let endpoint = Endpoint::from_static("http://peer")
             .user_agent(format!("{AGENT_PREFIX}{id} {KEY_PREFIX}{PROTOCOL}{}", keys.join(".")))?;
         let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(CONNECT_TIMEOUT.get())
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT.get())
             .keep_alive_while_idle(true)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(4 << 20);

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tidegate_authn::IdentityToken;
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_policy::WorkLimit;
 use tidegate_service::{
@@ -14,7 +15,7 @@ use super::AuthorizationRequest;
 use crate::{jwks_cache::provider_name, state::Api};
 
 /// How long a batch waits for providers. The fetch continues in the background.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const WAIT_MAX: Timeout = Timeout::from_secs(5);
 /// The work that checking the caller's permissions may take for a whole batch.
 const PERMISSION_STEPS: u64 = 20_000_000;
 
@@ -44,7 +45,7 @@ pub(super) async fn fetch(
     if caller.revalidate(view, api.cluster.platform.wall()).is_ok() {
         let work = fetch_into(&mut fetched, api, view, &caller, requests, permission);
         // Keys that arrived in time are kept.
-        let _ = tokio::time::timeout(WAIT_MAX.min(timeout / 2), work).await;
+        let _ = tokio::time::timeout(WAIT_MAX.get().min(timeout / 2), work).await;
     }
     fetched
 }

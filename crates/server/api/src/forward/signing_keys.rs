@@ -61,9 +61,10 @@ pub(crate) async fn fetch(
             break;
         }
         let request = GrantRequest { call: Some(request.clone()) };
-        let grant = turns.call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
-            client.grant(request).await
-        });
+        let grant =
+            turns.call(node, remaining.min(ATTEMPT_TIMEOUT.get()), |mut client| async move {
+                client.grant(request).await
+            });
         match grant.await {
             Ok(response) => {
                 for key in &response.keys {

@@ -1,7 +1,8 @@
 //! Bounded worker pool for parsing unauthenticated input.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc};
 
+use tidegate_base::Timeout;
 use tokio::sync::Semaphore;
 
 use tidegate_net::{blocking, connection_limiter::ConnectionLimiter, platform::Platform};
@@ -10,7 +11,7 @@ use tidegate_net::{blocking, connection_limiter::ConnectionLimiter, platform::Pl
 const WORKERS_MAX: usize = 2;
 /// Maximum requests waiting for a worker.
 const QUEUED_MAX: usize = 64;
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
+const QUEUE_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// A pool that parses documents from unauthenticated clients.
 pub struct ParserPool {
@@ -48,7 +49,7 @@ impl ParserPool {
             biased;
             permit = Arc::clone(&self.workers).acquire_owned() => permit.ok()?,
             () = slot.evicted() => return None,
-            () = tokio::time::sleep(QUEUE_TIMEOUT) => return None,
+            () = tokio::time::sleep(QUEUE_TIMEOUT.get()) => return None,
         };
         drop(slot);
         let job = blocking::run(&*self.platform, move || {
@@ -61,6 +62,8 @@ impl ParserPool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tidegate_net::platform::TokioPlatform;
 
     use super::*;

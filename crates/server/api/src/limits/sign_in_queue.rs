@@ -14,7 +14,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tidegate_authn::{Secret, verify_password};
-use tidegate_base::TenantPart;
+use tidegate_base::{TenantPart, Timeout};
 use tidegate_net::{
     blocking,
     fair_limiter::{Client, ClientLimiter, Permit},
@@ -29,7 +29,7 @@ const QUEUED_MAX: usize = 64;
 /// Sources whose attempts are counted.
 const SOURCES_MAX: usize = 65_536;
 /// How long an attempt waits for a permit.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
+const QUEUE_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// A check's duration is rounded up to a multiple of this, because real hashing varies more than
 /// the sleep that imitates it.
 const STEP: Duration = Duration::from_millis(100);
@@ -157,7 +157,8 @@ impl SignInQueue {
                 state.waiting.pop_last();
             }
         }
-        let permit = tokio::time::timeout(QUEUE_TIMEOUT, receiver).await.ok().and_then(Result::ok);
+        let permit =
+            tokio::time::timeout(QUEUE_TIMEOUT.get(), receiver).await.ok().and_then(Result::ok);
         // Otherwise a rejected user would fall further behind with every retry.
         if permit.is_none()
             && let Some(history) = self.state.lock().sources.get_mut(source)

@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use tidegate_authn::payload_hash;
+use tidegate_base::Timeout;
 use tidegate_decision_protocol::parse_duration;
 use tidegate_model::node_local::FollowerReport;
 use tidegate_net::platform::random_id;
@@ -29,7 +30,7 @@ use crate::{
 
 const ACTION: &str = "tidegate:Follow";
 /// How long a node waits for the first message, and then to catch up with its cursor.
-const START_TIMEOUT: Duration = Duration::from_secs(2);
+const START_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// How long a follower has to read the end of its stream before its connection is closed.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The length of a follower's public ID, in hexadecimal digits.
@@ -53,7 +54,7 @@ pub(crate) async fn follow(
     caller.checks = None;
     let tenancy = api.tenancy(caller.account);
     let slot = api.followers.admit(tenancy)?;
-    let first = tokio::time::timeout(START_TIMEOUT, input.next()).await.ok().flatten();
+    let first = tokio::time::timeout(START_TIMEOUT.get(), input.next()).await.ok().flatten();
     let mut first = first.transpose()?.unwrap_or_default();
     let Some(pb::Start { name, cursor, id, stream, max_staleness }) = first.start.take() else {
         return Err(ApiError::invalid("the stream must begin with a message that has `start`"));
@@ -69,7 +70,7 @@ pub(crate) async fn follow(
     let cluster = &api.cluster;
     let cursor = Cursor::parse(&cursor, &cluster.views.load(), caller.account)?;
     let required = cursor.required(&cluster.views.load());
-    wait_for_positions(cluster, &required, START_TIMEOUT.min(cx.remaining())).await?;
+    wait_for_positions(cluster, &required, START_TIMEOUT.get().min(cx.remaining())).await?;
 
     // Waits rely on the stream being registered before it reads the view of its first update.
     let stream_id = hex::encode(random_id(cluster.platform.as_ref()));

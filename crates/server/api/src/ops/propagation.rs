@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use tidegate_base::{AccountId, UnixMillis};
+use tidegate_base::{AccountId, Timeout, UnixMillis};
 use tidegate_cluster::{Cluster, gossip::GossipInput};
 use tidegate_model::record::Placement;
 use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
@@ -34,7 +34,7 @@ use crate::{
 /// How often coverage is polled. Arrivals that this node learns of from digests raise no event.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the gossip task has to respond when no other deadline applies.
-const GOSSIP_TIMEOUT: Duration = Duration::from_secs(1);
+const GOSSIP_TIMEOUT: Timeout = Timeout::from_secs(1);
 /// Maximum number of followers that a wait can name.
 const FOLLOWER_IDS_MAX: usize = 4_096;
 
@@ -220,7 +220,8 @@ pub(super) fn track(
         }
         loop {
             // The query may outlast the deadline, so that the last item can list the missing nodes.
-            let coverage: Coverage = query_gossip(&cluster, remaining() + GOSSIP_TIMEOUT, |reply| {
+            let wait = remaining() + GOSSIP_TIMEOUT.get();
+            let coverage: Coverage = query_gossip(&cluster, wait, |reply| {
                 GossipInput::Coverage { positions: positions.clone(), scope: scope.clone(), reply }
             })
             .await?;

@@ -176,7 +176,7 @@ where
 fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     let (cluster, id) = (&api.cluster, &*claimed_access_key(parts));
     if id.is_empty() || !parts.headers.contains_key(AUTHORIZATION) {
-        return Ok(UNSIGNED_BODY_TIMEOUT);
+        return Ok(UNSIGNED_BODY_TIMEOUT.get());
     }
     let view = cluster.views.load();
     let account = view.directory.account_of_key(id).map(|account| view.account(account));
@@ -186,7 +186,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     if matches!(account, Some(Ok(account)) if account.access_key(id).is_some())
         || matches!(session, Some(Ok(_)))
     {
-        return Ok(BODY_TIMEOUT);
+        return Ok(BODY_TIMEOUT.get());
     }
     // Clients refresh their credentials only for this code.
     if let Some(Err(error @ SessionError::Expired)) = session {
@@ -194,7 +194,7 @@ fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
     }
     // The key may arrive with the positions that the tokens cover, or once the node is ready.
     if tokens(parts).is_some() || is_fenced || cluster.check_ready().is_err() {
-        return Ok(UNSIGNED_BODY_TIMEOUT);
+        return Ok(UNSIGNED_BODY_TIMEOUT.get());
     }
     Err(unknown_key_error(id))
 }

@@ -1,12 +1,12 @@
 //! A sign-in request inside the pipeline, and its access to the account's Raft group.
 
 use core::ops::Deref;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidegate_audit::Identity;
 use tidegate_authn::Session as Credentials;
-use tidegate_base::AccountId;
+use tidegate_base::{AccountId, Timeout};
 use tidegate_console::node::IamResponse;
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, Reply,
@@ -20,7 +20,7 @@ use super::request::Request;
 use crate::{consistency::wait_for_positions, context::Context, request::TOKEN_HEADER, state::Api};
 
 /// How long a voter waits for a quorum to confirm its state.
-const QUORUM_TIMEOUT: Duration = Duration::from_millis(2_500);
+const QUORUM_TIMEOUT: Timeout = Timeout::from_millis(2_500);
 
 /// Signs an STS form with a session's credentials and token, and runs it as a new request from the
 /// context's client. The front end supplies it, because it implements the Query protocol.
@@ -87,7 +87,7 @@ impl<'a> StepContext<'a> {
         if cluster.group(group).is_none() {
             return Err(self.cx.forward_to(group));
         }
-        let positions = cluster.read_index(group, QUORUM_TIMEOUT).await?;
+        let positions = cluster.read_index(group, QUORUM_TIMEOUT.get()).await?;
         wait_for_positions(cluster, &positions, self.cx.remaining()).await?;
         cluster.views.load().check_replayed([group])?;
         Ok(self.account(account))

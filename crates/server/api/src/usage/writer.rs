@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message as _;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, NodeStatus, clock::OFFSET_MAX, clock_status};
 use tidegate_model::{
     AccountState,
@@ -36,7 +37,7 @@ const BATCH_SIZE: usize = 256;
 /// given up on as soon as it is detached.
 const TRACKED_FOLLOWERS_MAX: usize = 4_096;
 /// How long the last flush may delay a shutdown.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 struct Writer {
     cluster: Arc<Cluster>,
@@ -80,7 +81,7 @@ pub async fn shutdown(cluster: Arc<Cluster>, usage: Arc<Usage>) {
             writer.flush_accesses().await;
         }
     };
-    if tokio::time::timeout(SHUTDOWN_TIMEOUT, flush).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT.get(), flush).await.is_err() {
         tracing::warn!("timed out writing last-used data");
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
     loop {
         let step = EraseAccount { records_max: RECORDS_MAX };
         let step = system_envelope(number, Command::EraseAccount(step));
-        match cluster.propose(GroupId(account.group), &step, STEP_TIMEOUT).await {
+        match cluster.propose(GroupId(account.group), &step, STEP_TIMEOUT.get()).await {
             Ok((_, reply)) if matches!(reply.reply, Some(Reply::Done(true))) => break,
             Ok(_more) => {}
             // It is already erased.
@@ -35,6 +35,8 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
     let forget = Command::ForgetAccount(ForgetAccount { account: number });
     log_failure(
         "failed to remove account from the directory",
-        cluster.propose(GroupId::DIRECTORY, &system_envelope(number, forget), STEP_TIMEOUT).await,
+        cluster
+            .propose(GroupId::DIRECTORY, &system_envelope(number, forget), STEP_TIMEOUT.get())
+            .await,
     );
 }

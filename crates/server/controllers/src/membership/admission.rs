@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, NodeStatus, StopReason, gossip::max_staleness};
 use tidegate_consensus::LogIdentity;
 use tidegate_model::{
@@ -36,7 +37,7 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of a read or a proposal.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// A view at most this stale counts as caught up.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
 /// How often a waiting node logs the reason, and checks its cluster key again.
@@ -83,7 +84,7 @@ impl Controller for Admission {
         {
             tracing::warn!(%reason, "this node cannot vote yet");
             // The peers may have been down or slow during the check at startup.
-            if !has_cluster && check_key(cluster, RESPONSE_TIMEOUT).await.is_err() {
+            if !has_cluster && check_key(cluster, RESPONSE_TIMEOUT.get()).await.is_err() {
                 // The next start fails with the reason.
                 cluster.set_status(NodeStatus::RestartRequired(StopReason::WrongClusterKey));
             }
@@ -123,9 +124,9 @@ pub fn lost_logs(cluster: &Cluster) -> Result<Vec<u32>, ControllerError> {
 
 /// Returns a view of the directory that is no older than this call.
 pub(crate) async fn confirm_directory(cluster: &Cluster) -> Result<Arc<View>, &'static str> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
+    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await;
     let confirmed = confirmed.map_err(|_| "this node cannot reach a leader of the directory")?;
-    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT).await;
+    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT.get()).await;
     view.ok_or("this node has not received the current directory yet")
 }
 
@@ -148,7 +149,7 @@ async fn admit(cluster: &Cluster, counters: &StoreCounters) -> Result<Waiting, C
     let (mut claims, mut blocked) = (Vec::new(), Vec::new());
     // A lost log may still return, and is needed if the group has no quorum without it.
     let checks = needed_claims(cluster, &view)?.into_iter().map(|claim| async move {
-        let read = cluster.read_index(GroupId(claim.group), RESPONSE_TIMEOUT);
+        let read = cluster.read_index(GroupId(claim.group), RESPONSE_TIMEOUT.get());
         (claim, claim.expected.claim == 0 || read.await.is_ok())
     });
     for (claim, is_allowed) in join_all(checks).await {
@@ -212,9 +213,9 @@ async fn propose(cluster: &Cluster, mut claims: Vec<LogClaim>) -> Result<(), Con
     }
     cluster.store().committer().commit(&batch).await?;
     let envelope = system_envelope(0, Command::ClaimLogs(ClaimLogs { node: cluster.me.0, claims }));
-    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT).await?;
+    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    cluster.views.wait_for(&position, RESPONSE_TIMEOUT).await;
+    cluster.views.wait_for(&position, RESPONSE_TIMEOUT.get()).await;
     Ok(())
 }
 

@@ -1,7 +1,8 @@
 //! Starts the directory's log on the first voter, if an operator has permitted that.
 
-use std::{fs, io, time::Duration};
+use std::{fs, io};
 
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_consensus::{LogIdentity, initialize_log};
 use tidegate_replica::{GroupId, RaftId};
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// The timeout of a peer request.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 const EMPTY_STORE: &str = "this node's store is empty. To rejoin a cluster, list running members \
     in `peers` and restart. To restore a backup, stop the node, empty its data and audit \
@@ -48,7 +49,7 @@ pub(crate) async fn bootstrap(
         return Ok(Some(EMPTY_STORE.to_owned()));
     };
     let peers = cluster.peers().known();
-    let responses = introduce(cluster, &peers, RESPONSE_TIMEOUT).await;
+    let responses = introduce(cluster, &peers, RESPONSE_TIMEOUT.get()).await;
     for (peer, response) in peers.iter().zip(responses) {
         return Ok(Some(match response {
             Ok(response) if !response.has_cluster => continue,

@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, NodeStatus, gossip::GossipStatus};
 use tidegate_consensus::Group;
 use tidegate_model::{
@@ -28,9 +29,9 @@ use crate::{
 /// The delay between passes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout of one proposal or peer request.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// The timeout of a leadership transfer: a few elections.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// The delay between two checks for a new leader.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The minimum interval between transfers caused by a full disk.
@@ -97,7 +98,7 @@ pub async fn before_stop(cluster: &Cluster) {
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(TRANSFER_TIMEOUT, all).await.is_err() {
+    if tokio::time::timeout(TRANSFER_TIMEOUT.get(), all).await.is_err() {
         tracing::warn!("leadership transfer timed out; the remaining voters will hold an election");
     }
 }
@@ -113,7 +114,7 @@ pub async fn wait_for_leadership_transfer(
     let waits = groups.map(|placement| async move {
         let group = GroupId(placement.group);
         // Only the leader responds to a read.
-        while cluster.read_index(group, STEP_TIMEOUT).await.is_err()
+        while cluster.read_index(group, STEP_TIMEOUT.get()).await.is_err()
             || cluster.last_leader(group) == Some(node)
         {
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
@@ -194,7 +195,7 @@ async fn remove_departed(
             continue;
         }
         let envelope = system_envelope(0, Command::RemoveNode(RemoveNode { node }));
-        match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
+        match cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT.get()).await {
             Ok(_) => tracing::info!(node, "node left the cluster"),
             Err(error) => tracing::info!(node, %error, "failed to remove leaving node; will retry"),
         }
@@ -228,7 +229,7 @@ pub async fn transfer_leader_here(
             tokio::time::sleep(TRANSFER_POLL_INTERVAL).await;
         }
     };
-    let _in_time = tokio::time::timeout(TRANSFER_TIMEOUT, transfers).await.is_ok();
+    let _in_time = tokio::time::timeout(TRANSFER_TIMEOUT.get(), transfers).await.is_ok();
     Ok(handle.leader())
 }
 
@@ -242,7 +243,8 @@ pub async fn transfer_leader(
     let deadline = cluster.platform.monotonic() + timeout;
     while cluster.platform.monotonic() < deadline {
         for node in cluster.in_turn(cluster.candidates(group)) {
-            let remaining = deadline.saturating_sub(cluster.platform.monotonic()).min(STEP_TIMEOUT);
+            let remaining =
+                deadline.saturating_sub(cluster.platform.monotonic()).min(STEP_TIMEOUT.get());
             let response = if node == cluster.me {
                 transfer_leader_here(cluster, group, to).await
             } else {

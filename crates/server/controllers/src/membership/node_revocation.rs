@@ -2,8 +2,7 @@
 //!
 //! A directory voter is authoritative for the cluster, so anyone who can start one needs no key.
 
-use std::time::Duration;
-
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_model::{Command, Envelope, membership::SetIssuing};
 use tidegate_replica::GroupId;
@@ -16,7 +15,7 @@ use crate::{
 };
 
 /// The timeout of one proposal.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 fn command(node: u64) -> Envelope {
     let command = SetIssuing { node, revoke: true, ..SetIssuing::default() };
@@ -43,7 +42,7 @@ impl Controller for NodeRevocation {
 
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         if let Some(node) = cluster.config.revoke_node {
-            cluster.propose(GroupId::DIRECTORY, &command(node), STEP_TIMEOUT).await?;
+            cluster.propose(GroupId::DIRECTORY, &command(node), STEP_TIMEOUT.get()).await?;
             tracing::warn!(node, "node revoked");
         }
         Ok(Requeue::Done)

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster, ClusterHandle, NodeStatus, StopReason, gossip::GossipInput, peer_authz,
     peers::PeerCallError, state_machine::generations,
@@ -30,9 +31,9 @@ use crate::{
 /// The minimum delay between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of a peer request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// How long a handler waits for its quorum, and for received frames to become visible.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(4);
 /// The size of one uploaded frame.
 const FRAME_BYTES: usize = 256 << 10;
 
@@ -98,7 +99,7 @@ async fn send_request(
 ) -> Result<RejoinResponse, PeerCallError> {
     cluster
         .peers()
-        .call(peer, REQUEST_TIMEOUT, |mut c| async move { c.rejoin(base_request).await })
+        .call(peer, REQUEST_TIMEOUT.get(), |mut c| async move { c.rejoin(base_request).await })
         .await
 }
 
@@ -267,9 +268,9 @@ pub async fn handle(
     cluster: &Cluster,
     base_request: RejoinRequest,
 ) -> Result<RejoinResponse, Status> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
+    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT.get()).await;
     let confirmed = confirmed.map_err(|e| unavailable(&e))?;
-    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT).await;
+    let view = cluster.views.wait_for(&confirmed, RESPONSE_TIMEOUT.get()).await;
     let view = view.ok_or_else(|| {
         Status::unavailable("the directory has not been replicated to this node yet")
     })?;
@@ -327,7 +328,7 @@ async fn merge_frames(
             cluster.gossip().send_urgent(GossipInput::Transferred(frame)).await;
         }
     }
-    let merged = cluster.views.wait_for(&reached, RESPONSE_TIMEOUT).await;
+    let merged = cluster.views.wait_for(&reached, RESPONSE_TIMEOUT.get()).await;
     merged.map(drop).ok_or_else(|| Status::unavailable("the uploaded frames are not merged yet"))
 }
 
@@ -337,8 +338,8 @@ async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {
         command: Some(MembershipChange::Readmit(ReadmitNode { node }).into()),
         ..Envelope::default()
     };
-    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT).await?;
+    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _best_effort = cluster.views.wait_for(&position, RESPONSE_TIMEOUT).await;
+    let _best_effort = cluster.views.wait_for(&position, RESPONSE_TIMEOUT.get()).await;
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use tidegate_base::Timeout;
 use tidegate_cluster::{
     Cluster,
     peers::{PeerCallError, dial::WRONG_CLUSTER_KEY},
@@ -14,7 +15,7 @@ use tidegate_store::StoreError;
 use crate::rollback_detection::{self, StoreCheck, StoreCounters};
 
 /// How long a starting node waits for its peers.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
+const STARTUP_TIMEOUT: Timeout = Timeout::from_secs(1);
 
 /// The reason why a node must not start.
 #[derive(Debug, thiserror::Error)]
@@ -87,10 +88,10 @@ pub async fn check_at_startup(
 ) -> Result<(), StartupError> {
     // A new store runs these checks once it knows the directory.
     if cluster.views.load().directory.cluster().is_none() {
-        return check_key(cluster, STARTUP_TIMEOUT).await;
+        return check_key(cluster, STARTUP_TIMEOUT.get()).await;
     }
     let store = rollback_detection::check_store(cluster, counters);
-    let (key, store) = join(check_key(cluster, STARTUP_TIMEOUT), store).await;
+    let (key, store) = join(check_key(cluster, STARTUP_TIMEOUT.get()), store).await;
     key?;
     match store {
         StoreCheck::DuplicateNode => Err(StartupError::DuplicateNode(cluster.me)),

@@ -6,6 +6,7 @@ mod plan;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, rosters};
 use tidegate_consensus::Group;
 use tidegate_model::{
@@ -30,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest delay between passes.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// The timeout of one step.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 type StepResult = Result<(), Box<dyn core::error::Error + Send + Sync>>;
 
@@ -43,7 +44,7 @@ impl Controller for Voters {
     async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let led = cluster.groups().into_iter().filter(|group| has_work(cluster, group));
         let steps = led.map(|group| async move {
-            let result = tokio::time::timeout(STEP_TIMEOUT, step(cluster, &group)).await;
+            let result = tokio::time::timeout(STEP_TIMEOUT.get(), step(cluster, &group)).await;
             if let Err(error) = result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 tracing::info!(group = %group.id(), %error, "voter change failed; will retry");
             }
@@ -70,7 +71,7 @@ fn has_work(cluster: &Cluster, group: &Group) -> bool {
 }
 
 async fn propose(cluster: &Cluster, command: Command) -> StepResult {
-    cluster.propose(GroupId::DIRECTORY, &system_envelope(0, command), STEP_TIMEOUT).await?;
+    cluster.propose(GroupId::DIRECTORY, &system_envelope(0, command), STEP_TIMEOUT.get()).await?;
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use tidegate_base::Timeout;
 use tidegate_cluster::{Cluster, ClusterHandle, peers::PeerCallError, rosters};
 use tidegate_model::{
     CallerRef, Command, Envelope,
@@ -32,17 +33,17 @@ use super::{
 use crate::sealing_keys::RequiredKeys;
 
 /// The timeout of a state query. A node that exceeds it counts as lost.
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
+const INSPECT_TIMEOUT: Timeout = Timeout::from_secs(3);
 /// The timeout of a step on one node.
-const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// How long other nodes than the seed have to reach the base. Those that do not resync later.
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLICA_TIMEOUT: Timeout = Timeout::from_secs(10);
 /// How long the seed has to reach the base.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Timeout = Timeout::from_secs(30);
 /// The delay between two state queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the directory has to elect a leader again.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
+const ELECTION_TIMEOUT: Timeout = Timeout::from_secs(20);
 
 /// An operator's request to recover the cluster.
 #[derive(Clone, Debug)]
@@ -110,7 +111,8 @@ async fn step(
     let response = if node == local.cluster.me.0 {
         steps::handle(local.cluster, local.lock, request).await
     } else {
-        let timeout = if step == RecoveryStep::Inspect { INSPECT_TIMEOUT } else { STEP_TIMEOUT };
+        let timeout =
+            if step == RecoveryStep::Inspect { INSPECT_TIMEOUT.get() } else { STEP_TIMEOUT.get() };
         let call = local
             .cluster
             .peers()
@@ -240,7 +242,8 @@ async fn plans(cluster: &Cluster, survey: &Survey, voters: &[u64]) -> Vec<GroupP
     let found: Vec<GroupPlan> = found.collect();
     // The voters may be unreachable only from here, so each node also checks for itself.
     let is_healthy = found.iter().map(|plan| async {
-        !plan.resumes && cluster.read_index(GroupId(plan.group), INSPECT_TIMEOUT).await.is_ok()
+        !plan.resumes
+            && cluster.read_index(GroupId(plan.group), INSPECT_TIMEOUT.get()).await.is_ok()
     });
     let is_healthy = futures::future::join_all(is_healthy).await;
     found
@@ -426,13 +429,14 @@ pub fn recover(
         halt(&local, &survey.reachable, &mut plans, &request.signed).await?;
         wait_for_convergence(&local, &survey.reachable, &mut plans).await?;
         restart(&local, &survey.reachable, &plans, &request.signed).await?;
-        let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT).await;
+        let elected = cluster.read_index(GroupId::DIRECTORY, ELECTION_TIMEOUT.get()).await;
         elected
             .map_err(|e| not_ready(format!("the directory has not restarted yet: {e}; retry")))?;
         let command = envelope(&request, &plans, &evicted(&cluster, &survey, &plans));
-        let (index, _) = cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT).await?;
+        let (index, _) =
+            cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT.get()).await?;
         let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-        let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT).await;
+        let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT.get()).await;
         Ok(respond(&plans))
     })
 }
@@ -503,7 +507,7 @@ async fn wait_for_convergence(
             // The seed fetches any entries found since the plan was made.
             plan.update_base(states);
             let is_awaited = |node: &u64| {
-                *node == plan.seed || reachable.contains(node) && elapsed < REPLICA_TIMEOUT
+                *node == plan.seed || reachable.contains(node) && elapsed < REPLICA_TIMEOUT.get()
             };
             let lags = |s: &RecoveryState| s.merged != plan.base || s.published != plan.base;
             let lagging = states.iter().find(|(node, s)| is_awaited(node) && lags(s));
@@ -511,7 +515,7 @@ async fn wait_for_convergence(
                 lagging.map(|(node, s)| (plan.group, *node, s.published, plan.base)).or(behind);
         }
         let Some((group, node, position, base)) = behind else { return Ok(()) };
-        if elapsed >= CATCH_UP_TIMEOUT {
+        if elapsed >= CATCH_UP_TIMEOUT.get() {
             return Err(not_ready(format!(
                 "n{node} is stuck at position {position} of g{group} and cannot reach {base}; \
                  choose a voter that has that position, or stop the nodes that do"

@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use tidegate_base::Timeout;
 use tidegate_cluster::recovery::{RecoveryRecord, phase};
 use tidegate_cluster::{
     Cluster,
@@ -28,7 +29,7 @@ use super::{
 /// How long a group must have lacked a quorum before an unsigned step is accepted.
 const MIN_OUTAGE: Duration = Duration::from_mins(2);
 /// How long to wait for a quorum of the group, whose response aborts the recovery.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+const QUORUM_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// The advice about a node that knows of a later recovery. If that recovery's voters are lost, the
 /// node may have received too little of the state to run the next one.
 pub(super) const RETRY_OR_STOP: &str = "retry on it. If that is not possible, stop it until the \
@@ -66,7 +67,7 @@ pub fn handle<'a>(
                     .in_progress(&cluster.views.load(), GroupId(g.group))
                     .is_some();
             let is_healthy = is_mutating && !has_begun;
-            is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT).await.is_ok()
+            is_healthy && cluster.read_index(GroupId(g.group), QUORUM_TIMEOUT.get()).await.is_ok()
         });
         let quorums = futures::future::join_all(quorums).await;
         let mut groups = Vec::new();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_base::Timeout;
 use tidegate_console::node::{Member, PermissionHint, ReplicationState};
 use tidegate_replica::Clock;
 use tidegate_service::{Token, View};
@@ -15,14 +16,14 @@ use tidegate_cluster::{
 };
 
 /// How long a page waits for the user's last write to become visible, and for the gossip status.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Timeout = Timeout::from_secs(2);
 /// A node that has sent nothing for this long is shown as partitioned.
 const PARTITIONED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn gossip_status(cluster: &Cluster) -> Option<GossipStatus> {
     let (reply, status) = oneshot::channel();
     cluster.gossip().try_send(GossipInput::GossipStatus(reply));
-    tokio::time::timeout(STATUS_TIMEOUT, status).await.ok()?.ok()
+    tokio::time::timeout(STATUS_TIMEOUT.get(), status).await.ok()?.ok()
 }
 
 fn covers(clock: &Clock, required: &Clock) -> bool {
@@ -35,7 +36,7 @@ impl ConsoleAgent<'_> {
         let token = Token::decode_in_view(cluster.cluster_key(), &cluster.views.load(), token);
         let saved = token.ok().map(|token| token.positions);
         if let Some(saved) = &saved {
-            cluster.views.wait_for(saved, STATUS_TIMEOUT).await;
+            cluster.views.wait_for(saved, STATUS_TIMEOUT.get()).await;
         }
         let (view, now) = (cluster.views.load(), cluster.platform.monotonic());
         let mut summary = ReplicationState {

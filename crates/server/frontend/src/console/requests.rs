@@ -1,8 +1,6 @@
 //! Signs a page's requests with the user's credentials, and passes them to the AWS and gRPC front
 //! ends like those of any other client.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, request::Parts};
 use http_body_util::{BodyExt as _, Full};
@@ -13,6 +11,7 @@ use tidegate_api::{
     sign_in::ConsoleUser,
 };
 use tidegate_authn::Secret;
+use tidegate_base::Timeout;
 use tidegate_cluster::Cluster;
 use tidegate_console::node::{AccessKey, ConsoleError, IamResponse, TargetNode};
 use tidegate_net::platform::random_id;
@@ -25,9 +24,9 @@ use super::agent::ConsoleAgent;
 use crate::{grpc, signing::Signer};
 
 /// How long a page waits for a request.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Timeout = Timeout::from_secs(10);
 /// How long another node may take to respond.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+const FORWARD_TIMEOUT: Timeout = Timeout::from_secs(5);
 
 fn unavailable(error: impl core::fmt::Display) -> ConsoleError {
     ConsoleError::new("ServiceUnavailable", error.to_string())
@@ -45,7 +44,7 @@ impl ConsoleAgent<'_> {
     fn signer(&self) -> Signer<'_> {
         let ConsoleUser { access_key_id, secret, token, .. } = self.user;
         let browser = &self.request.parts;
-        Signer { api: self.api, browser, access_key_id, secret, token, timeout: TIMEOUT }
+        Signer { api: self.api, browser, access_key_id, secret, token, timeout: TIMEOUT.get() }
     }
 
     /// Sends an IAM request, signed with `key` or else with the user's credentials.
@@ -115,7 +114,8 @@ impl ConsoleAgent<'_> {
         let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
         let call = Some(forward::encode_request(&head, body, Some(arrival)));
         let request = ForwardCallRequest { call, ..ForwardCallRequest::default() };
-        let response = cluster.peers().forward_without_faults(node, FORWARD_TIMEOUT, request).await;
+        let response =
+            cluster.peers().forward_without_faults(node, FORWARD_TIMEOUT.get(), request).await;
         let response = ForwardedResponse::decode(response.map_err(unavailable)?);
         Ok(response
             .ok_or_else(|| unavailable(format!("The response of {node} is malformed.")))?

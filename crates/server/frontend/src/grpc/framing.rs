@@ -62,7 +62,7 @@ async fn next_message(
 ) -> Result<Option<Bytes>, ApiError> {
     // The timer starts when it is first polled, which is when a partial message has to wait.
     let mut timeout = pin!(async {
-        tokio::time::sleep(BODY_TIMEOUT).await;
+        tokio::time::sleep(BODY_TIMEOUT.get()).await;
         ServiceError::new(Reason::Overloaded, "the rest of a message did not arrive in time")
     });
     loop {

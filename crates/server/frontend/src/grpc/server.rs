@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body::{Frame, SizeHint};
 use tidegate_api::{Api, ApiError, Flag, pipeline, registry::proxies::EXT_AUTHZ, request::Source};
+use tidegate_base::Timeout;
 use tidegate_net::{
     connection::{Connections, PeerIdentity},
     connection_limiter::{ConnectionLimiter, Slot},
@@ -34,7 +35,7 @@ const HEADERS_BYTES_MAX: u32 = 64 << 10;
 const UNSIGNED_REQUESTS_MAX: usize = 1_024;
 /// Pings free the connection slot of a client that has vanished.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+const KEEPALIVE_TIMEOUT: Timeout = Timeout::from_secs(20);
 /// The path prefixes of gRPC's standard services. They reveal nothing about accounts, so they
 /// bypass the pipeline.
 const STANDARD_SERVICES: [&str; 2] = ["/grpc.health.v1.", "/grpc.reflection."];
@@ -60,7 +61,7 @@ pub fn serve(
         };
         let server = Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT.get()))
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
             .serve_with_incoming_shutdown(router, incoming, stopped);

@@ -1,19 +1,17 @@
 //! `POST /credentials`: credentials for any principal, or a role's session as the service that the
 //! role trusts would get it.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
-use tidegate_base::UnixMillis;
+use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cli::http::HttpResponse;
 use tidegate_node::{AssumeRoleAsService, PrincipalCredentials};
 
 use super::{AdminState, commands::parse_body, error_response};
 
 /// How long to wait for a new access key to reach all nodes. A test may have partitioned some.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
+const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(10);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,8 +47,10 @@ pub(super) async fn issue(state: &AdminState, body: &[u8]) -> HttpResponse {
     match result {
         Ok(PrincipalCredentials::AccessKey(key, token)) => {
             if let Some(token) = &token {
-                join_all(cluster.nodes().iter().map(|n| n.covers(token, PROPAGATION_TIMEOUT)))
-                    .await;
+                join_all(
+                    cluster.nodes().iter().map(|n| n.covers(token, PROPAGATION_TIMEOUT.get())),
+                )
+                .await;
             }
             let body = json!({
                 "AccessKeyId": key.id,

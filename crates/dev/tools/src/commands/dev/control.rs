@@ -4,7 +4,7 @@ use std::{io::ErrorKind, process::ExitCode, time::Duration};
 
 use http::{Request, StatusCode, header::AUTHORIZATION};
 use serde_json::{Value, json};
-use tidegate_base::text::escape;
+use tidegate_base::{Timeout, text::escape};
 use tidegate_client::Credentials;
 use tidegate_net::http_client;
 use tokio::{net::TcpStream, time::timeout};
@@ -15,9 +15,9 @@ use tidegate_cli::{
     profile::{self, AdminEndpoint},
 };
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Timeout = Timeout::from_secs(60);
 /// A reset loads an imported organization again, which can be large.
-const RESET_TIMEOUT: Duration = Duration::from_secs(3_600);
+const RESET_TIMEOUT: Timeout = Timeout::from_secs(3_600);
 const RESET_PATH: &str = "/reset";
 const STOP_PATH: &str = "/stop";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -56,7 +56,7 @@ async fn admin_request(
     let request = request.header(AUTHORIZATION, format!("Bearer {}", admin.token));
     let body = body.as_ref().map(Value::to_string).unwrap_or_default();
     let request = http_client::send(&admin.address, request, body, MAX_RESPONSE_BYTES);
-    let limit = if path == RESET_PATH { RESET_TIMEOUT } else { RESPONSE_TIMEOUT };
+    let limit = if path == RESET_PATH { RESET_TIMEOUT.get() } else { RESPONSE_TIMEOUT.get() };
     let result = timeout(limit, request)
         .await
         .map_err(|_| format!("`{}` did not respond within {limit:?}", admin.address))?;
@@ -144,8 +144,8 @@ pub(super) async fn stop(globals: &GlobalOptions) -> Result<ExitCode, BoxError> 
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let timed_out = |_| format!("the cluster is still running after {RESPONSE_TIMEOUT:?}");
-    timeout(RESPONSE_TIMEOUT, exited).await.map_err(timed_out)?;
+    let timed_out = |_| format!("the cluster is still running after {:?}", RESPONSE_TIMEOUT.get());
+    timeout(RESPONSE_TIMEOUT.get(), exited).await.map_err(timed_out)?;
     eprintln!("Cluster stopped.");
     Ok(ExitCode::SUCCESS)
 }

@@ -1,8 +1,9 @@
 //! Writes the difference between what moto has and what has been copied.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use tidegate_base::Timeout;
 use tidegate_client::{CallError, Operation};
 use tidegate_gateway_protocol::{
     Error,
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// Time that a deployment waits for every node to have its changes.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
+const PROPAGATION_TIMEOUT: Timeout = Timeout::from_secs(2);
 
 /// The reason why a change was not made.
 struct Failure(String);
@@ -66,7 +67,7 @@ impl<'a> Writer<'a> {
     pub(super) async fn wait_for_nodes(&self) {
         let nodes = &self.place.gateway.nodes;
         let tokens = self.tokens.iter().flatten();
-        join_all(tokens.map(|token| nodes.has_propagated(token, PROPAGATION_TIMEOUT))).await;
+        join_all(tokens.map(|token| nodes.has_propagated(token, PROPAGATION_TIMEOUT.get()))).await;
     }
 
     async fn register<O: Operation>(&mut self, request: O) -> Result<O::Response, Failure> {

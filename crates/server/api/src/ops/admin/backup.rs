@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, future::join_all, stream::BoxStream};
 use tidegate_audit_log::backup::Export;
-use tidegate_base::UnixMillis;
+use tidegate_base::{Timeout, UnixMillis};
 use tidegate_cluster::Cluster;
 use tidegate_consensus::Group;
 use tidegate_controllers::backup;
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Timeout for learning the groups' commit positions, and again for reaching them.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Timeout = Timeout::from_secs(5);
 /// The backup is aborted if the client reads nothing for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Messages that are buffered for the client.
@@ -131,10 +131,10 @@ async fn raft_groups(
 
 /// Waits until this node has every acknowledged write. `None` if no quorum confirms that in time.
 async fn catch_up(cluster: &Cluster, groups: &[Group]) -> Option<()> {
-    let reads = groups.iter().map(|group| cluster.read_index(group.id(), CATCH_UP_TIMEOUT));
+    let reads = groups.iter().map(|group| cluster.read_index(group.id(), CATCH_UP_TIMEOUT.get()));
     let mut positions = Clock::default();
     for position in join_all(reads).await {
         positions.join(&position.ok()?);
     }
-    cluster.views.wait_for(&positions, CATCH_UP_TIMEOUT).await.map(drop)
+    cluster.views.wait_for(&positions, CATCH_UP_TIMEOUT.get()).await.map(drop)
 }

@@ -21,7 +21,8 @@ use crate::{
     state::Api,
 };
 
-/// How long a node has to report its followers.
+/// How long a node has to report its followers. It is not scaled, because it must be shorter than
+/// the time for which nodes remember a closed stream.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a node's report: its open and its recently closed streams.
 const REPORT_STREAMS_MAX: usize = 2 * FOLLOWERS_MAX;

@@ -105,7 +105,8 @@ pub(super) fn arrivals(
     async_stream::try_stream! {
         let mut skipped = 0;
         let mut reported = Reported::default();
-        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::GossipStatus).await?;
+        let initial =
+            query_gossip(&cluster, GOSSIP_TIMEOUT.get(), GossipInput::GossipStatus).await?;
         reported.advance_all(cluster.me, &initial);
         let mut next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
         loop {
@@ -123,7 +124,7 @@ pub(super) fn arrivals(
             let is_visible = |group: GroupId| only_group.is_none_or(|only| only == group);
             let status = if cluster.platform.monotonic() >= next_poll {
                 next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
-                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, GossipInput::GossipStatus).await?)
+                Some(query_gossip(&cluster, GOSSIP_TIMEOUT.get(), GossipInput::GossipStatus).await?)
             } else {
                 None
             };
