@@ -189,6 +189,12 @@ impl Cluster {
         Ok((index, outcome.into_result()?))
     }
 
+    /// Waits until this node's view has entry `index` of `group`. Returns `false` on timeout.
+    pub async fn wait_for_entry(&self, group: GroupId, index: u64, timeout: Duration) -> bool {
+        let position = Clock::from_iter([(self.origin(group), index)]);
+        self.views.wait_for(&position, timeout).await.is_some()
+    }
+
     /// Waits briefly, and at most `timeout`, for `account` to leave the group `from`.
     pub async fn wait_for_migration(&self, account: AccountId, from: GroupId, timeout: Duration) {
         let mut changes = self.views.changes();

@@ -195,8 +195,7 @@ impl Inactivity {
             return Some(false);
         }
         self.audit_log.append_service_event(&event);
-        let positions = [(cluster.origin(group), index)].into_iter().collect();
-        let _published = cluster.views.wait_for(&positions, STEP_TIMEOUT.get()).await;
+        let _published = cluster.wait_for_entry(group, index, STEP_TIMEOUT.get()).await;
         Some(true)
     }
 

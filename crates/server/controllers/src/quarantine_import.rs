@@ -78,8 +78,7 @@ async fn propose(cluster: &Cluster, envelope: &Envelope) {
         let group = cluster.views.load().group_of(account).ok()?;
         let (index, _) =
             cluster.propose_locally(group, envelope.to_bytes(), STEP_TIMEOUT.get()).await.ok()?;
-        let positions = [(cluster.origin(group), index)].into_iter().collect();
-        cluster.views.wait_for(&positions, STEP_TIMEOUT.get()).await
+        cluster.wait_for_entry(group, index, STEP_TIMEOUT.get()).await.then_some(())
     };
     if imported.await.is_none() {
         tracing::debug!(account = envelope.account, "quarantine import failed; will retry");

@@ -17,7 +17,7 @@ use tidegate_model::{
     command::{ClaimLogs, LogClaim},
     record::Placement,
 };
-use tidegate_replica::{Clock, GroupId};
+use tidegate_replica::GroupId;
 use tidegate_service::{Reason, View};
 use tidegate_store::{Batch, Tree};
 
@@ -214,8 +214,7 @@ async fn propose(cluster: &Cluster, mut claims: Vec<LogClaim>) -> Result<(), Con
     cluster.store().committer().commit(&batch).await?;
     let envelope = system_envelope(0, Command::ClaimLogs(ClaimLogs { node: cluster.me.0, claims }));
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
-    let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    cluster.views.wait_for(&position, RESPONSE_TIMEOUT.get()).await;
+    cluster.wait_for_entry(GroupId::DIRECTORY, index, RESPONSE_TIMEOUT.get()).await;
     Ok(())
 }
 

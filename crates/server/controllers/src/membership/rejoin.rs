@@ -339,7 +339,7 @@ async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {
         ..Envelope::default()
     };
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT.get()).await?;
-    let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _best_effort = cluster.views.wait_for(&position, RESPONSE_TIMEOUT.get()).await;
+    let _best_effort =
+        cluster.wait_for_entry(GroupId::DIRECTORY, index, RESPONSE_TIMEOUT.get()).await;
     Ok(())
 }

@@ -20,7 +20,7 @@ use tidegate_proto::{
     membership::v1::RecoverClusterResponse,
     peer::v1::{RecoverGroup, RecoverRequest, RecoveryState, RecoveryStep},
 };
-use tidegate_replica::{Clock, GroupId, NodeId};
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 use tonic::{Code, Status};
 
@@ -435,8 +435,8 @@ pub fn recover(
         let command = envelope(&request, &plans, &evicted(&cluster, &survey, &plans));
         let (index, _) =
             cluster.propose(GroupId::DIRECTORY, &command, ELECTION_TIMEOUT.get()).await?;
-        let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-        let _best_effort = cluster.views.wait_for(&position, STEP_TIMEOUT.get()).await;
+        let _best_effort =
+            cluster.wait_for_entry(GroupId::DIRECTORY, index, STEP_TIMEOUT.get()).await;
         Ok(respond(&plans))
     })
 }
