@@ -97,7 +97,7 @@ impl Verifier<'_> {
         if signed.generation <= self.version.0 || !self.recovery_key.is_some_and(is_signed) {
             return false;
         }
-        let plan = RecoveryPlan::decode(signed.plan.clone()).unwrap_or_default();
+        let Ok(plan) = RecoveryPlan::decode(signed.plan.clone()) else { return false };
         let directory = &self.view.directory;
         let mut revoked =
             directory.revoked_nodes().flat_map(|node| directory.signing_keys_of(node));

@@ -235,7 +235,7 @@ impl Inactivity {
 }
 
 fn describe(account: &AccountState, command: &ExpireIdentity) -> String {
-    let name = account.user_name(&command.user_id).unwrap_or_default();
+    let name = account.user_name(&command.user_id).unwrap_or(&command.user_id);
     match command.access_key.as_str() {
         "" => format!("user {name}"),
         key => format!("key {key} of {name}"),

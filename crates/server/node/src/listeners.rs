@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tidegate_api::Api;
-use tidegate_cluster::Cluster;
+use tidegate_cluster::{Cluster, config::ConfigError};
 use tidegate_frontend::{aws, console, grpc, peer};
 use tidegate_net::{
     connection::{Acceptor, Handshake},
@@ -59,10 +59,14 @@ impl Listeners {
         let task = peer::serve(Arc::clone(api), connections, listeners.stop_peers.subscribe());
         supervisor.spawn("peer_listener", TaskKind::Service, task);
 
-        let proxies = TrustedProxies::parse(&addresses.proxies).unwrap_or_default();
+        let proxies = TrustedProxies::parse(&addresses.proxies)
+            .map_err(|reason| ConfigError::Value { key: "listen.proxies", reason })?;
         let accept =
             |socket, greeting| Acceptor::new(socket, limiter(), greeting, Some(proxies.clone()));
-        let http_proxies: HttpProxies = addresses.trusted_proxies.parse().unwrap_or_default();
+        let http_proxies = addresses
+            .trusted_proxies
+            .parse::<HttpProxies>()
+            .map_err(|reason| ConfigError::Value { key: "listen.trusted_proxies", reason })?;
         let stop = || listeners.stop_clients.subscribe();
         let connections =
             accept(bind(platform, &addresses.grpc).await?, grpc_greeting).into_stream();

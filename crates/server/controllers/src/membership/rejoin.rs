@@ -61,7 +61,8 @@ impl Controller for Rejoin {
     const RETRY_DELAY: Duration = CHECK_INTERVAL;
 
     async fn triggered(&mut self, cluster: &Cluster) {
-        let must_resync = has_discarded_entries(cluster, cluster.store()).unwrap_or_default();
+        // If the store cannot be read, run a pass instead of waiting, so that the check repeats.
+        let must_resync = has_discarded_entries(cluster, cluster.store()).unwrap_or(true);
         if !must_resync && !cluster.needs_resync_generation() {
             cluster.peers().wait_for_eviction_report().await;
         }
