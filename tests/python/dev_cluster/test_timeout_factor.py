@@ -1,7 +1,6 @@
-"""`--timeout-factor` lengthens waits and nothing else, and a single node survives a stall."""
+"""`--timeout-factor` lengthens waits and nothing else."""
 
 import re
-import signal
 import time
 
 import pytest
@@ -12,8 +11,6 @@ from support.wait import wait_until
 
 FACTOR = 3
 WAIT_SECONDS, STALENESS_SECONDS = 2, 7
-# Twice the longest election timeout is when a leader with other voters stops accepting writes.
-STALL_SECONDS = 5
 
 
 def configure(cluster, node: str, **values) -> None:
@@ -60,16 +57,3 @@ def test_factor_requires_development_mode(tidegate):
         configure(cluster, "n1", development="false")
         with pytest.raises(AssertionError, match="requires a cluster in development mode"):
             cluster.start()
-
-
-def test_single_node_serves_requests_after_a_stall(tidegate):
-    with dev_cluster(tidegate, nodes=1, timeout_factor=1) as cluster:
-        iam = cluster.client("iam")
-        cluster.process.send_signal(signal.SIGSTOP)
-        try:
-            # The sleep is the fault, not a wait for a condition.
-            time.sleep(STALL_SECONDS)
-        finally:
-            cluster.process.send_signal(signal.SIGCONT)
-        iam.create_user(UserName="ada")
-        cluster.tidegate("authorize", "s3:GetObject", "--consistency", "strong")

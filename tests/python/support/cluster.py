@@ -115,7 +115,7 @@ class Cluster(Profile):
                 assert count == 1, f"{config} has {count} settings named {name}"
             config.write_text(text + settings)
         command = [self.program, "dev", "--data", self.data, "--print-ready", "--log", log, *args]
-        # TF command += ["--timeout-factor", str(self.timeout_factor)]
+        command += ["--timeout-factor", str(self.timeout_factor)]
         with self.log.open("a") as file:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file, text=True)
         ready = self.process.stdout.readline()

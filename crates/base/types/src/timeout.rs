@@ -2,7 +2,7 @@
 //!
 //! The factor describes the machine, so it applies to the whole process. Only `tidegate dev` sets
 //! it. In a production node and in the simulator, it is always 1. See
-//! `docs/adr/0044-scale-timeouts-by-type.md`.
+//! `docs/adr/0046-scale-timeouts-by-type.md`.
 
 use std::{sync::OnceLock, time::Duration};
 
