@@ -1,8 +1,8 @@
 //! The steps of the integration tier and the release checks. CONTRIBUTING.md explains the tiers.
 //!
 //! Cargo selects features from the packages that a command names, and compiles the dependencies
-//! again if they differ. The integration tier therefore always uses `--workspace`. The release
-//! checks build the shipped binary without it, so that the binary has no test-only features.
+//! again if they differ. Unoptimized builds therefore always use `--workspace`. The binary under
+//! test is built without it, so that it has exactly the features that are shipped.
 
 use crate::runner::{Requirement, Step};
 
@@ -78,7 +78,7 @@ pub(crate) const INTEGRATION: &[Step] = &[
     Step {
         name: "simulator",
         script: "use_integration
-                 cargo test --profile integration --workspace --test simulator -- --ignored
+                 cargo test ${INTEGRATION_BUILD[@]} --test simulator -- --ignored
                  $TIDEGATE_SIM --world nodes --seeds 0..20 --seconds 60 --jobs 2",
         requires: &[],
     },
@@ -168,14 +168,6 @@ pub(crate) const RELEASE: &[Step] = &[
     Step {
         name: "client-libraries",
         script: "use_release; cd tests/python; pytest -n 3 --dist loadfile clients",
-        requires: &[TEST_TOOLS],
-    },
-    Step {
-        name: "shipped-features",
-        // The integration tier's binary also has the features that test dependencies enable. These
-        // suites call every operation, so they notice if the shipped binary lacks one of those.
-        script: "use_release; cd tests/python
-                 pytest -n 3 --dist loadfile organizations permissions",
         requires: &[TEST_TOOLS],
     },
     Step {

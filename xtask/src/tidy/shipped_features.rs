@@ -1,7 +1,7 @@
 //! Requires the integration tier's binary to have the same features as the shipped one.
 //!
 //! That tier builds `tidegate` and `tidegate-sim` together, and Cargo unifies their features. A
-//! feature that only the simulator enables could hide a bug that the release has.
+//! feature that only a test dependency enables could hide a bug that the release has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use std::{
 
 use super::cargo;
 
-/// Reports each package of the shipped binary whose features the simulator changes.
+/// Reports each package of the shipped binary whose features the test build changes.
 pub(super) fn check(root: &Path) -> io::Result<Vec<String>> {
     let tree = |selection: &[&str]| {
         let mut args = vec!["tree", "--locked", "--prefix", "none", "-f", "{p} [{f}]"];
@@ -19,10 +19,8 @@ pub(super) fn check(root: &Path) -> io::Result<Vec<String>> {
         cargo::run(root, &args)
     };
     let shipped = tree(&["-e", "normal,build", "-p", "tidegate"])?;
-    let together = tree(&["-e", "normal,build", "-p", "tidegate", "-p", "tidegate-sim"])?;
-    // This needs its own command, or `dev` would also select the dev-dependencies of `tidegate`.
-    let simulator = tree(&["-e", "normal,build,dev", "-p", "tidegate-sim"])?;
-    Ok(compare(&shipped, &together, &simulator))
+    let tested = tree(&["-e", "normal,build,dev", "-p", "tidegate", "-p", "tidegate-sim"])?;
+    Ok(compare(&shipped, &tested))
 }
 
 /// Parses the output of `cargo tree` into each package's feature sets. A package can have two: one
@@ -36,18 +34,15 @@ fn parse(tree: &str) -> BTreeMap<&str, BTreeSet<BTreeSet<&str>>> {
     packages
 }
 
-/// Requires the shipped feature sets in `together`, and no further features in `simulator`.
-fn compare(shipped: &str, together: &str, simulator: &str) -> Vec<String> {
-    let (together, simulator) = (parse(together), parse(simulator));
+/// Requires every shipped package to have the same feature sets in `tested`.
+fn compare(shipped: &str, tested: &str) -> Vec<String> {
+    let tested = parse(tested);
     let mut violations = Vec::new();
     for (package, expected) in parse(shipped) {
-        let is_covered = |set: &BTreeSet<&str>| expected.iter().any(|all| set.is_subset(all));
-        let changed = together.get(package).filter(|sets| **sets != expected);
-        let extended = simulator.get(package).filter(|sets| !sets.iter().all(is_covered));
-        if let Some(found) = changed.or(extended) {
+        if let Some(found) = tested.get(package).filter(|sets| **sets != expected) {
             violations.push(format!(
-                "{package}: ships with the features {expected:?}, but has {found:?} with \
-                 `tidegate-sim`; make both builds enable the same features"
+                "{package}: ships with the features {expected:?}, but has {found:?} in the \
+                 integration tier; make both builds enable the same features"
             ));
         }
     }
@@ -59,19 +54,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_features_that_the_simulator_changes() {
-        for (shipped, together, simulator, expected) in [
-            ("a v1 [x]", "a v1 [x]\n\na v1 [x] (*)", "a v1 []", 0),
+    fn reports_features_that_the_test_build_changes() {
+        for (shipped, tested, expected) in [
+            ("a v1 [x]", "a v1 [x]\n\na v1 [x] (*)", 0),
             // Packages and versions that are not shipped do not matter.
-            ("a v1 []", "a v1 []\na v2 [x]\nb v1 [x]", "b v1 [x]", 0),
-            ("a v1 [x]", "a v1 [x,y] (*)", "", 1),
+            ("a v1 []", "a v1 []\na v2 [x]\nb v1 [x]", 0),
+            ("a v1 [x]", "a v1 [x,y] (*)", 1),
             // The binary gains a feature that only build scripts had.
-            ("a v1 []\na v1 [x]", "a v1 [x]", "", 1),
-            // A dev-dependency of the simulator enables a feature.
-            ("a v1 [x]", "a v1 [x]", "a v1 [y]", 1),
+            ("a v1 []\na v1 [x]", "a v1 [x]", 1),
         ] {
-            let found = compare(shipped, together, simulator);
-            assert_eq!(found.len(), expected, "{together:?} and {simulator:?}: {found:?}");
+            let found = compare(shipped, tested);
+            assert_eq!(found.len(), expected, "{tested:?}: {found:?}");
         }
     }
 }
